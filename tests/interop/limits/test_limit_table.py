@@ -20,6 +20,10 @@ UNIT_TESTS = {
         "surehook-forge/src/tests/mod.rs",
         "a_reconstructed_event_has_the_whole_description_up_to_a_limit",
     ),
+    "Failed runs examined": (
+        "surehook-forge/src/tests/runs.rs",
+        "a_flood_of_failed_runs_costs_a_limited_number_of_requests",
+    ),
     "Fields that are read from a hook": ("surehook-forge/src/outline.rs", "the_number_of_fields_is_limited"),
     "New refs without evidence of a push": (
         "surehook-capture/src/capture/evidence/tests.rs",
