@@ -31,12 +31,16 @@ def commit(forge: gitea.Gitea, route: str, text: str = "text", **options: str) -
 
 def break_workflow(forge: gitea.Gitea, route: str, **options: str) -> str:
     blob = forge.request("GET", route)["sha"]
-    return forge.request("PUT", route, {"content": encoded("on: [push\njobs:"), "sha": blob, **options})["commit"]["sha"]
+    return forge.request("PUT", route, {"content": encoded("on: [push\njobs:"), "sha": blob, **options})["commit"][
+        "sha"
+    ]
 
 
 def wait_for_statuses(forge: gitea.Gitea, sha: str, count: int) -> None:
     route = f"{APP}/commits/{sha}/statuses"
-    wait_for(f"{count} statuses of {sha}", lambda: len({one["context"] for one in forge.request("GET", route)}) >= count)
+    wait_for(
+        f"{count} statuses of {sha}", lambda: len({one["context"] for one in forge.request("GET", route)}) >= count
+    )
 
 
 def open_as_outsider(forge: gitea.Gitea) -> None:
