@@ -251,7 +251,8 @@ fn workflow_runs(state: &State, call: &Call<'_>, repository: &Repository, segmen
         }
         _ => return None,
     };
-    let (total, reply) = (items.len(), page(state, call, items, Value::clone));
+    let total = items.len();
+    let reply = page(state, call, items, Value::clone);
     Some(Reply { body: json!({ "total_count": total, field: reply.body }), ..reply })
 }
 

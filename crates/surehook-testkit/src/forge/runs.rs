@@ -48,7 +48,9 @@ impl MockForge {
     /// Adds a run with its job, and returns its id.
     pub fn add_run(&self, full_name: &str, sha: &str, run: Run<'_>, outcome: RunOutcome) -> i64 {
         let mut state = self.state.lock();
-        let (id, dialect, now) = (state.next_id(), state.dialect, state.now().to_string());
+        let id = state.next_id();
+        let dialect = state.dialect;
+        let now = state.now().to_string();
         let repository = state.named(full_name);
         let Run { workflow, event, branch } = run;
         let fields = match dialect {
@@ -91,7 +93,8 @@ impl MockForge {
 
 impl State {
     fn attempt(&mut self, full_name: &str, id: i64, outcome: RunOutcome) {
-        let (is_github, now) = (self.dialect == Github, self.now().to_string());
+        let is_github = self.dialect == Github;
+        let now = self.now().to_string();
         let repository = self.named(full_name);
         for job in repository.reports.iter_mut().filter(|job| job.fields["pipeline_id"] == id) {
             job.fields["retried"] = true.into();
