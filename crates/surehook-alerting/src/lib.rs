@@ -20,8 +20,8 @@ pub mod watchdog;
 
 use std::time::Duration;
 
-use surehook_capture::payload::alert::{Origin, render};
 use surehook_core::config::file::AlertsConfig;
+use surehook_core::model::alerts::message::{Origin, render};
 use surehook_outbox::internal::periodic::{
     LoopProgress, NextRun, OnStall, OnStop, PeriodicTask, TaskSpec, run_unsupervised,
 };

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-pub use surehook_capture::payload::alert::RenderedAlert;
 use surehook_capture::payload::subject::subject_of;
 use surehook_capture::routing::EventRouter;
 pub use surehook_core::model::alerts::ALERT_EVENT;
 use surehook_core::model::alerts::Alert;
+pub use surehook_core::model::alerts::message::RenderedAlert;
 use surehook_core::model::alerts::problem::page::PageMessage;
 use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::model::target::PAGERDUTY;

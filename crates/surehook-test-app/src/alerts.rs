@@ -4,8 +4,8 @@ use serde_json::Value;
 use surehook_alerting::AlertingTask;
 use surehook_app::alerts::doctor::monitor::Monitor;
 use surehook_app::{PageRequest, alerts};
-use surehook_capture::payload::alert::Origin;
 use surehook_core::config::file::AlertsConfig;
+use surehook_core::model::alerts::message::Origin;
 use surehook_outbox::Liveness;
 use surehook_outbox::internal::periodic::{LoopProgress, PeriodicTask as _};
 

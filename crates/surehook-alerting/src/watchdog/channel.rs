@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use surehook_capture::payload::alert::{self, Origin, PagerDutyEvent};
 use surehook_capture::routing::preview;
+use surehook_core::model::alerts::message::{self, Origin, PagerDutyEvent};
 use surehook_core::model::alerts::problem::{Kind, Severity};
 use surehook_core::model::alerts::{ALERT_EVENT, runbook};
 use surehook_outbox::http::direct::Direct;
@@ -110,7 +110,7 @@ impl Channel {
         let mut message = page.message.clone();
         message.alert.resolved_at = (!page.is_open).then_some(now);
         let aggregate_id = message.alert.aggregate_id();
-        let bodies = alert::render(&message, origin);
+        let bodies = message::render(&message, origin);
         let Some(AlertEndpoint { target, subscription, .. }) = &self.endpoint else {
             let body = if self.is_pagerduty() { bodies.pagerduty } else { bodies.native };
             return Some(sender.send_direct(self.direct.as_ref()?, message_id, body, now).await);
@@ -146,7 +146,7 @@ fn render_measured(kind: Kind, page: &Transmission, is_pagerduty: bool, context:
     let kind = kind.name();
     let dedup_key = format!("surehook:watchdog:{kind}:{name}");
     let link = runbook::link_to(runbook_url, kind);
-    let cause = alert::cause_code(page.message.cause);
+    let cause = message::cause_code(page.message.cause);
     let details = page.message.alert.details.as_str();
     let began = context.clock.at(page.timer.since.filter(|_| page.is_open).unwrap_or_else(Instant::now)).to_string();
     let body = match (page.is_open, is_pagerduty) {

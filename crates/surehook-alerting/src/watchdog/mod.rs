@@ -19,9 +19,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
-use surehook_capture::payload::alert::Origin;
 use surehook_core::config::file::Config;
 use surehook_core::files::Space;
+use surehook_core::model::alerts::message::Origin;
 use surehook_core::model::alerts::problem::{Cause, Kind, LocalProblems, Problem};
 use surehook_core::model::alerts::runbook;
 pub use surehook_core::telemetry::metrics::Counts;

@@ -1,6 +1,5 @@
 //! Event payloads. [`facts`] reads the commits of a ref update, which can be slow, and [`native`] renders them.
 
-pub mod alert;
 pub mod facts;
 pub mod files;
 pub mod formats;

@@ -1,7 +1,7 @@
 //! Validates and saves an endpoint's event types, filter and templates.
 
 use jiff::Timestamp;
-use surehook_core::model::alerts::ALERT_EVENT;
+use surehook_core::model::alerts::{ALERT_EVENT, message};
 use surehook_core::model::endpoints::filter::PushFilter;
 use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::message::{Setting, Warning};
@@ -22,7 +22,7 @@ use super::warnings::relay_warnings;
 use crate::payload::formats::template::{Context, SafeText, Template};
 use crate::payload::formats::{ForgeEvent, ForgeFormat as _, Format, sample};
 use crate::payload::native::EVENT_TYPE;
-use crate::payload::{alert, relayed};
+use crate::payload::relayed;
 
 /// The only glob that selects pushes. Like any glob, it selects no alerts and no relayed events.
 pub(super) const ALL_TYPES: &str = "*";
@@ -136,7 +136,7 @@ fn samples(endpoint: &StoredEndpoint, filter: &PushFilter) -> Vec<(&'static str,
     let may_receive_tags =
         !(filter.refs.has_inclusions() && filter.refs.tags.is_empty() && filter.refs.refs.is_empty());
     let time = Timestamp::UNIX_EPOCH;
-    let alert = |resolved_at| Context::of_event(ALERT_EVENT, alert::sample(time, resolved_at));
+    let alert = |resolved_at| Context::of_event(ALERT_EVENT, message::sample(time, resolved_at));
     let mut samples = Vec::new();
     for name in endpoint.settings.event_types.as_deref().unwrap_or(&[EVENT_TYPE.to_owned()]) {
         if is_push_type(name) {

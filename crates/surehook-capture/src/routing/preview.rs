@@ -1,12 +1,14 @@
 //! Renders requests for `endpoint test` and the watchdog, without recording anything.
 
 use serde_json::json;
-use surehook_core::model::alerts::ALERT_EVENT;
+use surehook_core::model::alerts::{ALERT_EVENT, message};
+use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::pushes::payload::PING_EVENT;
-use surehook_outbox::internal::bodies::load_event;
+use surehook_forge::hooks::SiteHeaders;
+use surehook_outbox::internal::bodies::{find_event, load_event};
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::{Decision, Event, Subscription, Webhook};
-use surehook_outbox::store::operate::database_time;
+use surehook_outbox::store::operate::{database_time, list_subscribed_events};
 use surehook_outbox::store::publishing::routing::subscription;
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::endpoints::scopes;
@@ -17,7 +19,6 @@ use super::configure::is_for_alerts;
 use super::rule::Rule;
 use super::site_headers::SiteHeaderCache;
 use super::source::{Identities, Source};
-use crate::payload::alert;
 use crate::payload::formats::template::Context;
 use crate::payload::formats::{ForgeFormat as _, Format, sample, slack};
 
@@ -32,16 +33,27 @@ pub async fn ping(database: &Database, endpoint: &StoredEndpoint) -> Result<Webh
     };
     let push = sample::push(repository, now);
     let subscription = subscription(&session, endpoint.endpoint_id).await?;
+    drop(session);
+
     let rule = Rule::new(&subscription);
     Ok(match Format::parse(&endpoint.format) {
         Some(Format::Native) => {
-            let body = json!({ "event_type": PING_EVENT, "event_id": Uuid::new_v4(), "endpoint": endpoint.name });
-            Webhook::new(PING_EVENT, body.to_string())
+            let body = json!({
+                "event_type": PING_EVENT,
+                "event_id": Uuid::new_v4(),
+                "endpoint": endpoint.name,
+                "message": sample::TEXT,
+            });
+            with_unusual_spacing(Webhook::new(PING_EVENT, body.to_string()))
         }
-        Some(Format::Forge(forge)) => forge.test_request(endpoint, push),
+        Some(Format::Forge(forge)) => {
+            let mut webhook = with_unusual_spacing(forge.test_request(endpoint, push));
+            webhook.headers.extend(latest_site_headers(database, endpoint, forge).await?);
+            webhook
+        }
         Some(Format::Slack) => slack::message(&format!("This is a test of the surehook endpoint {}.", endpoint.name)),
         Some(Format::Template) if is_for_alerts(endpoint) => {
-            rule.render_template(Ok(Context::of_event(ALERT_EVENT, alert::sample(now, Some(now)))))
+            rule.render_template(Ok(Context::of_event(ALERT_EVENT, message::sample(now, Some(now)))))
         }
         Some(Format::Template) => rule.render_template(Ok(Context::of_push(&push))),
         // Resolving an incident that does not exist pages nobody.
@@ -52,14 +64,37 @@ pub async fn ping(database: &Database, endpoint: &StoredEndpoint) -> Result<Webh
     })
 }
 
+/// Adds a space that no JSON encoder writes, after the opening brace.
+///
+/// Real bodies are spelled by `jsonb`, a forge or an application, so a receiver that verifies the signature over
+/// re-encoded JSON rejects some of them. It must reject the test too.
+fn with_unusual_spacing(mut webhook: Webhook) -> Webhook {
+    if let Some(fields) = webhook.body.strip_prefix(b"{") {
+        webhook.body = [b"{ ", fields].concat().into();
+    }
+    webhook
+}
+
+/// The headers by which the endpoint's newest event names its forge. A receiver may choose its secret by them.
+async fn latest_site_headers(
+    database: &Database,
+    endpoint: &StoredEndpoint,
+    forge: ForgeKind,
+) -> Result<SiteHeaders, DatabaseError> {
+    let latest = list_subscribed_events(database, &endpoint.clone().into(), None, 1).await?.pop();
+    let Some(event_id) = latest else { return Ok(SiteHeaders::new()) };
+    let Some(event) = find_event(database, event_id).await? else { return Ok(SiteHeaders::new()) };
+    SiteHeaderCache::default().find(&database.session().await?, forge, &event.aggregate_id).await
+}
+
 /// An alert in the endpoint's format. Needs no database.
-pub fn alert(subscription: &Subscription, bodies: alert::RenderedAlert) -> Webhook {
+pub fn alert(subscription: &Subscription, bodies: message::RenderedAlert) -> Webhook {
     let rule = Rule::new(subscription);
     let fields = serde_json::from_slice(&bodies.native).unwrap_or_default();
     match Format::parse(&subscription.format) {
         Some(Format::Native) => Webhook::new(ALERT_EVENT, bodies.native),
         Some(Format::PagerDuty) => Webhook::new(ALERT_EVENT, bodies.pagerduty),
-        Some(Format::Slack) => slack::alert(&fields),
+        Some(Format::Slack) => slack::message(&message::slack::text(&fields)),
         Some(Format::Template) => rule.render_template(Ok(Context::of_event(ALERT_EVENT, fields))),
         Some(Format::Forge(_)) | None => rule.unsupported(),
     }

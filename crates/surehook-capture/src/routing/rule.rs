@@ -1,6 +1,6 @@
 //! The decision for one endpoint and one event. Pure, and it never fails: an error becomes a dead letter.
 
-use surehook_core::model::alerts::ALERT_EVENT;
+use surehook_core::model::alerts::{ALERT_EVENT, message};
 use surehook_core::model::forges::ForgeKind;
 use surehook_outbox::model::routing::{Decision, Subscription, Webhook};
 
@@ -134,7 +134,7 @@ fn render_slack(source: &Source<'_>) -> Webhook {
     if event.event_type == ALERT_EVENT
         && let Ok(alert) = source.json()
     {
-        return slack::alert(&alert);
+        return slack::message(&message::slack::text(&alert));
     }
     slack::message(&format!("[{}] {}", event.aggregate_id, event.event_type))
 }

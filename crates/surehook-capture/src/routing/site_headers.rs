@@ -29,20 +29,30 @@ impl SiteHeaderCache {
     ) -> Result<(), DatabaseError> {
         let Decision::Send(webhooks) = decision else { return Ok(()) };
         let Some(Format::Forge(kind)) = Format::parse(&subscription.format) else { return Ok(()) };
+        let headers = self.find(client, kind, event.aggregate_id).await?;
+        for webhook in webhooks {
+            webhook.headers.extend(headers.clone());
+        }
+        Ok(())
+    }
+
+    /// The headers for the events of this aggregate, in this format.
+    pub(super) async fn find(
+        &mut self,
+        client: &impl Sql,
+        kind: ForgeKind,
+        aggregate_id: &str,
+    ) -> Result<SiteHeaders, DatabaseError> {
         if !Profile::of(kind).hooks.has_site_headers {
-            return Ok(());
+            return Ok(SiteHeaders::new());
         }
 
         // The aggregate is a repository, or `CONNECTION/NUMBER` while that has no mirror.
-        let id = event.aggregate_id.split_once('/').map_or(event.aggregate_id, |(connection, _)| connection);
-        let Ok(id) = id.parse::<Uuid>() else { return Ok(()) };
+        let id = aggregate_id.split_once('/').map_or(aggregate_id, |(connection, _)| connection);
+        let Ok(id) = id.parse::<Uuid>() else { return Ok(SiteHeaders::new()) };
         if let Entry::Vacant(entry) = self.0.entry((kind, id)) {
             entry.insert(site_headers::find(client, kind, id).await?);
         }
-
-        for webhook in webhooks {
-            webhook.headers.extend(self.0[&(kind, id)].clone());
-        }
-        Ok(())
+        Ok(self.0[&(kind, id)].clone())
     }
 }

@@ -11,3 +11,4 @@ pub mod outline;
 pub mod pushes;
 pub mod repositories;
 pub mod state;
+pub mod wording;

@@ -101,6 +101,7 @@ impl ForgeFormat for ForgeKind {
                 // Some receivers start a build for every listed commit.
                 push.event.commits = Vec::new();
                 push.event.total_commits = 0;
+                push.facts.description = Some(super::sample::TEXT.into());
                 self.render(ForgeEvent::Push, &push)
             }
         }

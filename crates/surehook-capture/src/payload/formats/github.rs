@@ -30,7 +30,7 @@ pub(super) fn ping(endpoint: &StoredEndpoint, push: &Push) -> Webhook {
     let hook_id = endpoint.endpoint_id.as_fields().1;
     let url = format!("{}/hooks/{hook_id}", api_url(push));
     let body = json!({
-        "zen": "This is a test from surehook.",
+        "zen": super::sample::TEXT,
         "hook_id": hook_id,
         "hook": {
             "type": "Repository",

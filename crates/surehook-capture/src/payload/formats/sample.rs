@@ -8,6 +8,9 @@ use super::Push;
 use super::forge::rfc3339;
 use crate::payload::native::EVENT_TYPE;
 
+/// The text of a test. Like a real commit message, it has characters that a receiver can decode or escape wrongly.
+pub(crate) const TEXT: &str = "This is a test from surehook, with é, ✓ & more.";
+
 /// A push to the branch `surehook-test`. Its object ids are zeros, so a receiver finds nothing to build.
 pub(crate) fn push(repository: Option<RepositoryIdentity>, now: Timestamp) -> Push {
     let repository = repository.unwrap_or_else(|| RepositoryIdentity {
@@ -24,7 +27,7 @@ pub(crate) fn push(repository: Option<RepositoryIdentity>, now: Timestamp) -> Pu
         id: zeros.clone(),
         tree_id: zeros.clone(),
         parents: vec![zeros.clone()],
-        message: "This is a test from surehook.\n".into(),
+        message: format!("{TEXT}\n"),
         timestamp: Some(rfc3339(now)),
         author: person.clone(),
         committer: person.clone(),

@@ -9,6 +9,7 @@ mod mirror;
 mod objects;
 mod plan;
 mod poll;
+mod probe;
 mod rebuild;
 mod replay;
 mod room;

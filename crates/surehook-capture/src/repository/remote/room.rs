@@ -1,8 +1,10 @@
 //! Keeps first fetches from filling the disk, which the database may share.
 //!
-//! Suppose that the disk can spare 60 MiB. A repository that the forge lists with 80 MiB waits, and costs no request.
-//! One without a listed size is downloaded until the 60 MiB are gone, and then discarded. It is from then on assumed to
-//! need 120 MiB, so it is not downloaded again until the disk has that much.
+//! Suppose that the disk can spare 60 MiB. A larger repository is downloaded until the 60 MiB are gone, and then
+//! discarded. It is from then on assumed to need 120 MiB, so it is not downloaded again until the disk has that much.
+//!
+//! The size that a forge lists can include LFS files and unreachable objects, which no clone gets. It only decides
+//! which fetches run together, and in which order.
 //!
 //! A wait is a failed poll, and has its retries and its alert.
 
@@ -44,15 +46,17 @@ impl Drop for RoomClaim {
 }
 
 impl Poller {
-    /// Fails if a first fetch does not fit. If it fits only alone, waits for the running ones.
+    /// Fails if a download has shown that a first fetch does not fit. If it fits only alone, waits for the running ones.
     pub(super) async fn claim_room(&self, remote: &Remote, mode: PollMode) -> Result<RoomClaim, PollError> {
-        // An estimate can be too high, so a person's retry ignores it.
+        // The assumed need can be too high, so a person's retry ignores it.
         let is_manual_retry = mode == PollMode::Immediate && remote.failures > 0;
-        let needed = if is_manual_retry { 0 } else { self.estimate(remote).await? };
-        let claim = needed.saturating_add(ESTIMATE_ERROR_BYTES);
+        let assumed = remote.first_fetch.as_ref().and_then(|first| first.needed_bytes).unwrap_or(0);
+        let needed = if is_manual_retry { 0 } else { assumed };
+        let expected = needed.max(self.listed_bytes_that_fit(remote).await?);
+        let claim = expected.saturating_add(ESTIMATE_ERROR_BYTES);
 
         // Retries come in random order.
-        if remote.failures > 0 && !is_manual_retry && self.would_displace_others(remote, needed).await? {
+        if remote.failures > 0 && !is_manual_retry && self.would_displace_others(remote, expected).await? {
             return Err(waiting(remote, SPACE_OF_OTHERS));
         }
 
@@ -113,12 +117,11 @@ impl Poller {
         Ok(spare - needed <= ahead.map_err(PollError::local)?)
     }
 
-    /// In bytes. 0 if nothing is known.
-    async fn estimate(&self, remote: &Remote) -> Result<u64, PollError> {
+    /// 0 if the forge lists no size, or one that does not fit: claiming that would stop all other first fetches.
+    async fn listed_bytes_that_fit(&self, remote: &Remote) -> Result<u64, PollError> {
         let identity = self.identity(remote).await.map_err(PollError::local)?;
-        let listed = identity.and_then(|identity| identity.size_bytes).map(i64::unsigned_abs);
-        let learned = remote.first_fetch.as_ref().and_then(|first| first.needed_bytes);
-        Ok(listed.max(learned).unwrap_or(0))
+        let listed = identity.and_then(|identity| identity.size_bytes).map_or(0, i64::unsigned_abs);
+        Ok(if listed < spare_bytes(&self.storage.root).await? { listed } else { 0 })
     }
 }
 
@@ -150,7 +153,7 @@ fn used_bytes(directory: &Path) -> u64 {
 fn too_large(remote: &Remote, needed_bytes: u64) -> PollError {
     match needed_bytes {
         0 => waiting(remote, "disk space"),
-        bytes => waiting(remote, &format!("about {} of disk space", size_words(bytes))),
+        bytes => waiting(remote, &format!("{} of disk space for its next attempt", size_words(bytes))),
     }
 }
 

@@ -6,6 +6,7 @@
 //! A decision that depends on why something failed compares a code from `problem/cause`, and never a text. The outbox's
 //! `error` and `store/postgres/error_code`, Git's `stderr` and the forges' `api` classify their failures.
 
+pub mod message;
 pub mod problem;
 pub mod runbook;
 

@@ -1,10 +1,13 @@
 //! Renders alerts as native and PagerDuty payloads. Pure.
 
+pub mod slack;
+
 use serde_json::json;
-use surehook_core::model::alerts::problem::page::PageMessage;
-use surehook_core::model::alerts::problem::{AdviceFacts, Cause, Kind};
-use surehook_core::model::alerts::runbook::{self, Severity};
-use surehook_core::model::alerts::{ALERT_EVENT, Alert, AlertKind};
+
+use crate::model::alerts::problem::page::PageMessage;
+use crate::model::alerts::problem::{AdviceFacts, Cause, Kind};
+use crate::model::alerts::runbook::{self, Severity};
+use crate::model::alerts::{ALERT_EVENT, Alert, AlertKind};
 
 /// PagerDuty's limit on a summary.
 const SUMMARY_CHARS_MAX: usize = 1024;
@@ -115,7 +118,7 @@ fn within_size(names: &[String]) -> &[String] {
 }
 
 /// The native payload of a sample alert, for validating and testing templates.
-pub(crate) fn sample(opened_at: jiff::Timestamp, resolved_at: Option<jiff::Timestamp>) -> serde_json::Value {
+pub fn sample(opened_at: jiff::Timestamp, resolved_at: Option<jiff::Timestamp>) -> serde_json::Value {
     let alert = Alert {
         alert_id: uuid::Uuid::nil(),
         kind: AlertKind::DeadLetters.as_str().into(),
