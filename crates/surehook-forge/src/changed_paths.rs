@@ -19,6 +19,12 @@ pub enum ChangeSet<'a> {
     PullRequest(i64),
 }
 
+#[derive(Clone, Debug)]
+struct ChangedFile {
+    paths: Vec<String>,
+    is_removed: bool,
+}
+
 impl Client {
     /// Costs one request. `None` if the forge does not list them all in it.
     pub async fn changed_paths(
@@ -27,12 +33,27 @@ impl Client {
         full_name: &str,
         change: ChangeSet<'_>,
     ) -> Result<Option<Vec<String>>, ForgeError> {
+        let files = self.changed_files(id, full_name, change).await?;
+        Ok(files.map(|files| files.into_iter().flat_map(|file| file.paths).collect()))
+    }
+
+    /// The files that a commit is known to delete. Costs one request.
+    pub async fn removed_paths(&self, id: i64, full_name: &str, sha: &str) -> Result<Vec<String>, ForgeError> {
+        let files = self.changed_files(id, full_name, ChangeSet::Commit(sha)).await?.unwrap_or_default();
+        Ok(files.into_iter().filter(|file| file.is_removed).flat_map(|file| file.paths).collect())
+    }
+
+    async fn changed_files(
+        &self,
+        id: i64,
+        full_name: &str,
+        change: ChangeSet<'_>,
+    ) -> Result<Option<Vec<ChangedFile>>, ForgeError> {
         let Paging { parameter, size } = self.dialect().paging();
         let route = format!("{}?{parameter}={size}", self.dialect().files_route(id, full_name, change));
         let parse = |body: &Value| {
             let files = body.as_array().or(body["files"].as_array())?;
-            let paths = files.iter().flat_map(|file| PATH_FIELDS.map(|name| text(&file[name]))).flatten();
-            Some((files.len() < size).then(|| Vec::from_iter(paths)))
+            Some((files.len() < size).then(|| Vec::from_iter(files.iter().map(changed_file))))
         };
 
         match self.api.get(&route, parse).await {
@@ -44,5 +65,12 @@ impl Client {
             }
             Err(error) => Err(error),
         }
+    }
+}
+
+fn changed_file(fields: &Value) -> ChangedFile {
+    ChangedFile {
+        paths: PATH_FIELDS.iter().filter_map(|name| text(&fields[*name])).collect(),
+        is_removed: fields["status"] == "removed" || fields["deleted_file"] == true,
     }
 }

@@ -25,6 +25,7 @@ mod meter;
 mod outline;
 mod profile;
 mod pull_requests;
+mod pushes;
 mod rate_limit;
 mod shorten;
 #[cfg(test)]
@@ -33,10 +34,12 @@ mod token;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use serde_json::Value;
+use surehook_core::model::builds::sample::ListedWorkflow;
 use surehook_core::model::forges::{
     ForgeError, ForgeKind, ForgeRepository, ForgeSettings, ForgeStatus, ForgeUrl, parse_owner,
 };
@@ -135,6 +138,12 @@ impl Client {
     #[must_use]
     pub fn keeping_reserve(self) -> Self {
         Self { api: Arc::new(self.api.keeping_reserve()), ..self }
+    }
+
+    /// A client whose requests wait for the end of a rate limit that is shorter than this, instead of failing.
+    #[must_use]
+    pub fn with_patience(self, patience: Duration) -> Self {
+        Self { api: Arc::new(self.api.with_patience(patience)), ..self }
     }
 
     /// Drops the shared clients of all other connections.
@@ -237,6 +246,22 @@ impl Client {
     /// Costs one request on a forge whose list of a commit's runs can lag, and none on the others.
     pub async fn latest_runs(&self, full_name: &str) -> Result<LatestRuns, ForgeError> {
         self.dialect().latest_runs(self, full_name).await
+    }
+
+    /// The workflows that are defined in a repository. Costs one request on a forge that can disable them, and is
+    /// empty on the others.
+    pub async fn workflows(&self, full_name: &str) -> Result<Vec<ListedWorkflow>, ForgeError> {
+        self.dialect().workflows(self, full_name).await
+    }
+
+    /// Whether the forge may have deleted the results of a build from this time. Costs up to one request.
+    pub async fn may_have_deleted_results(
+        &self,
+        full_name: &str,
+        built_at: Timestamp,
+        latest: &LatestRuns,
+    ) -> Result<bool, ForgeError> {
+        self.dialect().may_have_deleted_results(self, full_name, built_at, latest).await
     }
 
     /// The build of a pull request from a fork, unless [`Self::results`] has it. It costs no request on a forge that

@@ -11,6 +11,7 @@ use surehook_core::model::forges::{ForgeError, ForgeStatus};
 use surehook_forge::{Client, LatestRuns};
 use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::builds::forge_statuses::{self, ReadStatus};
+use surehook_store::builds::missing;
 use surehook_store::builds::pull_request_changes;
 use surehook_store::builds::status_reads::{self, ForgeSource, ReadPermit};
 use surehook_store::builds::statuses::{CONTEXTS_MAX, NewStatus};
@@ -209,27 +210,30 @@ impl<'a> Reader<'a> {
         Ok(self.done.len() < read_commits)
     }
 
-    /// Whether [`Self::read_latest_runs`] has found a run of this commit.
-    pub(super) fn has_latest_run(&self, repository_id: Uuid, sha: &str) -> bool {
-        self.latest_runs.get(&repository_id).is_some_and(|latest| !latest.ids_of(sha).is_empty())
+    /// What [`Self::read_latest_runs`] has found.
+    pub(super) fn latest_runs(&self, repository_id: Uuid) -> Option<&LatestRuns> {
+        self.latest_runs.get(&repository_id)
     }
 
     /// Ends the expectation of a pull request that is closed or a draft, because the webhook for that may be lost.
-    /// Returns whether it did. A push has no such state.
+    /// Returns whether it did. An open one may have a conflict, which is recorded. A push has no such state.
     pub(super) async fn end_pull_request(&self, source: &ForgeSource, build: &BuildTarget) -> Result<bool, ReadError> {
         let number = number_in(&build.ref_name).filter(|_| build.is_pull_request());
         let Some(number) = number.and_then(|number| number.parse().ok()) else { return Ok(false) };
-        let state = match self.client.pull_request(source.upstream_id, &source.name, number).await {
-            Ok(Some(pull)) => pull.state,
+        let pull = match self.client.pull_request(source.upstream_id, &source.name, number).await {
+            Ok(Some(pull)) => pull,
             // The token may be limited to statuses, and that must not hide a missing build.
             Ok(None) | Err(ForgeError::Rejected(_)) => return Ok(false),
             Err(error) => return Err(error.into()),
         };
+
+        let state = &pull.state;
+        let session = self.database.session().await?;
         if state.is_open && !state.is_draft {
+            missing::record_conflict(&session, build.event_id, pull.has_blocking_conflict()).await?;
             return Ok(false);
         }
         let change = if state.is_open { PullRequestChange::Draft } else { PullRequestChange::Closed };
-        let session = self.database.session().await?;
         pull_request_changes::insert_ending(&session, build.event_id, change, state.updated_at).await?;
         Ok(true)
     }

@@ -68,6 +68,7 @@ async fn unbuilt_heads_are_found_with_and_without_a_mirror() {
         }
         commit(&site, "acme/app", "main", "Built", &["ci/test", "preview"]);
         let lost = commit(&site, "acme/app", "main", "Lost", &["preview"]);
+        site.mock.note_push("acme/app", "main");
         commit(&site, "acme/skipped", "main", "Built", &["ci/test"]);
         let marked = commit(&site, "acme/skipped", "main", "Tidy [skip ci]", &[]);
         site.mock.open_pull("acme/app", &commit(&site, "acme/app", "a", "Built too", &["ci/test"]), HOUR);
@@ -163,9 +164,9 @@ async fn every_unbuilt_default_branch_of_200_repositories_is_named() {
     let paths = requested_paths(&site);
     assert!(paths.len() < 1000, "{}", paths.len());
     assert!(paths[paths.len() - 200..].iter().all(|path| path.contains("/pulls")), "pull requests come last");
-    // Each of the four readers can be refused once, and a public repository is always asked.
+    // Each of the six readers can be refused once, and a public repository is always asked.
     let check_runs = Vec::from_iter(paths.iter().filter(|path| path.contains("/check-runs")));
-    assert!(check_runs.len() <= 5 && check_runs.last().unwrap().contains("app-150"), "{check_runs:?}");
+    assert!(check_runs.len() <= 7 && check_runs.last().unwrap().contains("app-150"), "{check_runs:?}");
 
     site.mock.fail(Fault::Unavailable);
     assert_warns(&check_again(&site, "ci").await, "ended early. To read everything, run: surehook endpoint test ci");

@@ -3,4 +3,5 @@
 mod checks;
 mod forge_runs;
 mod forge_statuses;
+mod old_losses;
 mod old_organizations;

@@ -12,10 +12,10 @@ use surehook_testkit::receiver::MockResponse;
 use super::checks::{HOUR, assert_warns, check, check_again, commit, requested_paths};
 use crate::forges::new_site;
 
-const DAY: SignedDuration = SignedDuration::from_hours(24);
+pub(super) const DAY: SignedDuration = SignedDuration::from_hours(24);
 
 /// Creates a repository whose last push has this age, with a built commit and then these unbuilt ones. Returns its head.
-fn create(site: &ForgeSite, name: &str, age: SignedDuration, unbuilt: &[&str]) -> String {
+pub(super) fn create(site: &ForgeSite, name: &str, age: SignedDuration, unbuilt: &[&str]) -> String {
     site.mock.create(name);
     site.mock.update(name, |repository| repository.activity_at -= age);
     let mut head = commit(site, name, "main", "Built", &["ci"]);
@@ -30,7 +30,7 @@ async fn check_usual(site: &ForgeSite) -> Value {
 }
 
 /// The findings, as `NAME` or `NAME#NUMBER`.
-fn named(report: &Value) -> Vec<String> {
+pub(super) fn named(report: &Value) -> Vec<String> {
     let describe = |head: &Value| {
         let number = head["pull_request"].as_i64().map(|number| format!("#{number}")).unwrap_or_default();
         head["repository"].as_str().unwrap().replace("acme/", "") + &number
@@ -38,7 +38,7 @@ fn named(report: &Value) -> Vec<String> {
     report["findings"]["unbuilt"].as_array().unwrap().iter().map(describe).collect()
 }
 
-fn summary(report: &Value) -> String {
+pub(super) fn summary(report: &Value) -> String {
     serde_json::from_value::<BuildCheck>(report.clone()).unwrap().summary()
 }
 
@@ -61,6 +61,7 @@ async fn archived_and_dormant_repositories_cost_no_request() {
         let report = check_usual(&site).await;
         assert_eq!(named(&report), ["active", "proposed"], "{report}");
         assert!(summary(&report).contains("of 2 repositories.\nLeft out 1 archived repository, and 1 without"));
+        assert!(summary(&report).contains("alert only if the forge has not deleted their earlier builds"));
         assert_eq!(cost(), 0);
 
         // Without the search, a dormant one costs the list of its pull requests.

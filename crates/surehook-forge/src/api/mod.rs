@@ -22,7 +22,7 @@ use surehook_core::model::forges::{ForgeError, ForgeSettings};
 use surehook_outbox::internal::ApiClient;
 
 use self::installation::{Installation, permission_error};
-use self::response::{Content, date_of, reason, request_failed, status_error};
+use self::response::{Content, date_of, next_query, reason, request_failed, status_error};
 use self::visibility::CheckRunAccess;
 pub(super) use self::visibility::if_visible;
 use super::cache::{Cache, approximate_bytes};
@@ -39,6 +39,8 @@ const PAGES_MAX: usize = 500;
 const LIST_BYTES_MAX: usize = 48 * 1024 * 1024;
 /// The most items that [`Api::newest`] returns.
 const NEWEST_MAX: usize = 1000;
+/// How often one request waits for a rate limit. The refusals of other requests can extend a limit.
+const RATE_LIMIT_WAITS_MAX: usize = 3;
 
 /// The query parameter that sets the size of a page, and the size to request.
 #[derive(Clone, Copy)]
@@ -106,6 +108,8 @@ pub(super) struct Api {
     state: Arc<Mutex<State>>,
     meter: Option<Arc<dyn Meter>>,
     keeps_reserve: bool,
+    /// A request waits for a rate limit that is shorter than this.
+    patience: Duration,
 }
 
 #[derive(Default)]
@@ -138,6 +142,7 @@ impl Api {
             state: Arc::new(Mutex::new(State { version, ..State::default() })),
             meter: None,
             keeps_reserve: false,
+            patience: Duration::ZERO,
         }
     }
 
@@ -149,6 +154,11 @@ impl Api {
     /// Shares everything with `self`.
     pub(super) fn keeping_reserve(&self) -> Self {
         Self { keeps_reserve: true, ..self.clone() }
+    }
+
+    /// Shares everything with `self`.
+    pub(super) fn with_patience(&self, patience: Duration) -> Self {
+        Self { patience, ..self.clone() }
     }
 
     pub(super) fn clock(&self) -> Option<Timestamp> {
@@ -340,8 +350,19 @@ impl Api {
         text_bytes_max: usize,
     ) -> Result<Response<Content>, ForgeError> {
         let call = Call { method: &method, route, etag, text_bytes_max };
-        let response = self.exchange(call).await?;
-        self.check(call, response).await
+        let mut waits = 0;
+        loop {
+            let checked = match self.exchange(call).await {
+                Ok(response) => self.check(call, response).await,
+                Err(error) => Err(error),
+            };
+            let wait = match checked {
+                Err(ForgeError::RateLimited(wait)) if wait < self.patience && waits < RATE_LIMIT_WAITS_MAX => wait,
+                checked => return checked,
+            };
+            tokio::time::sleep(wait + Duration::from_secs(1)).await;
+            waits += 1;
+        }
     }
 
     /// Returns a response with any status.
@@ -468,12 +489,4 @@ fn path_of(route: &str) -> &str {
 
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
-}
-
-fn next_query(headers: &HeaderMap) -> Option<String> {
-    let values = headers.get_all(header::LINK).into_iter().filter_map(|value| value.to_str().ok());
-    let mut links = values.flat_map(|value| value.split('<')).filter_map(|link| link.split_once('>'));
-    let next = links.find(|(_, parameters)| parameters.replace('"', "").contains("rel=next"));
-    let query = next.map(|(url, _)| url.split_once('?').map_or("", |(_, query)| query).to_owned());
-    query.or_else(|| text(headers, "x-next-page").filter(|page| !page.is_empty()).map(|page| format!("page={page}")))
 }

@@ -1,6 +1,6 @@
 //! Reads the body of a response within its limits, and explains a failed request.
 
-use http::{HeaderMap, Response};
+use http::{HeaderMap, Response, header};
 use jiff::Timestamp;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
@@ -57,7 +57,14 @@ impl Content {
 pub(super) fn status_error(status: u16, failure: String, credential: &Credential) -> ForgeError {
     let explained = |text: &str, cause| Message::from(text).then(Part::Evidence(failure.clone())).because(cause);
     let is_app = credential.app_id().is_some();
+    let says = |words: &str| failure.to_lowercase().contains(words);
     ForgeError::Rejected(match status {
+        403 if says("ip allow list") => {
+            explained("the organization's IP allow list lacks this machine's address", Cause::Http(status))
+        }
+        403 if says("access blocked") || says("has been blocked") => {
+            explained("the forge has blocked access", Cause::Http(status))
+        }
         401 if is_app => explained("the forge rejected the app; check its installation", Cause::CredentialsRejected),
         403 if is_app => explained(
             "the forge refused the app; check its permissions and the organization's IP allow list",
@@ -97,4 +104,12 @@ pub(super) fn reason(response: &Response<Content>) -> String {
 
 pub(super) fn date_of(headers: &HeaderMap) -> Option<Timestamp> {
     jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text(headers, "date")?).ok()
+}
+
+pub(super) fn next_query(headers: &HeaderMap) -> Option<String> {
+    let values = headers.get_all(header::LINK).into_iter().filter_map(|value| value.to_str().ok());
+    let mut links = values.flat_map(|value| value.split('<')).filter_map(|link| link.split_once('>'));
+    let next = links.find(|(_, parameters)| parameters.replace('"', "").contains("rel=next"));
+    let query = next.map(|(url, _)| url.split_once('?').map_or("", |(_, query)| query).to_owned());
+    query.or_else(|| text(headers, "x-next-page").filter(|page| !page.is_empty()).map(|page| format!("page={page}")))
 }

@@ -8,8 +8,10 @@ pub(crate) mod runs;
 use std::pin::Pin;
 
 use http::HeaderMap;
+use jiff::Timestamp;
 use serde_json::Value;
 use surehook_core::model::builds::pull_request::PullRequestEvent;
+use surehook_core::model::builds::sample::ListedWorkflow;
 use surehook_core::model::forges::comparison::PullAction;
 use surehook_core::model::forges::{ForgeError, ForgeRepository, ForgeStatus, ForgeUrl};
 
@@ -50,6 +52,8 @@ pub(crate) trait Dialect: HookDialect + PullDialect + Sync {
     fn statuses_route(&self, id: i64, full_name: &str, sha: &str) -> String;
     /// Lists the history of an escaped branch or commit, newest first. It has a query.
     fn commits_route(&self, id: i64, full_name: &str, start: &str) -> String;
+    /// Lists the pushes to an escaped branch, newest first, and possibly other activity. It has a query.
+    fn pushes_route(&self, id: i64, full_name: &str, branch: &str) -> String;
     /// Lists the changed files. It has no query.
     fn files_route(&self, id: i64, full_name: &str, change: ChangeSet<'_>) -> String;
     /// `None` if a required field is missing or invalid.
@@ -70,6 +74,22 @@ pub(crate) trait Dialect: HookDialect + PullDialect + Sync {
     /// See [`Client::latest_runs`].
     fn latest_runs<'a>(&self, _client: &'a Client, _full_name: &'a str) -> ReadFuture<'a, LatestRuns> {
         Box::pin(std::future::ready(Ok(LatestRuns::default())))
+    }
+
+    /// See [`Client::workflows`].
+    fn workflows<'a>(&self, _client: &'a Client, _full_name: &'a str) -> ReadFuture<'a, Vec<ListedWorkflow>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+
+    /// See [`Client::may_have_deleted_results`].
+    fn may_have_deleted_results<'a>(
+        &self,
+        _client: &'a Client,
+        _full_name: &'a str,
+        _built_at: Timestamp,
+        _latest: &'a LatestRuns,
+    ) -> ReadFuture<'a, bool> {
+        Box::pin(std::future::ready(Ok(false)))
     }
 
     /// See [`Client::fork_build`].

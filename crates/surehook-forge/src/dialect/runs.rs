@@ -10,6 +10,7 @@ pub struct LatestRuns(pub(crate) Vec<LatestRun>);
 pub(crate) struct LatestRun {
     pub(crate) id: i64,
     pub(crate) sha: String,
+    pub(crate) is_for_push: bool,
     /// Those of the forge's fields that its dialect reads.
     pub(crate) fields: Value,
 }
@@ -18,6 +19,11 @@ impl LatestRuns {
     /// The ids of a commit's runs, as in `StatusOrigin::run_id`.
     pub fn ids_of(&self, sha: &str) -> Vec<i64> {
         self.of_commit(sha).map(|run| run.id).collect()
+    }
+
+    /// Whether a push of the commit has started one of them.
+    pub fn has_push_of(&self, sha: &str) -> bool {
+        self.of_commit(sha).any(|run| run.is_for_push)
     }
 
     pub(crate) fn of_commit(&self, sha: &str) -> impl Iterator<Item = &LatestRun> {

@@ -65,6 +65,10 @@ impl Dialect for Gitea {
         format!("/repos/{full_name}/commits?sha={start}&stat=false&verification=false&files=false")
     }
 
+    fn pushes_route(&self, _id: i64, full_name: &str, _branch: &str) -> String {
+        format!("/repos/{full_name}/activities/feeds?page=1")
+    }
+
     fn files_route(&self, _id: i64, full_name: &str, change: ChangeSet<'_>) -> String {
         match change {
             ChangeSet::Commit(sha) => format!("/repos/{full_name}/git/commits/{sha}"),

@@ -5,9 +5,12 @@ pub(crate) mod hooks;
 pub(crate) mod pull_requests;
 mod runs;
 mod start_failures;
+mod workflows;
 
+use jiff::Timestamp;
 use serde::Deserialize as _;
 use serde_json::Value;
+use surehook_core::model::builds::sample::ListedWorkflow;
 use surehook_core::model::builds::status::StatusOrigin;
 use surehook_core::model::forges::{
     DeliveryPage, ForgeError, ForgeRepository, ForgeStatus, ForgeUrl, Hook, HookDelivery,
@@ -86,6 +89,10 @@ impl Dialect for Github {
         format!("/repos/{full_name}/commits?sha={start}")
     }
 
+    fn pushes_route(&self, _id: i64, full_name: &str, branch: &str) -> String {
+        format!("/repos/{full_name}/activity?ref=refs%2Fheads%2F{branch}")
+    }
+
     fn files_route(&self, _id: i64, full_name: &str, change: ChangeSet<'_>) -> String {
         match change {
             ChangeSet::Commit(sha) => format!("/repos/{full_name}/commits/{sha}"),
@@ -111,6 +118,20 @@ impl Dialect for Github {
         Box::pin(runs::latest(client, full_name))
     }
 
+    fn workflows<'a>(&self, client: &'a Client, full_name: &'a str) -> ReadFuture<'a, Vec<ListedWorkflow>> {
+        Box::pin(workflows::list(client, full_name))
+    }
+
+    fn may_have_deleted_results<'a>(
+        &self,
+        client: &'a Client,
+        full_name: &'a str,
+        built_at: Timestamp,
+        latest: &'a LatestRuns,
+    ) -> ReadFuture<'a, bool> {
+        Box::pin(workflows::may_have_deleted_results(client, full_name, built_at, latest))
+    }
+
     fn status(&self, fields: &Value) -> Option<ForgeStatus> {
         Some(ForgeStatus {
             id: fields["id"].as_i64().unwrap_or_default(),
@@ -134,7 +155,7 @@ impl Client {
         let Some(app_id) = self.api.credential.app_id() else { return self.organization_hook(marker).await };
         if let Some(url) = self.app_hook_url().await?.filter(|url| url.contains(marker)) {
             // GitHub gives it no id and no state. It is as old as the app, so it may have had another URL before.
-            return Ok(Some(Hook { id: -app_id, url, is_active: true, created_at: Some(jiff::Timestamp::UNIX_EPOCH) }));
+            return Ok(Some(Hook { id: -app_id, url, is_active: true, created_at: Some(Timestamp::UNIX_EPOCH) }));
         }
         match self.organization_hook(marker).await {
             Err(ForgeError::NotFound(_) | ForgeError::Rejected(_)) => Err(ForgeError::Rejected(

@@ -94,7 +94,8 @@ fn latest_run(fields: &Value) -> Option<LatestRun> {
     for name in ["repository", "head_repository"] {
         kept[name] = json!({ "id": fields[name]["id"] });
     }
-    Some(LatestRun { id: fields["id"].as_i64()?, sha: line(&fields["head_sha"])?, fields: kept })
+    let is_for_push = fields["event"].as_str().and_then(trigger) == Some(Trigger::Push);
+    Some(LatestRun { id: fields["id"].as_i64()?, sha: line(&fields["head_sha"])?, is_for_push, fields: kept })
 }
 
 impl WorkflowRun {

@@ -70,6 +70,10 @@ impl Dialect for Gitlab {
         format!("/projects/{id}/repository/commits?ref_name={start}&first_parent=true")
     }
 
+    fn pushes_route(&self, id: i64, _full_name: &str, _branch: &str) -> String {
+        format!("/projects/{id}/events?action=pushed")
+    }
+
     fn files_route(&self, id: i64, _full_name: &str, change: ChangeSet<'_>) -> String {
         match change {
             ChangeSet::Commit(sha) => format!("/projects/{id}/repository/commits/{sha}/diff"),

@@ -4,8 +4,9 @@
 
 use std::time::Duration;
 
+use jiff::SignedDuration;
 use serde_json::{Value, json};
-use surehook_testkit::forge::{Dialect, MockForge, TOKEN, TokenKind};
+use surehook_testkit::forge::{Dialect, MockForge, Run, RunOutcome, TOKEN, TokenKind};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
@@ -26,7 +27,7 @@ async fn run(forge: &MockForge, command: &[&str]) -> Value {
         ["fork", source, name] => return json!(forge.fork(source, name)),
         ["commit", name, branch] => return json!(forge.commit(name, branch)),
         ["branch", name, branch] => return json!(forge.git(name, ["branch", branch, "main"])),
-        ["pull", name, head] => return json!(forge.open_pull(name, head, jiff::SignedDuration::ZERO)),
+        ["pull", name, head] => return json!(forge.open_pull(name, head, SignedDuration::ZERO)),
         ["pull", name, head, age] => {
             return json!(forge.open_pull(name, head, seconds(age).try_into().expect("a short duration")));
         }
@@ -46,6 +47,14 @@ async fn run(forge: &MockForge, command: &[&str]) -> Value {
         ["pack-delay", name, delay] => forge.update(name, |repository| repository.pack_delay = Some(seconds(delay))),
         ["status", name, sha, context, state] => forge.add_status(name, sha, context, state),
         ["check-run", name, sha, run, conclusion] => forge.set_check_run(name, sha, run, Some(conclusion)),
+        ["run", name, sha, workflow, event, branch, outcome] => {
+            let outcome = if outcome == "queued" { RunOutcome::Queued } else { RunOutcome::Passed };
+            forge.add_run(name, sha, Run { workflow, event, branch }, outcome);
+        }
+        ["workflow", name, workflow, state] => forge.update(name, |repository| {
+            repository.workflows.insert(workflow.into(), state.into());
+        }),
+        ["clock-behind", time] => forge.set_clock_offset(-SignedDuration::from_secs(time.parse().expect("seconds"))),
         ["token-kind", "classic"] => forge.set_token_kind(TokenKind::Classic),
         ["token-kind", "fine-grained"] => forge.set_token_kind(TokenKind::FineGrained),
         ["latency", ms] => forge.set_api_latency(Duration::from_millis(ms.parse().expect("milliseconds"))),

@@ -159,6 +159,7 @@ pub(super) fn metered(state: &mut State, call: &Call<'_>, dispatch: impl FnOnce(
             reply.headers.push(("ETag", etag));
         }
         state.counts.charged += usize::from(reply.code != 304);
+        state.end_burst();
         if reply.code != 304 || state.dialect == Gitlab {
             state.allowance.0 -= 1;
         }
@@ -217,6 +218,12 @@ pub(super) fn dispatch(shared: &Arc<Mutex<State>>, state: &State, call: &Call<'_
         (Github, "GET", &["repos", owner, name, "actions", "runs", ref rest @ ..]) => {
             workflow_runs(state, call, by_name(owner, name)?, rest)?
         }
+        (Github, "GET", &["repos", owner, name, "actions", "workflows"]) => {
+            Reply::ok(runs::workflows(by_name(owner, name)?))
+        }
+        (Github, "GET", &["repos", owner, name, "activity"])
+        | (Gitea, "GET", &["repos", owner, name, "activities", "feeds"]) => pushes(state, call, by_name(owner, name)?),
+        (Gitlab, "GET", &["projects", id, "events"]) => pushes(state, call, by_id(id)?),
         (Gitlab, "GET", &["projects", id, "pipelines", ref rest @ ..]) => pipelines(state, call, by_id(id)?, rest)?,
         (Github, "GET", &["orgs", org, "hooks"]) if is_organization(state, org) => {
             page(state, call, Vec::from_iter(&state.hook), |(url, _)| bodies::hook(state, org, url))
@@ -238,6 +245,9 @@ fn workflow_runs(state: &State, call: &Call<'_>, repository: &Repository, segmen
         [] => {
             let mut found = runs::workflow_runs(state, repository, call.parameter("head_sha"));
             found.retain(|run| call.parameter("event").is_none_or(|event| run["event"] == event));
+            if let Some(until) = call.parameter("created").and_then(|filter| filter.strip_prefix("%3C%3D")) {
+                found.retain(|run| run["created_at"].as_str() <= Some(until.replace("%3A", ":").as_str()));
+            }
             ("workflow_runs", found)
         }
         [id, "jobs"] => {
@@ -274,6 +284,14 @@ fn pipelines(state: &State, call: &Call<'_>, repository: &Repository, segments: 
     }
 }
 
+/// Only GitHub has a filter for the branch.
+fn pushes(state: &State, call: &Call<'_>, repository: &Repository) -> Reply {
+    let selected = call.parameter("ref").map(|name| name.replace("%2F", "/"));
+    let mut found = Vec::from_iter(repository.pushes.iter().rev());
+    found.retain(|(branch, _)| selected.as_ref().is_none_or(|name| *name == format!("refs/heads/{branch}")));
+    page(state, call, found, |push| bodies::activity(state, push))
+}
+
 fn commits(state: &State, call: &Call<'_>, repository: &Repository) -> Option<Reply> {
     let start = call.parameter(if state.dialect == Gitlab { "ref_name" } else { "sha" })?;
     let log =
@@ -298,10 +316,13 @@ json!({ "sha": id, "parents": parents, "commit": commit })
 
 /// The files that a commit changes. A pull request of the mock has only one commit.
 fn files(state: &State, call: &Call<'_>, repository: &Repository, sha: &str) -> Reply {
-    let paths =
-        repositories::git(&repository.path, ["log", "-1", "--ignore-missing", "--format=", "--name-only", sha, "--"]);
-    let field = if state.dialect == Gitlab { "new_path" } else { "filename" };
-    page(state, call, Vec::from_iter(paths.lines()), |path| json!({ field: path }))
+    let log = ["log", "-1", "--ignore-missing", "--format=", "--name-status", "--no-renames", sha, "--"];
+    let changes = repositories::git(&repository.path, log);
+    let changes = Vec::from_iter(changes.lines().filter_map(|line| line.split_once('\t')));
+    page(state, call, changes, |(letter, path)| match state.dialect {
+        Github | Gitea => json!({ "filename": path, "status": if *letter == "D" { "removed" } else { "modified" } }),
+        Gitlab => json!({ "new_path": path, "deleted_file": *letter == "D" }),
+    })
 }
 
 fn pull_requests(state: &State, call: &Call<'_>, segments: &[&str]) -> Option<Reply> {

@@ -1,5 +1,6 @@
 //! The JSON of each dialect. GitHub's has every field that its OpenAPI description requires.
 
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::Dialect::{Gitea, Github, Gitlab};
@@ -116,6 +117,16 @@ pub(super) fn report(forge: &State, report: &Report) -> Value {
                 json!({ "status": state, "name": context, "author": { "username": "ci" }, "finished_at": finished_at }),
             )
         }
+    }
+}
+
+/// A push in the list of a repository's activity.
+pub(super) fn activity(state: &State, (branch, at): &(String, Timestamp)) -> Value {
+    let (ref_name, time) = (format!("refs/heads/{branch}"), at.to_string());
+    match state.dialect {
+        Github => json!({ "activity_type": "push", "ref": ref_name, "timestamp": time }),
+        Gitea => json!({ "op_type": "commit_repo", "ref_name": ref_name, "created": time }),
+        Gitlab => json!({ "push_data": { "ref_type": "branch", "ref": branch }, "created_at": time }),
     }
 }
 

@@ -30,6 +30,11 @@ impl MockForge {
         self.state.lock().searches_throttled_until = Instant::now() + duration;
     }
 
+    /// Allows this many requests to the API, refuses the next ones for a second, and so on.
+    pub fn throttle_after_every(&self, requests: usize) {
+        self.state.lock().burst_max = Some(requests);
+    }
+
     /// Omits `Retry-After` from the secondary limits, as GitHub sometimes does.
     pub fn omit_retry_after(&self) {
         self.state.lock().sends_retry_after = false;
@@ -51,6 +56,13 @@ impl State {
     pub(super) fn throttle_end(&self, path: &str) -> Instant {
         let is_search = path.starts_with("/api/v3/search/");
         if is_search { self.throttled_until.max(self.searches_throttled_until) } else { self.throttled_until }
+    }
+
+    /// Starts a secondary limit if the request that was just charged has ended a burst.
+    pub(super) fn end_burst(&mut self) {
+        if self.burst_max.is_some_and(|requests| (self.counts.api - self.counts.refused).is_multiple_of(requests)) {
+            self.throttled_until = Instant::now() + Duration::from_secs(1);
+        }
     }
 
     /// Starts a new hour if the previous one has ended.

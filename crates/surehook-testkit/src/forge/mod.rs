@@ -122,6 +122,7 @@ struct State {
     /// The requests that remain, and when the allowance is renewed.
     allowance: (u32, Instant),
     throttled_until: Instant,
+    burst_max: Option<usize>,
     sends_retry_after: bool,
     searches_throttled_until: Instant,
     /// The starts of those in the last minute.
@@ -182,6 +183,7 @@ impl MockForge {
             recovered: CancellationToken::new(),
             allowance: (HOURLY_ALLOWANCE, Instant::now() + Duration::from_secs(3600)),
             throttled_until: Instant::now(),
+            burst_max: None,
             sends_retry_after: true,
             searches_throttled_until: Instant::now(),
             git_operations: Vec::new(),
@@ -244,8 +246,16 @@ impl MockForge {
     pub fn commit(&self, full_name: &str, branch: &str) -> String {
         let number = self.state.lock().next_id();
         let commit = repositories::commit(&self.path(full_name), branch, number);
-        self.state.lock().note_activity(full_name);
+        self.note_push(full_name, branch);
         commit
+    }
+
+    /// Shows a push to a branch in the listing, and in the repository's list of activity.
+    pub fn note_push(&self, full_name: &str, branch: &str) {
+        let mut state = self.state.lock();
+        let now = state.now();
+        state.note_activity(full_name);
+        state.named(full_name).pushes.push((branch.to_owned(), now));
     }
 
     /// The repository as the API returns it, for the body of a hook.

@@ -1,6 +1,7 @@
 //! The mock's repositories, their statuses, and Git over HTTP.
 #![expect(clippy::disallowed_methods, reason = "it starts git")]
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::io::{Seek as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -52,6 +53,10 @@ pub struct Repository {
     pub clone_url: Option<String>,
     /// Its workflow runs on GitHub, or its pipelines on GitLab, as the API lists them.
     pub runs: Vec<Value>,
+    /// The state of each workflow on GitHub, by its name.
+    pub workflows: BTreeMap<String, String>,
+    /// The branch and the time of each push that its list of activity shows, oldest first.
+    pub pushes: Vec<(String, Timestamp)>,
     pub(super) path: PathBuf,
     pub(super) reports: Vec<Report>,
     pub(super) pulls: Vec<PullRequest>,
@@ -99,6 +104,8 @@ impl State {
             is_marked_for_deletion: false,
             clone_url: None,
             runs: Vec::new(),
+            workflows: BTreeMap::new(),
+            pushes: Vec::new(),
             path,
             reports: Vec::new(),
             pulls: Vec::new(),

@@ -55,7 +55,8 @@ impl MockForge {
         let Run { workflow, event, branch } = run;
         let fields = match dialect {
             Github => {
-                let path = format!(".github/workflows/{}.yml", workflow.to_lowercase().replace(' ', "-"));
+                let path = workflow_path(workflow);
+                repository.workflows.entry(workflow.to_owned()).or_insert_with(|| "active".to_owned());
                 let earlier = repository.runs.iter().find(|run| run["path"] == path.as_str());
                 json!({
                     "workflow_id": earlier.map_or(json!(id), |run| run["workflow_id"].clone()), "path": path,
@@ -183,6 +184,18 @@ pub(super) fn workflow_runs(state: &State, repository: &Repository, sha: Option<
         runs.retain(|run| run["head_sha"] == sha && is_indexed(run));
     }
     runs
+}
+
+/// The body of GitHub's list of workflows.
+pub(super) fn workflows(repository: &Repository) -> Value {
+    let describe =
+        |(name, state): (&String, &String)| json!({ "name": name, "path": workflow_path(name), "state": state });
+    let listed = Vec::from_iter(repository.workflows.iter().map(describe));
+    json!({ "total_count": listed.len(), "workflows": listed })
+}
+
+fn workflow_path(name: &str) -> String {
+    format!(".github/workflows/{}.yml", name.to_lowercase().replace(' ', "-"))
 }
 
 pub(super) fn find<'a>(repository: &'a Repository, id: &str) -> Option<&'a Value> {

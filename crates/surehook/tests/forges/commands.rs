@@ -117,7 +117,9 @@ async fn the_report_precedes_the_fetches_and_a_check_without_one_fails() {
     let mut command = site.command("forge add acme {forge} --org acme --check-builds");
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    assert!(lines.next().unwrap().unwrap().starts_with("Checked "), "the findings come first");
     assert!(lines.any(|line| line.unwrap().starts_with("no CI")));
+    assert!(lines.any(|line| line.unwrap().contains("Secret:")));
     assert_eq!(site.run("forge show acme")["pending"], 1);
 
     site.mock.recover();

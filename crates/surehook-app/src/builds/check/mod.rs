@@ -19,6 +19,7 @@ use surehook_core::model::builds::sample::SampleFindings;
 use surehook_core::model::endpoints::filter::BuildRules;
 use surehook_core::model::forges::DORMANT_AFTER;
 use surehook_core::model::message::Warning;
+use surehook_forge::Client;
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints::{SendMode, build_deadlines};
 use surehook_store::builds::samples::{self, SampledRepository};
@@ -28,7 +29,7 @@ use uuid::Uuid;
 
 use self::sampler::{Gap, RepositoryReading};
 use super::expected_pull_requests;
-use super::reader::DatabaseClock;
+use super::reader::{DatabaseClock, ReadError, client_of};
 use crate::{App, AppError, endpoints, time};
 
 const BRIEF_TIME_MAX: Duration = Duration::from_secs(8);
@@ -36,7 +37,7 @@ const BRIEF_REPOSITORIES_MAX: i64 = 1000;
 /// The command line waits ten minutes for a response.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(9 * 60);
 /// A rate limit for a minute is awaited, but not one for an hour.
-const RATE_LIMIT_WAIT_MAX: Duration = Duration::from_secs(120);
+const RATE_LIMIT_WAIT_MAX: Duration = Duration::from_secs(121);
 
 /// How far a check reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +84,9 @@ pub struct BuildCheck {
     pub has_failed: bool,
     /// No head is then listed as unbuilt, because a head does not show which files its push has changed.
     pub has_path_filter: bool,
+    /// The endpoint expects only usual builds, so a repository without a stored build opens no alert.
+    #[serde(default)]
+    pub expects_only_usual: bool,
     pub findings: SampleFindings,
     /// What is wrong or could not be read, and what to do.
     #[schema(value_type = Vec<String>)]
@@ -95,8 +99,10 @@ struct CheckRun<'a> {
     endpoint_id: Uuid,
     clock: DatabaseClock,
     glob: ContextGlob,
+    glob_text: &'a str,
     rules: BuildRules,
     within: SignedDuration,
+    result_within: Option<SignedDuration>,
     expects_only_usual: bool,
     /// The alert ignores bots, and previews beside a CI server.
     chooses_contexts: bool,
@@ -135,8 +141,10 @@ pub async fn check_to_extent(
         endpoint_id: endpoint.endpoint_id,
         clock: DatabaseClock { started: Instant::now(), as_of: time::now(app).await? },
         glob,
+        glob_text: &deadline.context,
         rules: BuildRules { is_in_scope: true, filter, pull_requests: expected_pull_requests(&deadline) },
         within: SignedDuration::from_secs(deadline.within_s.into()),
+        result_within: deadline.result_within_s.map(|seconds| SignedDuration::from_secs(seconds.into())),
         expects_only_usual: deadline.expects_only_usual,
         chooses_contexts: deadline.expects_only_usual && deadline.context == "*",
         honors_skip_markers,
@@ -157,6 +165,7 @@ pub async fn check_to_extent(
         archived_repositories: selection.archived,
         dormant_repositories: selection.dormant,
         has_path_filter: !run.rules.filter.paths.is_empty(),
+        expects_only_usual: run.expects_only_usual,
         ..BuildCheck::default()
     };
     check.add_readings(&run, readings);
@@ -217,10 +226,10 @@ impl CheckRun<'_> {
         repository.connection_id.is_some() && repository.active_at.is_some_and(|at| at < self.active_since())
     }
 
-    /// The time until it may try again. `None` if it does not wait for a limit of this length.
-    fn wait_for_rate_limit(&self, length: Duration) -> Option<Duration> {
-        let is_awaited = self.extent != CheckExtent::Brief && length <= RATE_LIMIT_WAIT_MAX;
-        is_awaited.then(|| length + Duration::from_secs(1))
+    /// Unless the check is brief, each request waits for the end of a short rate limit.
+    async fn client_of(&self, connection_id: Uuid) -> Result<Client, ReadError> {
+        let patience = if self.extent == CheckExtent::Brief { Duration::ZERO } else { RATE_LIMIT_WAIT_MAX };
+        Ok(client_of(self.database, connection_id).await?.keeping_reserve().with_patience(patience))
     }
 
     /// `None` once its time is over.

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::try_join_all;
 use surehook_core::model::alerts::problem::Cause;
-use surehook_core::model::forges::ForgeError;
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::admission;
 use surehook_store::builds::samples::SampledRepository;
@@ -15,15 +14,13 @@ use super::sampler::{self, Gap, RepositoryReading};
 use super::selection::Selection;
 use super::{CheckExtent, CheckProgress, CheckRun};
 
-/// For one check. At 0.3 s for a request, this stays below the 900 requests a minute that GitHub allows.
-const READERS_MAX: usize = 4;
+/// For one check. At 0.3 s for a request, each route stays below the 900 requests a minute that GitHub allows.
+const READERS_MAX: usize = 6;
 /// After this many repositories in a row have failed, the forge is assumed to be unavailable.
 const FAILURES_MAX: usize = 8;
-/// How often one read waits for a rate limit. The refusals of the other readers can extend a limit.
-const RATE_LIMIT_WAITS_MAX: usize = 3;
 
 /// Limits the repositories that all checks of this process read at once.
-static ALL_READERS: Semaphore = Semaphore::const_new(6);
+static ALL_READERS: Semaphore = Semaphore::const_new(8);
 
 struct Passes<'a> {
     run: &'a CheckRun<'a>,
@@ -81,7 +78,7 @@ impl Passes<'_> {
         }
         let Ok(_permit) = self.readers.acquire().await else { return Ok(()) };
         let Some(remaining) = self.run.remaining_time() else { return Ok(()) };
-        let read = admission::transient(self.read_patiently(repository, reading.as_ref()));
+        let read = admission::transient(self.read(repository, reading.as_ref()));
         if let Ok(next) = tokio::time::timeout(remaining, read).await {
             let next = next?;
             self.end_after_failures(next.gap.as_ref());
@@ -90,35 +87,17 @@ impl Passes<'_> {
         Ok(())
     }
 
-    /// A complete check waits for the request budget, and for the end of a short rate limit.
-    async fn read_patiently(
-        &self,
-        repository: &SampledRepository,
-        earlier: Option<&RepositoryReading>,
-    ) -> Result<RepositoryReading, DatabaseError> {
-        let Some(connection_id) = repository.connection_id.filter(|_| self.run.extent != CheckExtent::Brief) else {
-            return self.read(repository, earlier).await;
-        };
-        let account = budgets::find(&self.run.database.session().await?, connection_id).await?;
-        if let Some(account) = account {
-            tokio::time::sleep(account.backlog.build_check_wait()).await;
-        }
-
-        let mut reading = self.read(repository, earlier).await?;
-        for _ in 0..RATE_LIMIT_WAITS_MAX {
-            let Some(Gap::Failed(ForgeError::RateLimited(wait))) = reading.gap else { break };
-            let Some(wait) = self.run.wait_for_rate_limit(wait) else { break };
-            tokio::time::sleep(wait).await;
-            reading = self.read(repository, earlier).await?;
-        }
-        Ok(reading)
-    }
-
+    /// A complete check first waits for the request budget.
     async fn read(
         &self,
         repository: &SampledRepository,
         earlier: Option<&RepositoryReading>,
     ) -> Result<RepositoryReading, DatabaseError> {
+        if let Some(connection_id) = repository.connection_id.filter(|_| self.run.extent != CheckExtent::Brief) {
+            let account = budgets::find(&self.run.database.session().await?, connection_id).await?;
+            tokio::time::sleep(account.map(|account| account.backlog.build_check_wait()).unwrap_or_default()).await;
+        }
+
         let _permit = ALL_READERS.acquire().await;
         Box::pin(sampler::read(self.run, repository, earlier)).await
     }

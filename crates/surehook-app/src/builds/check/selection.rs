@@ -5,14 +5,13 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
-use surehook_core::model::forges::ForgeError;
 use surehook_forge::ListedPull;
 use surehook_outbox::DatabaseError;
 use surehook_store::builds::samples::SampledRepository;
 use uuid::Uuid;
 
 use super::CheckRun;
-use crate::builds::reader::{ReadError, client_of};
+use crate::builds::reader::ReadError;
 
 /// The repositories in an endpoint's scopes, by what a check does with them.
 #[derive(Default)]
@@ -66,16 +65,7 @@ async fn search_in_time(run: &CheckRun<'_>, connection_id: Uuid) -> Result<Optio
 }
 
 async fn search(run: &CheckRun<'_>, connection_id: Uuid) -> Result<Option<Vec<ListedPull>>, ReadError> {
-    let client = client_of(run.database, connection_id).await?.keeping_reserve();
-    let found = client.open_pull_requests(run.active_since()).await;
-
-    if let Err(ForgeError::RateLimited(wait)) = &found
-        && let Some(wait) = run.wait_for_rate_limit(*wait)
-    {
-        tokio::time::sleep(wait).await;
-        return Ok(client.open_pull_requests(run.active_since()).await?);
-    }
-    Ok(found?)
+    Ok(run.client_of(connection_id).await?.open_pull_requests(run.active_since()).await?)
 }
 
 fn belongs_to(pull: &ListedPull, repository: &SampledRepository) -> bool {

@@ -1,7 +1,8 @@
 //! The words of a check's report, for the command line and the dashboard. Pure.
 
+use jiff::Timestamp;
 use surehook_core::message;
-use surehook_core::model::builds::sample::{SampleFindings, UnbuiltAncestor, UnbuiltHead};
+use surehook_core::model::builds::sample::{DisabledBy, IdleWorkflow, SampleFindings, UnbuiltAncestor, UnbuiltHead};
 use surehook_core::model::forges::{DORMANT_AFTER, ForgeError};
 use surehook_core::model::message::{Message, Part, Setting, Warning};
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
@@ -31,12 +32,7 @@ impl BuildCheck {
     pub fn summary(&self) -> String {
         let mut lines = vec![self.describe_extent()];
         if self.active_repositories() < self.repositories {
-            lines.push(format!(
-                "Left out {}, and {} without a push or pull request for {}. Their next pushes are still watched.",
-                count(self.archived_repositories, "archived repository", "archived repositories"),
-                self.dormant_repositories,
-                span_words(DORMANT_AFTER.as_secs().unsigned_abs())
-            ));
+            lines.push(self.describe_omissions());
         }
         if self.checked_repositories > 0 {
             lines.push(self.describe_result());
@@ -49,12 +45,16 @@ impl BuildCheck {
         let findings = &self.findings;
         let line = |all: &[String]| if all.is_empty() { Vec::new() } else { vec![ReportLine::from(names(all))] };
         let heads = |all: &[UnbuiltHead]| Vec::from_iter(all.iter().map(|head| self.describe_head(head)));
+        let workflows = findings.idle_workflows.iter().map(|workflow| self.describe_workflow(workflow));
         let mut rows = vec![
             ("no build", heads(&findings.unbuilt)),
+            ("no result", heads(&findings.unfinished)),
+            ("stopped workflow", workflows.collect()),
             ("too recent to tell", heads(&findings.too_recent)),
             ("matching contexts", line(&findings.matching_contexts)),
             ("other contexts", line(&findings.other_contexts)),
             ("only other contexts", line(&findings.with_other_ci)),
+            ("CI without builds", line(&findings.with_idle_ci)),
             ("no CI", line(&findings.without_ci)),
         ];
         rows.retain(|(_, lines)| !lines.is_empty());
@@ -82,12 +82,43 @@ impl BuildCheck {
         format!("Checked the default branches and open pull requests of {extent}.")
     }
 
+    fn describe_omissions(&self) -> String {
+        let left_out = format!(
+            "Left out {}, and {} without a push or pull request for {}.",
+            count(self.archived_repositories, "archived repository", "archived repositories"),
+            self.dormant_repositories,
+            span_words(DORMANT_AFTER.as_secs().unsigned_abs())
+        );
+        if self.dormant_repositories == 0 {
+            left_out
+        } else if self.expects_only_usual {
+            format!(
+                "{left_out} Their next unbuilt pushes alert only if the forge has not deleted their earlier builds."
+            )
+        } else {
+            format!("{left_out} Their next pushes are still watched.")
+        }
+    }
+
+    /// One sentence for each kind of loss that was found.
+    fn describe_losses(&self) -> Vec<String> {
+        let SampleFindings { unbuilt, unfinished, idle_workflows, .. } = &self.findings;
+        let kinds = [
+            (unbuilt.len(), "head lacks its usual build.", "heads lack their usual build."),
+            (unfinished.len(), "build has no result.", "builds have no result."),
+            (idle_workflows.len(), "workflow has stopped.", "workflows have stopped."),
+        ];
+        let found = kinds.into_iter().filter(|(number, ..)| *number > 0);
+        found.map(|(number, one, many)| count(number, one, many)).collect()
+    }
+
     fn describe_result(&self) -> String {
-        let SampleFindings { matching_contexts, other_contexts, unbuilt, too_recent, .. } = &self.findings;
+        let SampleFindings { matching_contexts, other_contexts, too_recent, .. } = &self.findings;
         let is_incomplete = self.incomplete_repositories > 0 || self.has_ended_early;
-        if !unbuilt.is_empty() {
+        let losses = self.describe_losses();
+        if !losses.is_empty() {
             let caveat = if is_incomplete { " The check is incomplete, so there may be more." } else { "" };
-            format!("{} usual build.{caveat}", count(unbuilt.len(), "head lacks its", "heads lack their"))
+            losses.join(" ") + caveat
         } else if is_incomplete {
             "The check is incomplete, so it cannot tell whether every head has its usual build.".to_owned()
         } else if matching_contexts.is_empty() && other_contexts.is_empty() {
@@ -107,14 +138,36 @@ impl BuildCheck {
         let mut text = format!("{repository}, {place}, {commit:.7}");
 
         // An older server gives neither a time nor a title.
-        if let Some((changed_at, now)) = head.changed_at.zip(self.checked_at) {
-            let age = span_words(now.duration_since(changed_at).as_secs().max(0).unsigned_abs());
+        if let Some(age) = self.age_of(head.changed_at) {
             text += &format!(", {age} ago: \"{title}\"");
         }
         if let Some(UnbuiltAncestor { commit, title }) = &head.unbuilt_ancestor {
             text += &format!(", on top of the unbuilt {commit:.7}: \"{title}\"");
         }
+        if let Some(reason) = &head.reason {
+            text += &format!("; {reason}");
+        }
+        if let Some(age) = self.age_of(head.last_build_at) {
+            text += &format!("; the last build reported {age} ago");
+        }
         ReportLine { text, url: head.url.clone() }
+    }
+
+    fn describe_workflow(&self, workflow: &IdleWorkflow) -> ReportLine {
+        let mut text = format!("{}, {}", workflow.repository, workflow.name);
+        if let Some(age) = self.age_of(workflow.last_run_at) {
+            text += &format!(", last run {age} ago");
+        }
+        text += match workflow.disabled_by {
+            Some(DisabledBy::Forge) => ", disabled by the forge for inactivity",
+            Some(DisabledBy::Person) => ", disabled by a person",
+            None => "",
+        };
+        text.into()
+    }
+
+    fn age_of(&self, time: Option<Timestamp>) -> Option<String> {
+        Some(span_words(self.checked_at?.duration_since(time?).as_secs().max(0).unsigned_abs()))
     }
 }
 
@@ -145,7 +198,8 @@ fn explain(gap: &Gap) -> String {
             .to_owned(),
         Gap::Paused => "the connection or the installation is paused. Resume it, and check again.".to_owned(),
         Gap::NoFiles => "this process cannot read the repository's files. Check again on its server.".to_owned(),
-        Gap::Refused { reason, permission } => format!("{reason}. {permission}"),
+        Gap::Refused { reason, permission: Some(permission) } => format!("{reason}. {permission}"),
+        Gap::Refused { reason, permission: None } => format!("{reason}."),
         Gap::Invisible(reason) => format!("{reason}."),
         Gap::TooManyResults => {
             "a commit has more results than are read, so its build may be among the older ones.".to_owned()
@@ -180,7 +234,7 @@ pub(super) fn setting_warnings(findings: &SampleFindings, deadline: &BuildDeadli
         let problem = format!("'{glob}' also matches {masking}, which can hide that the tests never ran. ");
         warnings.push(message![problem, correction].into());
     }
-    let unmatched = findings.without_ci.len() + findings.with_other_ci.len();
+    let unmatched = findings.without_ci.len() + findings.with_idle_ci.len() + findings.with_other_ci.len();
     if has_match && unmatched > 0 && !deadline.expects_only_usual {
         let repositories = count(unmatched, "repository", "repositories");
         let problem = format!("Pushes to the {repositories} without a matching build will {effect}. ");

@@ -129,6 +129,17 @@ impl BuildRecord {
         head: &FormerHead,
         statuses: &[Report],
     ) -> Option<RecordedUpdate> {
+        let (reports, target) = self.reports_of_former_head(class, head, statuses)?;
+        reports.recorded_update(&target, &UpdateKeys::unknown(class.clone()))
+    }
+
+    /// The facts about a former head, as if surehook had seen its push. `None` if it has no status.
+    pub(super) fn reports_of_former_head(
+        &self,
+        class: &UpdateClass,
+        head: &FormerHead,
+        statuses: &[Report],
+    ) -> Option<(Reports, BuildTarget)> {
         let target = BuildTarget {
             event_id: Uuid::nil(),
             repository_id: Uuid::nil(),
@@ -150,7 +161,7 @@ impl BuildRecord {
         reports.statuses.insert(head.commit.clone(), statuses.to_vec());
         reports.precedents = Some(Precedents::default());
         reports.usual_ci.accepted.clone_from(&self.usual_ci.accepted);
-        reports.for_endpoint(Uuid::nil(), &self.glob).recorded_update(&target, &UpdateKeys::unknown(class.clone()))
+        Some((reports.for_endpoint(Uuid::nil(), &self.glob), target))
     }
 
     /// Adds updates of one class, or replaces those with the same commits.

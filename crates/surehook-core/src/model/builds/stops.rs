@@ -23,7 +23,8 @@ use super::record::RecordedUpdate;
 pub const REGULAR_RUNS: usize = 20;
 /// After this many, a slow workflow is awaited, so that one late report does not end its streak.
 pub(super) const USUAL_RUNS_MIN: usize = 3;
-const MISSES_TO_STOP: usize = 3;
+/// The misses in a row after which a regular workflow has stopped.
+pub const MISSES_TO_STOP: usize = 3;
 /// Refs that were started before a workflow's file was deleted still run it. This many such refs are tolerated.
 const REFS_AFTER_RETIREMENT_MAX: usize = 2;
 /// The runs with known directories that it takes to suspect a path filter.

@@ -81,7 +81,7 @@ async fn check_with_progress(client: Client<'_>, name: &str) -> Result<BuildChec
     client.check_all_builds(name, &show).await
 }
 
-/// Returns the outcome of the check, if there is one.
+/// Returns the outcome of the check, if there is one. An empty `text` lets the report come first.
 async fn print<T: Serialize>(
     run_check: Option<impl Future<Output = Result<BuildCheck, AppError>>>,
     result: &T,
@@ -96,7 +96,7 @@ async fn print<T: Serialize>(
         build_check: Option<&'a BuildCheck>,
     }
     // The text may have a secret that is shown only once, and a person may interrupt the check.
-    if !out.is_json() {
+    if !out.is_json() && !text.is_empty() {
         out.verbatim(result, || text.to_owned())?;
     }
 
@@ -107,7 +107,9 @@ async fn print<T: Serialize>(
 
     let check = outcome.as_ref().and_then(|outcome| outcome.as_ref().ok());
     if out.is_json() || check.is_some() {
-        out.verbatim(&Checked { result, build_check: check }, || check.map(describe).unwrap_or_default())?;
+        let gap = if text.is_empty() { "" } else { "\n" };
+        let report = || format!("{gap}{}", check.map(describe).unwrap_or_default());
+        out.verbatim(&Checked { result, build_check: check }, report)?;
     }
     for warning in check.iter().flat_map(|check| &check.warnings) {
         warn(&warning.to_string());
@@ -123,5 +125,5 @@ fn describe(check: &BuildCheck) -> String {
             rows.push((label, cell(&line.text, CELL_CHARS_MAX) + &link));
         }
     }
-    format!("\n{}\n\n{}", check.summary(), properties(&rows)).trim_end().to_owned()
+    format!("{}\n\n{}", check.summary(), properties(&rows)).trim_end().to_owned()
 }

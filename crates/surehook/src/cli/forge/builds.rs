@@ -6,10 +6,10 @@ use surehook_app::{ErrorCode, WithWarnings};
 
 use super::fetches::{UnprintedChange, WaitArgs};
 use super::text;
+use crate::cli::CliError;
 use crate::cli::client::Client;
 use crate::cli::endpoint::print_with_required_check;
 use crate::cli::output::{Out, warn};
-use crate::cli::{CliError, suggestions};
 
 pub(super) async fn watch_and_check(
     client: Client<'_>,
@@ -42,13 +42,14 @@ pub(super) async fn watch_and_check(
     if out.is_json() {
         wait.wait_for_change(client, &mut change.saved).await;
     }
-    print_warnings(&mut change.saved);
 
-    // Text is printed before the check, but JSON after it.
-    change.is_interrupted = out.is_json();
-    let text = suggestions::complete(&(change.text)(&change.saved.value));
-    let printed = print_with_required_check(client, &endpoint, &change.saved.value, &text, out).await;
+    // The findings come first. An interruption still prints the secret.
+    let printed = print_with_required_check(client, &endpoint, &change.saved.value, "", out).await;
     change.is_interrupted = false;
+    if !out.is_json() {
+        out.one(&change.saved.value, || format!("\n{}", (change.text)(&change.saved.value)))?;
+    }
+    print_warnings(&mut change.saved);
     printed?;
 
     if !out.is_json() {

@@ -6,12 +6,13 @@ use std::sync::atomic::Ordering;
 use jiff::Timestamp;
 use surehook_capture::repository::{heads, pull_request};
 use surehook_core::model::builds::sample::{
-    BranchCommit, HeadVerdict, LATEST_COMMITS_MAX, LISTED_COMMITS_MAX, SampledHead, is_conclusive, probed_depths,
-    teaching_depths,
+    BranchCommit, HeadVerdict, LATEST_COMMITS_MAX, LISTED_COMMITS_MAX, SampledHead, teaching_depths,
 };
 use surehook_forge::ChangeSet;
 
+use super::ages::PushPeriod;
 use super::{Gap, Sampler};
+use crate::builds::CheckExtent;
 use crate::builds::heads::read_repository;
 use crate::builds::reader::ReadError;
 
@@ -24,22 +25,51 @@ impl Sampler<'_> {
     pub(super) async fn read_default_branch(&mut self) -> Result<(), ReadError> {
         let Some((branch, commits)) = self.default_branch().await? else { return Ok(()) };
         self.heads = Vec::from_iter(commits.into_iter().map(|commit| self.head_of_commit(&branch, commit)));
-        for depth in probed_depths(&self.heads) {
-            self.read_statuses(depth).await?;
-            if is_conclusive(&self.heads, &self.run.glob) || self.heads[0].is_partial {
-                break;
-            }
+        if self.heads.is_empty() {
+            return Ok(());
         }
 
-        if self.deadline_of_unbuilt_head().is_some() {
+        Box::pin(self.search_build()).await?;
+        Box::pin(self.search_usual_ci()).await?;
+        self.list_workflows().await?;
+        if self.run.rules.filter.refs.check(&format!("refs/heads/{branch}")).is_err() {
+            return Ok(());
+        }
+
+        self.heads[0].result_within = self.run.result_within;
+        self.heads[0].due_at = Box::pin(self.read_unbuilt_head()).await?;
+        if self.run.expects_only_usual && self.run.extent != CheckExtent::Brief {
+            Box::pin(self.search_stopped_workflows()).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads what can excuse a head without a build, and returns its deadline. `None` if it cannot be a finding.
+    async fn read_unbuilt_head(&mut self) -> Result<Option<Timestamp>, ReadError> {
+        let usual = self.known.with(&self.heads);
+        if self.lacks_usual_build(0, &usual) {
             Box::pin(self.read_latest_runs()).await?;
         }
-        let Some(due_at) = self.deadline_of_unbuilt_head() else { return Ok(()) };
+        if !self.lacks_usual_build(0, &usual) || self.read_end_of_builds().await? {
+            return Ok(None);
+        }
         if self.run.expects_only_usual {
             Box::pin(self.read_excuses()).await?;
         }
-        self.heads[0].due_at = Some(due_at);
-        Ok(())
+
+        let head = &self.heads[0];
+        let period = PushPeriod { from: head.changed_at, until: self.repository.active_at.unwrap_or(Timestamp::MIN) };
+        Ok(Some(self.due_at(period, Some(&head.branch)).await?))
+    }
+
+    /// Reads the last build. Returns whether the CI was removed long ago, or the head's results may be deleted.
+    async fn read_end_of_builds(&mut self) -> Result<bool, ReadError> {
+        let Some(built) = self.last_build() else {
+            return self.may_have_deleted_results(self.heads[0].changed_at).await;
+        };
+        let glob = &self.run.glob;
+        let last_build = self.read_last_run(built, &|_, commit| Some(commit.is_built(glob))).await?;
+        Ok(last_build >= LATEST_COMMITS_MAX && self.read_retirement(last_build).await?)
     }
 
     /// Its name and its latest commits: from the disk, or else from the forge.
@@ -61,7 +91,7 @@ impl Sampler<'_> {
         Ok(Some((branch.to_owned(), commits)))
     }
 
-    fn head_of_commit(&self, branch: &str, commit: BranchCommit) -> SampledHead {
+    pub(super) fn head_of_commit(&self, branch: &str, commit: BranchCommit) -> SampledHead {
         SampledHead {
             branch: branch.to_owned(),
             url: self.repository.web_url.as_ref().map(|url| format!("{url}/commit/{}", commit.id)),
@@ -74,18 +104,6 @@ impl Sampler<'_> {
             is_unread: true,
             ..SampledHead::default()
         }
-    }
-
-    /// `None` if the head cannot be a finding, whichever files it changes.
-    fn deadline_of_unbuilt_head(&self) -> Option<Timestamp> {
-        let head = self.heads.first()?;
-        let is_selected = self.run.rules.filter.refs.check(&format!("refs/heads/{}", head.branch)).is_ok();
-        if !is_selected || head.is_built(&self.run.glob) || !self.known.with(&self.heads).expect_more_of(head) {
-            return None;
-        }
-
-        // A commit can be much older than its push.
-        self.due_at(head.changed_at.max(self.repository.active_at.unwrap_or(Timestamp::MIN)))
     }
 
     /// Reads the files of the commits since the last build, until one of them is not excused.
@@ -160,7 +178,7 @@ impl Sampler<'_> {
     }
 
     /// Reads the files that one commit changes: from the disk, or else from the forge.
-    async fn read_paths(&mut self, depth: usize) -> Result<(), ReadError> {
+    pub(super) async fn read_paths(&mut self, depth: usize) -> Result<(), ReadError> {
         let parent = self.heads.get(depth + 1).map(|parent| parent.commit.clone());
         let head = &mut self.heads[depth];
         if head.paths.is_none() {

@@ -1,24 +1,32 @@
 //! Reads the default branch and the open pull requests of one repository, and older heads until it is clear what is usual.
 //!
 //! A head gets its `due_at` last, so a failed request never makes a finding of one whose excuse is still unread.
+//!
+//! `default_branch` and `pull_requests` read the heads, and `ages` decides whether one is too recent or too old to judge.
+//! `history` searches older commits for the last build, and `workflows` for a workflow that has stopped.
 
+mod ages;
 mod default_branch;
+mod history;
 mod pull_requests;
+mod workflows;
 
 use std::mem::discriminant;
 
-use jiff::Timestamp;
 use surehook_core::model::alerts::problem::Cause;
-use surehook_core::model::builds::sample::{RepositorySample, SampledHead, UsualBuilds};
+use surehook_core::model::builds::sample::{
+    LISTED_COMMITS_MAX, ListedWorkflow, RepositorySample, SampledHead, UsualBuilds,
+};
 use surehook_core::model::forges::ForgeError;
-use surehook_forge::Client;
+use surehook_core::model::message::{Message, Setting};
+use surehook_forge::{Client, LatestRuns};
 use surehook_outbox::DatabaseError;
 use surehook_store::builds::samples::SampledRepository;
 use surehook_store::builds::status_reads::{self, ForgeSource};
-use surehook_store::builds::{excuses, facts, precedents, statuses};
+use surehook_store::builds::{excuses, facts, precedents, records, statuses};
 
 use super::CheckRun;
-use crate::builds::reader::{ReadError, Reader, client_of};
+use crate::builds::reader::{ReadError, Reader};
 
 /// Why a repository's results could not all be read.
 pub(super) enum Gap {
@@ -28,8 +36,9 @@ pub(super) enum Gap {
     /// This process cannot read its directory.
     NoFiles,
     Refused {
-        reason: String,
-        permission: &'static str,
+        reason: Message,
+        /// What to grant. `None` unless the token lacks a permission.
+        permission: Option<&'static str>,
     },
     Failed(ForgeError),
     /// It has no matching build, and some kinds of result are invisible for this reason.
@@ -60,7 +69,9 @@ impl Gap {
     pub(super) fn has_same_cause(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Failed(error), Self::Failed(other)) => error.cause() == other.cause(),
-            (Self::Refused { permission, .. }, Self::Refused { permission: other, .. }) => permission == other,
+            (Self::Refused { reason, permission }, Self::Refused { reason: other, permission: other_permission }) => {
+                reason.cause() == other.cause() && permission == other_permission
+            }
             _ => discriminant(self) == discriminant(other),
         }
     }
@@ -73,7 +84,10 @@ struct Sampler<'a> {
     known: UsualBuilds,
     is_dormant: bool,
     forge: Option<(Client, ForgeSource)>,
+    /// Present together with `forge`.
+    reader: Option<Reader<'a>>,
     heads: Vec<SampledHead>,
+    workflows: Vec<ListedWorkflow>,
     gap: Option<Gap>,
     /// Why its check runs cannot be read.
     unreadable_runs: Option<String>,
@@ -85,17 +99,14 @@ pub(super) async fn read(
     repository: &SampledRepository,
     earlier: Option<&RepositoryReading>,
 ) -> Result<RepositoryReading, DatabaseError> {
-    let precedents = precedents::of_repository(run.database, repository.repository_id).await?;
-    let excuses =
-        excuses::of_repository(&run.database.session().await?, run.endpoint_id, repository.repository_id).await?;
-    let known = UsualBuilds { precedents, excuses };
-
     let mut sampler = Sampler {
         run,
         repository,
-        known,
+        known: known_builds(run, repository).await?,
         forge: None,
+        reader: None,
         heads: Vec::new(),
+        workflows: Vec::new(),
         gap: None,
         unreadable_runs: None,
         is_dormant: false,
@@ -106,24 +117,53 @@ pub(super) async fn read(
         Err(ReadError::Forge(error)) if error.cause() == Cause::CredentialsRejected => {
             sampler.gap = Some(Gap::Failed(error));
         }
-        Err(ReadError::Forge(ForgeError::Rejected(reason))) => sampler.note_refusal(reason.to_string()),
+        Err(ReadError::Forge(ForgeError::Rejected(reason))) => sampler.note_refusal(reason),
         Err(ReadError::Forge(error)) => sampler.gap = Some(Gap::Failed(error)),
     }
 
     let is_final = earlier.is_some() || sampler.forge.is_none() || sampler.gap.is_some() || sampler.is_dormant;
     let gap = sampler.gap.take().or_else(|| sampler.unseen_results());
-    let Sampler { mut heads, known, unreadable_runs, is_dormant, .. } = sampler;
-    heads.truncate(heads.iter().rposition(|head| !head.is_unread).map_or(0, |last| last + 1));
-    heads.shrink_to_fit();
+    let Sampler { mut heads, known, workflows, unreadable_runs, is_dormant, .. } = sampler;
+    drop_unused_commits(&mut heads);
 
     let others = facts::latest_statuses(run.database, repository.repository_id).await?;
     let mut sample = RepositorySample::new(&repository.name, &heads, &others, &known, &run.glob);
+    if run.expects_only_usual {
+        sample.find_stopped_workflows(&heads, &known);
+    }
+    sample.workflows = workflows;
     sample.accepts_previews = run.chooses_contexts;
     sample.is_incomplete = gap.is_some() || !is_final;
     for head in &mut heads {
         head.reports = Vec::new();
     }
     Ok(RepositoryReading { sample, gap, is_final, is_dormant, heads, unreadable_runs })
+}
+
+/// What the alert has learned about a repository.
+async fn known_builds(run: &CheckRun<'_>, repository: &SampledRepository) -> Result<UsualBuilds, DatabaseError> {
+    let mut precedents = precedents::of_repository(run.database, repository.repository_id).await?;
+    let session = run.database.session().await?;
+    let excuses = excuses::of_repository(&session, run.endpoint_id, repository.repository_id).await?;
+    let record = records::find_summary(&session, run.endpoint_id, repository.repository_id).await?;
+
+    let record = record.for_glob(run.glob_text);
+    if run.chooses_contexts {
+        precedents = record.usual_ci().own_precedents(precedents);
+    }
+    Ok(UsualBuilds { precedents, excuses, record })
+}
+
+/// Drops the oldest commits that show nothing, because a check holds the heads of all repositories.
+fn drop_unused_commits(heads: &mut Vec<SampledHead>) {
+    while let Some(last) = heads.last() {
+        let is_empty_probe = heads.len() > LISTED_COMMITS_MAX && last.pull_request.is_none() && last.reports.is_empty();
+        if !last.is_unread && !is_empty_probe {
+            break;
+        }
+        heads.pop();
+    }
+    heads.shrink_to_fit();
 }
 
 impl Sampler<'_> {
@@ -139,7 +179,9 @@ impl Sampler<'_> {
                 self.gap = Some(Gap::Paused);
                 return Ok(());
             }
-            self.forge = Some((client_of(database, source.connection_id).await?.keeping_reserve(), source));
+            let client = self.run.client_of(source.connection_id).await?;
+            self.reader = Some(Reader::new(database, client.clone(), self.run.clock));
+            self.forge = Some((client, source));
         } else if self.repository.is_followed && !statuses::has_had_any(database, repository_id).await? {
             self.gap = Some(Gap::NoConnection);
             return Ok(());
@@ -161,6 +203,7 @@ impl Sampler<'_> {
         for head in &earlier.heads {
             self.heads.push(SampledHead { reports: stored.remove(&head.commit).unwrap_or_default(), ..head.clone() });
         }
+        self.workflows.clone_from(&earlier.sample.workflows);
         self.unreadable_runs.clone_from(&earlier.unreadable_runs);
         Ok(())
     }
@@ -168,19 +211,18 @@ impl Sampler<'_> {
     /// Reads the statuses of a head once. The connection's request budget applies, but not the budget for extra
     /// reads, which is left to the builds that are expected.
     async fn read_statuses(&mut self, index: usize) -> Result<(), ReadError> {
-        self.read_head(index, None).await
+        if self.heads[index].is_unread {
+            self.read_head(index, None).await?;
+            self.mark_bystanders();
+        }
+        Ok(())
     }
 
-    /// Like [`Self::read_statuses`], with the build in the fork of the pull request that has this number.
+    /// With the number of a pull request from a fork, it also reads the build that ran there.
     async fn read_head(&mut self, index: usize, fork_number: Option<i64>) -> Result<(), ReadError> {
         let head = &mut self.heads[index];
-        if !head.is_unread {
-            return Ok(());
-        }
-
         let repository_id = self.repository.repository_id;
-        if let Some((client, source)) = &self.forge {
-            let mut reader = Reader::new(self.run.database, client.clone(), self.run.clock);
+        if let (Some((_, source)), Some(reader)) = (&self.forge, &mut self.reader) {
             Box::pin(reader.read_head(source, &head.commit, fork_number)).await?;
             self.unreadable_runs = reader.note(repository_id).map(String::from);
             head.is_partial = reader.is_partial(&head.commit);
@@ -195,22 +237,34 @@ impl Sampler<'_> {
     /// Reads the unbuilt heads again that have one of the repository's latest runs, because the forge's list for a
     /// commit can lag.
     async fn read_latest_runs(&mut self) -> Result<(), ReadError> {
-        let Some((client, source)) = &self.forge else { return Ok(()) };
-        let mut reader = Reader::new(self.run.database, client.clone(), self.run.clock);
+        let (Some((_, source)), Some(reader)) = (&self.forge, &mut self.reader) else { return Ok(()) };
         reader.read_latest_runs(source).await?;
 
-        for head in &mut self.heads {
-            if head.is_unread
-                || head.is_built(&self.run.glob)
-                || !reader.has_latest_run(source.repository_id, &head.commit)
-            {
-                continue;
+        for index in 0..self.heads.len() {
+            let head = &self.heads[index];
+            let has_run = self.latest_runs().is_some_and(|latest| !latest.ids_of(&head.commit).is_empty());
+            if has_run && !head.is_unread && !head.is_built(&self.run.glob) {
+                self.read_head(index, None).await?;
             }
-            Box::pin(reader.read_commit(source, &head.commit)).await?;
-            let mut stored = facts::statuses_of(self.run.database, source.repository_id, &[&head.commit]).await?;
-            head.reports = stored.remove(&head.commit).unwrap_or_default();
         }
+        self.mark_bystanders();
         Ok(())
+    }
+
+    /// `None` before [`Self::read_latest_runs`].
+    fn latest_runs(&self) -> Option<&LatestRuns> {
+        self.reader.as_ref()?.latest_runs(self.repository.repository_id)
+    }
+
+    fn mark_bystanders(&mut self) {
+        if self.run.chooses_contexts {
+            self.known.mark_bystanders(&mut self.heads);
+        }
+    }
+
+    /// Whether the head counts as built only until it is known that another CI server is usual.
+    fn may_have_only_bystanders(&self, head: &SampledHead) -> bool {
+        self.run.chooses_contexts && head.is_built(&self.run.glob) && !self.known.has_known_build(head)
     }
 
     /// Why a build may exist that the successful requests have not shown.
@@ -222,19 +276,16 @@ impl Sampler<'_> {
         self.unreadable_runs.clone().filter(|_| !self.has_build()).map(Gap::Invisible)
     }
 
-    /// `None` with a filter for paths, because a head does not show which files its push has changed.
-    fn due_at(&self, changed_at: Timestamp) -> Option<Timestamp> {
-        if self.run.rules.filter.paths.is_empty() { changed_at.checked_add(self.run.within).ok() } else { None }
-    }
-
     fn has_build(&self) -> bool {
         self.heads.iter().any(|head| head.is_built(&self.run.glob))
     }
 
-    fn note_refusal(&mut self, reason: String) {
-        self.gap = Some(match &self.forge {
-            Some((client, _)) => Gap::Refused { reason, permission: client.results_permission() },
-            None => Gap::Failed(ForgeError::Rejected(reason.into())),
-        });
+    fn note_refusal(&mut self, reason: Message) {
+        let Some((client, _)) = &self.forge else {
+            self.gap = Some(Gap::Failed(ForgeError::Rejected(reason)));
+            return;
+        };
+        let permission = (reason.setting() == Some(Setting::Token)).then(|| client.results_permission());
+        self.gap = Some(Gap::Refused { reason, permission });
     }
 }

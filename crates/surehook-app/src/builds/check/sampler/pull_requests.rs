@@ -1,16 +1,20 @@
 //! Reads the heads of the open pull requests, and of a few others that show what is usual.
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::builds::sample::{SampledHead, is_conclusive};
+use surehook_core::model::builds::sample::{SampledHead, UsualBuilds, is_conclusive};
 use surehook_core::model::endpoints::filter::{DeliveredChange, Demand};
+use surehook_core::model::message::{Message, Setting};
 use surehook_forge::{ChangeSet, ListedPull};
 
 use super::Sampler;
+use super::ages::PushPeriod;
 use crate::builds::reader::ReadError;
 use crate::builds::survey::head_of;
 
 /// The open pull requests that are read to find out whether any is built, and the most others.
 const SAMPLED_PULLS_MAX: usize = 3;
+/// The most others if a head may have only bystanders. A survey starts the alert's record with as many.
+const RECORDED_PULLS_MAX: usize = 8;
 /// A pull request that has not changed for longer may predate the CI server.
 const PULL_REQUEST_AGE_MAX: SignedDuration = SignedDuration::from_hours(30 * 24);
 
@@ -33,10 +37,12 @@ impl Sampler<'_> {
         for pull in open.iter().take(SAMPLED_PULLS_MAX) {
             self.add_pull_request(pull).await?;
         }
-        for pull in others.iter().take(SAMPLED_PULLS_MAX) {
+        let mut others = others.iter().take(RECORDED_PULLS_MAX);
+        for _ in 0..SAMPLED_PULLS_MAX {
             if (open.is_empty() && self.has_build()) || is_conclusive(&self.heads[first..], &self.run.glob) {
                 break;
             }
+            let Some(pull) = others.next() else { break };
             self.add_pull_request(pull).await?;
         }
 
@@ -47,17 +53,32 @@ impl Sampler<'_> {
             }
         }
 
-        if self.has_unbuilt_pull_request(&open) {
-            Box::pin(self.read_latest_runs()).await?;
+        for (index, pull) in others.enumerate() {
+            let has_known_ci = self.heads.iter().any(|head| self.known.has_known_build(head));
+            if !self.has_doubtful_build(&open) || (index > 0 && !has_known_ci) {
+                break;
+            }
+            self.add_pull_request(pull).await?;
         }
-        self.read_unbuilt_pull_requests(&open).await
+        self.mark_bystanders();
+
+        let usual = self.known.with(&self.heads);
+        for pull in &open {
+            let Some(index) = self.position_of(pull) else { continue };
+            self.heads[index].result_within = self.run.result_within;
+            self.heads[index].due_at = Box::pin(self.read_unbuilt_pull_request(pull, index, &usual)).await?;
+        }
+        Ok(())
     }
 
-    /// Whether one of them lacks a build that is usual.
-    fn has_unbuilt_pull_request(&self, open: &[ListedPull]) -> bool {
-        let usual = self.known.with(&self.heads);
-        let is_open = |head: &&SampledHead| open.iter().any(|pull| head.pull_request == Some(pull.number));
-        self.heads.iter().filter(is_open).any(|head| !head.is_built(&self.run.glob) && usual.expect_more_of(head))
+    /// Whether one of them may have only bystanders.
+    fn has_doubtful_build(&self, open: &[ListedPull]) -> bool {
+        let mut indexes = open.iter().filter_map(|pull| self.position_of(pull));
+        indexes.any(|index| self.may_have_only_bystanders(&self.heads[index]))
+    }
+
+    fn position_of(&self, pull: &ListedPull) -> Option<usize> {
+        self.heads.iter().position(|head| head.pull_request == Some(pull.number))
     }
 
     /// The latest change first. It has all that can need a build.
@@ -67,7 +88,7 @@ impl Sampler<'_> {
         let since = self.run.clock.as_of - PULL_REQUEST_AGE_MAX;
 
         if latest.incomplete_until == Some(Timestamp::MAX) {
-            self.note_refusal("the forge refuses to list the pull requests".into());
+            self.note_refusal(Message::from("the forge refuses to list the pull requests").about(Setting::Token));
         } else if latest.incomplete_until >= Some(since) {
             return Ok(client.pull_requests_of(source.upstream_id, &source.name, Some(since)).await?);
         }
@@ -92,30 +113,37 @@ impl Sampler<'_> {
         self.read_head(self.heads.len() - 1, pull.facts.is_from_fork.then_some(pull.number)).await
     }
 
-    /// Reads what can excuse those that lack a build. It asks the forge, because the mirror lacks the commits of forks.
-    async fn read_unbuilt_pull_requests(&mut self, open: &[ListedPull]) -> Result<(), ReadError> {
-        let Some((client, source)) = &self.forge else { return Ok(()) };
-        let usual = self.known.with(&self.heads);
-        for pull in open {
-            let Some(due_at) = self.due_at(pull.updated_at) else { continue };
-            let Some(head) = self.heads.iter_mut().find(|head| head.pull_request == Some(pull.number)) else {
-                continue;
-            };
-            if head.is_built(&self.run.glob) || !usual.expect_more_of(head) {
-                continue;
-            }
-
-            if self.run.honors_skip_markers {
-                let commits = client.first_parents(source.upstream_id, &source.name, &head.commit, 1).await?;
-                head.has_skip_marker = commits.iter().any(|commit| commit.has_skip_marker);
-            }
-            if self.run.expects_only_usual && !head.has_skip_marker {
-                let change = ChangeSet::PullRequest(pull.number);
-                head.paths = client.changed_paths(source.upstream_id, &source.name, change).await?;
-            }
-            head.due_at = Some(due_at);
+    /// Reads what can excuse one that lacks a build, and returns its deadline. `None` if it cannot be a finding. It asks
+    /// the forge, because the mirror lacks the commits of forks.
+    async fn read_unbuilt_pull_request(
+        &mut self,
+        pull: &ListedPull,
+        index: usize,
+        usual: &UsualBuilds,
+    ) -> Result<Option<Timestamp>, ReadError> {
+        if self.latest_runs().is_none() && self.lacks_usual_build(index, usual) {
+            Box::pin(self.read_latest_runs()).await?;
         }
-        Ok(())
+        let Some((client, source)) = self.forge.as_ref().filter(|_| self.lacks_usual_build(index, usual)) else {
+            return Ok(None);
+        };
+
+        let commit = client.first_parents(source.upstream_id, &source.name, &self.heads[index].commit, 1).await?.pop();
+        let committed_at = commit.as_ref().map(|commit| commit.committed_at);
+        let from = committed_at.max(pull.created_at).unwrap_or(pull.updated_at).min(pull.updated_at);
+        if self.may_have_deleted_results(from).await? {
+            return Ok(None);
+        }
+
+        let head = &mut self.heads[index];
+        head.has_skip_marker = self.run.honors_skip_markers && commit.is_some_and(|commit| commit.has_skip_marker);
+        if self.run.expects_only_usual && !head.has_skip_marker {
+            let change = ChangeSet::PullRequest(pull.number);
+            head.paths = client.changed_paths(source.upstream_id, &source.name, change).await?;
+        }
+
+        let branch = pull.branch.as_deref().filter(|_| !pull.facts.is_from_fork);
+        Ok(Some(self.due_at(PushPeriod { from, until: pull.updated_at }, branch).await?))
     }
 
     fn needs_build(&self, pull: &ListedPull) -> bool {

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{contexts_of, is_auxiliary};
+use super::{contexts_of, has_run, is_auxiliary};
 use crate::model::builds::excuses::Excuses;
 use crate::model::builds::keys::UpdateKeys;
 use crate::model::builds::precedent::{BuildCause, Precedents};
+use crate::model::builds::record::BuildRecord;
 use crate::model::builds::reporter::Reporter;
-use crate::model::builds::status::Trigger;
+use crate::model::builds::stops::is_ci_file;
 use crate::model::builds::verdict::{BuildStart, OverdueBuild, Precedent, Verdict};
 use crate::model::builds::{ContextGlob, Ending, Report, SkipRequest, UpdateClass, is_only_documentation};
 use crate::model::endpoints::filter::has_skip_marker;
@@ -17,6 +18,7 @@ use crate::model::endpoints::filter::has_skip_marker;
 /// After this many heads that only another CI server has built, older ones are unlikely to differ.
 const FOREIGN_BUILDS_MAX: usize = 2;
 const TITLE_CHARS_MAX: usize = 100;
+const NAMED_BYSTANDERS_MAX: usize = 3;
 
 /// A commit of a branch.
 #[derive(Clone, Debug)]
@@ -47,9 +49,15 @@ pub struct SampledHead {
     pub has_skip_marker: bool,
     /// The files that it changes. `None` if they are unknown.
     pub paths: Option<Vec<String>>,
+    /// The files that it deletes, if they were read.
+    pub removed_paths: Vec<String>,
     /// When its first status is due. `None` if it cannot be a finding, and only shows what the CI server usually does.
     pub due_at: Option<Timestamp>,
+    /// The time allowed for its result. `None` if a pending build is no finding.
+    pub result_within: Option<SignedDuration>,
     pub reports: Vec<Report>,
+    /// The statuses that prove no build, because its class has a usual CI server. See [`UsualBuilds::mark_bystanders`].
+    pub bystander_ids: BTreeSet<i64>,
     /// It has more results than `reports`.
     pub is_partial: bool,
     /// Its results have not been requested.
@@ -61,6 +69,8 @@ pub struct SampledHead {
 pub struct UsualBuilds {
     pub precedents: Precedents,
     pub excuses: Excuses,
+    /// The alert's record, without its updates.
+    pub record: BuildRecord,
 }
 
 /// What the lack of a commit's build means.
@@ -89,15 +99,46 @@ impl BranchCommit {
 impl SampledHead {
     /// Whether a CI server has reported a matching status.
     pub fn is_built(&self, glob: &ContextGlob) -> bool {
-        let mut related = self.reports.iter().filter(|report| report.trigger() != Some(Trigger::Unrelated));
-        related.any(|report| glob.matches(&report.status.context) && Reporter::of(report) == Reporter::CiServer)
+        self.proofs().any(|report| glob.matches(&report.status.context) && Reporter::of(report) == Reporter::CiServer)
+    }
+
+    /// Whether it still has the result of a build from this time or earlier.
+    pub fn was_built_by(&self, time: Timestamp) -> bool {
+        self.proofs().any(|report| Reporter::of(report) == Reporter::CiServer && report.status.created_at <= time)
+    }
+
+    /// Whether it has a run of one of the workflows that its forge lists.
+    pub fn has_workflow_run(&self) -> bool {
+        self.reports.iter().any(|report| report.origin.workflow_id().is_some())
+    }
+
+    pub fn deletes_ci_file(&self) -> bool {
+        self.removed_paths.iter().any(|path| is_ci_file(path))
+    }
+
+    /// The statuses that can be its build.
+    pub(super) fn proofs(&self) -> impl Iterator<Item = &Report> {
+        self.reports.iter().filter(|report| has_run(report) && !self.bystander_ids.contains(&report.status.status_id))
+    }
+
+    /// Why the statuses that it has are no build, as a clause.
+    pub(super) fn describe_bystanders(&self) -> Option<String> {
+        for report in self.reports.iter().rev() {
+            if let Some(failure) = report.origin.start_failure {
+                return Some(format!("the run {} executed nothing: {}", report.status.context, failure.describe()));
+            }
+        }
+
+        let bystanders = self.reports.iter().filter(|report| self.bystander_ids.contains(&report.status.status_id));
+        let contexts = Vec::from_iter(contexts_of(bystanders).into_iter().take(NAMED_BYSTANDERS_MAX));
+        (!contexts.is_empty()).then(|| format!("only {} reported", contexts.join(", ")))
     }
 
     pub fn is_documentation(&self) -> bool {
         is_only_documentation(self.paths.iter().flatten())
     }
 
-    fn class(&self) -> UpdateClass {
+    pub(super) fn class(&self) -> UpdateClass {
         match self.pull_request {
             Some(_) => UpdateClass::PullRequest,
             None => UpdateClass::of(&format!("refs/heads/{}", self.branch), Some(&self.branch)),
@@ -129,10 +170,10 @@ impl UsualBuilds {
     /// Adds the precedents that these heads prove.
     pub fn with(&self, heads: &[SampledHead]) -> Self {
         let mut usual = self.clone();
-        for head in heads {
+        for head in heads.iter().filter(|head| !head.reports.is_empty()) {
             let same = heads.iter().enumerate().filter(|(_, other)| other.commit == head.commit);
             let causes = Vec::from_iter(same.map(|(index, other)| other.cause(heads.get(index + 1))));
-            usual.precedents.learn(&head.reports, &causes);
+            usual.precedents.learn(&Vec::from_iter(head.proofs().cloned()), &causes);
         }
         usual
     }
@@ -146,7 +187,7 @@ impl UsualBuilds {
 
     /// Whether a head lacks a context that its class usually has. Otherwise no glob can make it a finding.
     pub fn expect_more_of(&self, head: &SampledHead) -> bool {
-        let own = BTreeSet::from_iter(contexts_of(&head.reports).iter().map(|context| context.to_lowercase()));
+        let own = BTreeSet::from_iter(contexts_of(head.proofs()).iter().map(|context| context.to_lowercase()));
         self.of_contexts(|context| !own.contains(context)).precedents.has(&head.class())
     }
 
@@ -179,7 +220,7 @@ impl UsualBuilds {
 
 /// Whether these heads of one class show what is usual, so that no older one has to be read.
 pub fn is_conclusive(heads: &[SampledHead], glob: &ContextGlob) -> bool {
-    let has_any_build = |head: &&SampledHead| contexts_of(&head.reports).iter().any(|context| !is_auxiliary(context));
+    let has_any_build = |head: &&SampledHead| contexts_of(head.proofs()).iter().any(|context| !is_auxiliary(context));
     heads.iter().any(|head| head.is_built(glob)) || heads.iter().filter(has_any_build).count() >= FOREIGN_BUILDS_MAX
 }
 

@@ -16,19 +16,25 @@ pub const LISTED_COMMITS_MAX: usize = 100;
 pub const LATEST_COMMITS_MAX: usize = 8;
 /// Only this many can teach an excuse.
 const TEACHING_COMMITS_MAX: usize = 30;
-/// A branch that has had unbuilt commits for longer has probably lost its builds on purpose.
-const OUTAGE_MAX: SignedDuration = SignedDuration::from_hours(30 * 24);
 /// The commits of one rebase are closer together.
 const MERGE_GAP_MIN: SignedDuration = SignedDuration::from_mins(10);
 
-/// The positions in `chain` at which to search for a build: the latest commits, and three from before a long outage.
+/// The positions in `chain` at which to search for a build: the latest commits, ever fewer older ones, and the oldest.
 pub fn probed_depths(chain: &[SampledHead]) -> Vec<usize> {
-    let Some(head) = chain.first() else { return Vec::new() };
-    let recent = chain.iter().take_while(|commit| head.changed_at.duration_since(commit.changed_at) <= OUTAGE_MAX);
-    let deepest = recent.count().min(chain.len() - 1);
+    let mut depths = Vec::new();
+    let mut depth = 0;
+    while depth + 1 < chain.len() {
+        depths.push(depth);
+        // Each older one is half as deep again, so 100 commits cost six further reads.
+        depth += if depth + 1 < LATEST_COMMITS_MAX { 1 } else { depth.div_ceil(2) };
+    }
+    depths.extend(chain.len().checked_sub(1));
+    depths
+}
 
-    let spread = [deepest / 2, deepest * 3 / 4, deepest];
-    (0..chain.len()).filter(|depth| *depth < LATEST_COMMITS_MAX || spread.contains(depth)).collect()
+/// The commits of the default branch, which precede the pull requests.
+pub(super) fn default_branch_of(heads: &[SampledHead]) -> &[SampledHead] {
+    &heads[..heads.iter().take_while(|head| head.pull_request.is_none()).count()]
 }
 
 /// The positions of one committer's commits from the last build on. Empty if they cannot teach an excuse.
@@ -46,12 +52,11 @@ impl UsualBuilds {
     /// default branch. A count that the alert already has stays as it is.
     pub fn with_history(&self, heads: &[SampledHead], glob: &ContextGlob) -> Self {
         let mut usual = self.with(heads);
-        let length = heads.iter().take_while(|head| head.pull_request.is_none()).count();
 
         let mut learned = Excuses::default();
         // Only the order matters, which the dates of commits do not always show.
         let mut pushed_at = Timestamp::UNIX_EPOCH;
-        for (depth, commit) in heads[..length].iter().enumerate().rev() {
+        for (depth, commit) in default_branch_of(heads).iter().enumerate().rev() {
             pushed_at += SignedDuration::from_secs(1);
             if commit.is_built(glob) {
                 learned.record_build(&commit.keys(), pushed_at);

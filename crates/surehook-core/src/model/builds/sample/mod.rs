@@ -3,12 +3,16 @@
 //! Suppose that `main` has, newest first, a change of README.md, a change of code, and a built commit. The built commit
 //! is a precedent for code, but not for documentation. So the alert's verdict excuses the head, and its parent makes
 //! `main` a finding. Without that parent, `main` would be none.
+//!
+//! `heads` has the verdict, and `history` the excuses. `recorded` finds bystanders, pending builds and stopped workflows.
 
 mod contexts;
 mod heads;
 mod history;
+mod recorded;
 #[cfg(test)]
 mod tests;
+mod workflows;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +24,10 @@ use self::contexts::glob_for;
 pub(super) use self::contexts::is_auxiliary;
 pub use self::heads::{BranchCommit, HeadVerdict, SampledHead, UsualBuilds, is_conclusive, title_of};
 pub use self::history::{LATEST_COMMITS_MAX, LISTED_COMMITS_MAX, probed_depths, teaching_depths};
+pub use self::workflows::{DisabledBy, IdleWorkflow, ListedWorkflow};
 use super::reporter::Reporter;
 use super::status::Trigger;
+use super::stops::StoppedWorkflow;
 use super::{ContextGlob, Report};
 
 /// The most contexts in the findings. Whoever can report statuses chooses them.
@@ -35,10 +41,18 @@ pub struct RepositorySample {
     pub is_incomplete: bool,
     /// Its previews are its builds if it has no CI server.
     pub accepts_previews: bool,
+    /// Empty unless the forge was asked.
+    pub workflows: Vec<ListedWorkflow>,
+    /// Empty unless [`Self::find_stopped_workflows`] was called.
+    stopped: Vec<StoppedWorkflow>,
     has_statuses: bool,
+    /// One of its runs executed nothing.
+    has_start_failure: bool,
     contexts: BTreeSet<String>,
     usual: UsualBuilds,
     awaited: Vec<AwaitedHead>,
+    /// The heads whose builds are pending, each with the deadline for its result.
+    pending: Vec<(Timestamp, UnbuiltHead)>,
 }
 
 #[derive(Clone, Debug)]
@@ -46,6 +60,8 @@ struct AwaitedHead {
     due_at: Timestamp,
     /// The head, and for the default branch its first parents. Each has its contexts in place of its statuses.
     commits: Vec<(SampledHead, BTreeSet<String>)>,
+    reason: Option<String>,
+    last_build_at: Option<Timestamp>,
 }
 
 /// What existing heads show about an expected status.
@@ -62,7 +78,16 @@ pub struct SampleFindings {
     pub unbuilt: Vec<UnbuiltHead>,
     /// Like `unbuilt`, but their deadline may not have passed.
     pub too_recent: Vec<UnbuiltHead>,
-    /// The repositories without any build.
+    /// The heads whose builds have been pending for longer than the endpoint allows.
+    #[serde(default)]
+    pub unfinished: Vec<UnbuiltHead>,
+    /// The workflows that have stopped, or are disabled.
+    #[serde(default)]
+    pub idle_workflows: Vec<IdleWorkflow>,
+    /// The repositories that have a workflow or pipeline, but no stored build.
+    #[serde(default)]
+    pub with_idle_ci: Vec<String>,
+    /// The other repositories without any build.
     pub without_ci: Vec<String>,
     /// The repositories whose builds all have other contexts.
     pub with_other_ci: Vec<String>,
@@ -85,6 +110,10 @@ pub struct UnbuiltHead {
     pub url: Option<String>,
     /// If the head itself needs no build, the commit beneath it that lacks one.
     pub unbuilt_ancestor: Option<UnbuiltAncestor>,
+    /// Why the statuses that it has are no build, or which one is pending. For people.
+    pub reason: Option<String>,
+    /// The last status of a pending build. For a branch with several unbuilt commits, that of its last build.
+    pub last_build_at: Option<Timestamp>,
 }
 
 /// A commit without its usual build, beneath commits that need none.
@@ -100,19 +129,33 @@ impl RepositorySample {
         let mut contexts = contexts_of(others);
         contexts.extend(heads.iter().flat_map(|head| contexts_of(&head.reports)));
 
-        let summarize =
-            |head: &SampledHead| (SampledHead { reports: Vec::new(), ..head.clone() }, contexts_of(&head.reports));
         let mut awaited = Vec::new();
+        let mut pending = Vec::new();
         for (index, head) in heads.iter().enumerate() {
-            let Some(due_at) = head.due_at else { continue };
-            let chain = heads[index..].iter().take_while(|other| other.pull_request == head.pull_request);
-            awaited.push(AwaitedHead { due_at, commits: chain.map(summarize).collect() });
+            let length = heads[index..].iter().take_while(|other| other.pull_request == head.pull_request).count();
+            let chain = &heads[index..index + length];
+            awaited.extend(AwaitedHead::of(chain, glob));
+            pending.extend(UnbuiltHead::pending(name, chain, known, glob));
         }
 
         // A check holds the samples of all repositories, so only those that need them keep what is usual.
         let usual = if awaited.is_empty() { UsualBuilds::default() } else { known.with_history(heads, glob) };
-        let has_statuses = heads.iter().any(|head| !head.reports.is_empty());
-        Self { name: name.to_owned(), has_statuses, contexts, usual, awaited, ..Self::default() }
+        let mut reports = heads.iter().flat_map(|head| &head.reports);
+        Self {
+            name: name.to_owned(),
+            has_statuses: heads.iter().any(|head| !head.reports.is_empty()),
+            has_start_failure: reports.any(|report| report.origin.start_failure.is_some()),
+            contexts,
+            usual,
+            awaited,
+            pending,
+            ..Self::default()
+        }
+    }
+
+    /// For an endpoint that expects only usual builds.
+    pub fn find_stopped_workflows(&mut self, heads: &[SampledHead], known: &UsualBuilds) {
+        self.stopped = known.stopped_workflows(heads);
     }
 
     /// Whether reading it has failed before any head showed a status.
@@ -128,6 +171,24 @@ impl RepositorySample {
         }
         let previews = self.contexts.iter().filter(|context| Reporter::named_in(context) == Reporter::Preview);
         Some(previews.map(|context| context.to_lowercase()).collect())
+    }
+}
+
+impl AwaitedHead {
+    /// `chain` has a head and its first parents. `None` if the head cannot lack its build.
+    fn of(chain: &[SampledHead], glob: &ContextGlob) -> Option<Self> {
+        let head = chain.first()?;
+        let due_at = head.due_at?;
+
+        let summarize = |commit: &SampledHead| {
+            (SampledHead { reports: Vec::new(), ..commit.clone() }, contexts_of(commit.proofs()))
+        };
+        let commits = chain.iter().take_while(|commit| !commit.is_unread).map(summarize).collect();
+
+        let built_depth = chain.iter().position(|commit| commit.is_built(glob)).filter(|depth| *depth > 1);
+        let last_build = built_depth.into_iter().flat_map(|depth| chain[depth].proofs());
+        let last_build_at = last_build.map(|report| report.status.created_at).max();
+        Some(Self { due_at, commits, reason: head.describe_bystanders(), last_build_at })
     }
 }
 
@@ -164,6 +225,9 @@ impl SampleFindings {
 
         findings.unbuilt.sort();
         findings.too_recent.sort();
+        findings.unfinished.sort();
+        findings.idle_workflows.sort();
+        findings.with_idle_ci.sort();
         findings.without_ci.sort();
         findings.with_other_ci.sort();
         findings
@@ -172,22 +236,36 @@ impl SampleFindings {
     /// `builds` are the contexts that count as a build, in lowercase.
     fn add(&mut self, sample: &RepositorySample, builds: &BTreeSet<String>, now: Timestamp) {
         let has_build = |contexts: &BTreeSet<String>| contexts.iter().any(|name| builds.contains(&name.to_lowercase()));
-        if !has_build(&sample.contexts) && !sample.is_incomplete {
-            if sample.contexts.iter().all(|context| is_auxiliary(context)) {
-                self.without_ci.push(sample.name.clone());
-            } else {
-                self.with_other_ci.push(sample.name.clone());
-            }
+        let mut lacks_build = !has_build(&sample.contexts);
+        if lacks_build && !sample.is_incomplete {
+            self.list_for(sample).push(sample.name.clone());
         }
 
+        let mut pending = Vec::from_iter(sample.pending.iter().filter(|(due_at, _)| *due_at <= now));
         let usual = sample.usual.of_contexts(|context| builds.contains(context));
         for awaited in &sample.awaited {
             let unbuilt = awaited.commits.iter().take_while(|(_, contexts)| !has_build(contexts));
             let unbuilt = Vec::from_iter(unbuilt.map(|(commit, _)| commit));
-            if let Some(head) = UnbuiltHead::among(&sample.name, &unbuilt, &usual) {
-                let list = if awaited.due_at <= now { &mut self.unbuilt } else { &mut self.too_recent };
-                list.push(head);
-            }
+            let Some(head) = UnbuiltHead::among(&sample.name, &unbuilt, &usual) else { continue };
+
+            lacks_build |= head.pull_request.is_none();
+            pending.retain(|(_, other)| other.pull_request != head.pull_request);
+            let list = if awaited.due_at <= now { &mut self.unbuilt } else { &mut self.too_recent };
+            list.push(UnbuiltHead { reason: awaited.reason.clone(), last_build_at: awaited.last_build_at, ..head });
+        }
+
+        self.unfinished.extend(pending.into_iter().map(|(_, head)| head.clone()));
+        self.idle_workflows.extend(sample.idle_workflows(lacks_build));
+    }
+
+    /// The list for a repository without a build.
+    fn list_for(&mut self, sample: &RepositorySample) -> &mut Vec<String> {
+        if !sample.contexts.iter().all(|context| is_auxiliary(context)) {
+            &mut self.with_other_ci
+        } else if sample.has_start_failure || !sample.workflows.is_empty() {
+            &mut self.with_idle_ci
+        } else {
+            &mut self.without_ci
         }
     }
 }
@@ -197,12 +275,35 @@ impl UnbuiltHead {
     fn among(repository: &str, unbuilt: &[&SampledHead], usual: &UsualBuilds) -> Option<Self> {
         let head = unbuilt.first()?;
         let deciding = unbuilt.iter().find(|commit| usual.judge(commit) != HeadVerdict::Excused)?;
-        if usual.judge(deciding) != HeadVerdict::Missing {
-            return None;
-        }
+        (usual.judge(deciding) == HeadVerdict::Missing).then(|| Self::new(repository, head, deciding))
+    }
 
+    /// The head of `chain` if its newest build is pending, with the deadline for the result.
+    fn pending(
+        repository: &str,
+        chain: &[SampledHead],
+        known: &UsualBuilds,
+        glob: &ContextGlob,
+    ) -> Option<(Timestamp, Self)> {
+        let head = chain.first()?;
+        let result_within = head.result_within?;
+
+        let mut read = chain.iter().take_while(|commit| !commit.is_unread && !commit.is_partial);
+        let built = read.find(|commit| commit.is_built(glob))?;
+        let status = known.pending_status(built)?;
+
+        let finding = Self {
+            reason: Some(format!("{} is pending", status.context)),
+            last_build_at: Some(status.created_at),
+            ..Self::new(repository, head, built)
+        };
+        Some((status.created_at.checked_add(result_within).ok()?, finding))
+    }
+
+    /// `deciding` is the head, or the commit beneath it that makes it a finding.
+    fn new(repository: &str, head: &SampledHead, deciding: &SampledHead) -> Self {
         let ancestor = UnbuiltAncestor { commit: deciding.commit.clone(), title: deciding.title.clone() };
-        Some(Self {
+        Self {
             repository: repository.to_owned(),
             pull_request: head.pull_request,
             branch: head.branch.clone(),
@@ -211,14 +312,19 @@ impl UnbuiltHead {
             changed_at: Some(head.changed_at),
             url: head.url.clone(),
             unbuilt_ancestor: (ancestor.commit != head.commit).then_some(ancestor),
-        })
+            reason: None,
+            last_build_at: None,
+        }
     }
 }
 
-/// A scheduled run is attached to a head, but is not its build.
-fn contexts_of(reports: &[Report]) -> BTreeSet<String> {
-    let related = reports.iter().filter(|report| report.trigger() != Some(Trigger::Unrelated));
-    related.map(|report| report.status.context.clone()).collect()
+/// A scheduled run is attached to a head, but is not its build. Nor is a run that executed nothing.
+fn has_run(report: &Report) -> bool {
+    report.trigger() != Some(Trigger::Unrelated) && report.origin.start_failure.is_none()
+}
+
+fn contexts_of<'r>(reports: impl IntoIterator<Item = &'r Report>) -> BTreeSet<String> {
+    reports.into_iter().filter(|report| has_run(report)).map(|report| report.status.context.clone()).collect()
 }
 
 /// All contexts, beginning with those that the most repositories have.

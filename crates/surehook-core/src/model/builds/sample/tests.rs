@@ -3,27 +3,38 @@
 use jiff::SignedDuration;
 
 use super::*;
-use crate::model::builds::status::{CommitStatus, StatusOrigin, StatusState};
+use crate::model::builds::record::BuildRecord;
+use crate::model::builds::status::{AWAITS_APPROVAL, CommitStatus, StartFailure, StatusOrigin, StatusState};
 
 const NOW: Timestamp = Timestamp::UNIX_EPOCH;
 
-fn report(context: &str) -> Report {
+/// A status from two hours ago. After `=`, it is `pending`, pending since `now`, waiting for `approval`, of a run that is
+/// `broken`, or of one from the `base` branch.
+fn report(text: &str) -> Report {
+    let (context, detail) = text.split_once('=').unwrap_or((text, ""));
+    let is_pending = matches!(detail, "pending" | "now" | "approval");
     let status = CommitStatus {
         status_id: 1,
         sha: String::new(),
-        state: StatusState::Success,
+        state: if is_pending { StatusState::Pending } else { StatusState::Success },
         context: context.into(),
-        description: None,
+        description: (detail == "approval").then(|| AWAITS_APPROVAL.into()),
         target_url: None,
         creator: "ci".into(),
-        created_at: NOW,
+        created_at: if detail == "now" { NOW } else { NOW - SignedDuration::from_hours(2) },
     };
-    Report { status, origin: StatusOrigin::default() }
+    let origin = StatusOrigin {
+        start_failure: (detail == "broken").then_some(StartFailure::InvalidFile),
+        is_from_base: detail == "base",
+        ..StatusOrigin::default()
+    };
+    Report { status, origin }
 }
 
 /// Each head is a kind and its contexts. `main` and `pull` are due, `new` is not yet, and the others need no build.
-/// A colon adds a changed file, a skip marker, or that its results are partial. `@` adds a committer.
-fn sample(heads: &str) -> RepositorySample {
+/// A colon adds a changed file, a skip marker, a `deletion` of a CI file, or that its results are partial. `@` adds a
+/// committer.
+fn heads_of(heads: &str) -> Vec<SampledHead> {
     let mut sampled = Vec::new();
     for (index, head) in heads.split("; ").enumerate() {
         let (kind, contexts) = head.split_once(' ').unwrap_or((head, ""));
@@ -41,14 +52,38 @@ fn sample(heads: &str) -> RepositorySample {
                 "new" => Some(Timestamp::MAX),
                 _ => None,
             },
+            result_within: matches!(kind, "main" | "pull").then_some(SignedDuration::from_hours(1)),
             reports: contexts.split_whitespace().map(report).collect(),
+            removed_paths: Vec::from_iter((detail == "deletion").then(|| "Jenkinsfile".to_owned())),
             paths: detail.contains('.').then(|| vec![detail.to_owned()]),
             has_skip_marker: detail == "skip",
             is_partial: detail == "partial",
             ..SampledHead::default()
         });
     }
-    RepositorySample::new("app", &sampled, &[], &UsualBuilds::default(), &ContextGlob::parse("*").unwrap())
+    for (id, report) in (1..).zip(sampled.iter_mut().flat_map(|head| &mut head.reports)) {
+        report.status.status_id = id;
+    }
+    sampled
+}
+
+fn sample(heads: &str) -> RepositorySample {
+    RepositorySample::new("app", &heads_of(heads), &[], &UsualBuilds::default(), &ContextGlob::parse("*").unwrap())
+}
+
+/// The sample for an endpoint with `usual` and `*`.
+fn usual_sample(heads: &str, record: BuildRecord) -> RepositorySample {
+    let known = UsualBuilds { record: record.for_glob("*"), ..UsualBuilds::default() };
+    let mut heads = heads_of(heads);
+    known.mark_bystanders(&mut heads);
+
+    let mut sample = RepositorySample::new("app", &heads, &[], &known, &ContextGlob::parse("*").unwrap());
+    sample.find_stopped_workflows(&heads, &known);
+    sample
+}
+
+fn usual_findings(heads: &str) -> SampleFindings {
+    findings(&[usual_sample(heads, BuildRecord::default())], "*")
 }
 
 fn findings(samples: &[RepositorySample], glob: &str) -> SampleFindings {
@@ -158,14 +193,93 @@ fn a_preview_is_the_build_only_without_a_ci_server() {
 }
 
 #[test]
-fn the_search_for_a_build_ends_a_month_before_the_head() {
-    for (hours_apart, deepest) in [(1, 99), (24, 31), (24 * 7, 7)] {
-        let commit = |depth: i64| SampledHead {
-            changed_at: NOW - SignedDuration::from_hours(depth * hours_apart),
-            ..SampledHead::default()
-        };
-        let depths = probed_depths(&Vec::from_iter((0..100).map(commit)));
-        assert_eq!(depths.last(), Some(&deepest));
-        assert!(depths.len() <= 11, "{depths:?}");
+fn the_search_for_a_build_reaches_the_oldest_commit_in_few_reads() {
+    for (length, reads_max) in [(1, 1), (9, 9), (100, 15), (500, 19)] {
+        let depths = probed_depths(&vec![SampledHead::default(); length]);
+        assert_eq!(depths.last(), Some(&(length - 1)));
+        assert!(depths.len() <= reads_max, "{depths:?}");
+    }
+}
+
+#[test]
+fn a_bystander_is_no_build_where_a_known_ci_server_is_usual() {
+    let built = "; old ci/test review".repeat(3);
+    let proposed = "; closed ci/test ci/label=base".repeat(3);
+    let broken = "the run ci/test executed nothing: its file is invalid";
+    for (heads, reason) in [
+        (format!("main review{built}"), Some("only review reported")),
+        (format!("main scanner{built}"), Some("only scanner reported")),
+        (format!("main review{}{built}", "; old review".repeat(5)), Some("only review reported")),
+        (format!("pull ci/label=base{proposed}"), Some("only ci/label reported")),
+        ("main ci/test=broken; old ci/test".into(), Some(broken)),
+        // The CI server skips documentation, has a successor, builds only some changes, or is unknown.
+        (format!("main:README.md review; old:a.md review{built}"), None),
+        (format!("main drone{}{built}", "; old drone".repeat(2)), None),
+        (format!("main review{built}; old review; old review"), None),
+        ("main review; old test review; old test review; old test review".into(), None),
+        (format!("pull review; closed review{}", "; closed ci/test review; closed review".repeat(3)), None),
+        (format!("main ci/test=broken ci/lint{built}"), None),
+    ] {
+        let found = usual_findings(&heads).unbuilt.pop();
+        assert_eq!(found.map(|head| head.reason), reason.map(|reason| Some(reason.into())), "{heads}");
+    }
+
+    let mut record = BuildRecord::default();
+    record.accept(&["review".into()], NOW);
+    assert_eq!(findings(&[usual_sample(&format!("main review{built}"), record)], "*").unbuilt, []);
+}
+
+#[test]
+fn a_build_is_unfinished_only_if_the_alert_would_report_it() {
+    for (heads, is_named) in [
+        ("main ci/test=pending", true),
+        ("pull ci/lint ci/test=pending", true),
+        ("main:README.md; parent ci/test=pending", true),
+        ("main ci/test=pending ci/test", false),
+        ("main ci/test=now", false),
+        ("main ci/deploy=approval ci/test", false),
+        ("main ci/test renovate/stability-days=pending", false),
+        ("main ci/test; parent ci/test=pending", false),
+        ("main ci/test; closed ci/test=pending", false),
+        ("main:partial ci/test=pending", false),
+        // It is named as unbuilt.
+        ("main:a.rs; parent ci/test=pending", false),
+    ] {
+        let reasons = Vec::from_iter(usual_findings(heads).unfinished.into_iter().filter_map(|head| head.reason));
+        assert_eq!(reasons, Vec::from_iter(is_named.then_some("ci/test is pending")), "{heads}");
+    }
+}
+
+#[test]
+fn a_workflow_has_stopped_by_the_rules_of_the_alert() {
+    let runs = |count: usize, kind: &str| format!("; {kind} ci/lint ci/test").repeat(count);
+    for (latest, earlier, has_stopped) in [
+        ("main ci/lint; old ci/lint; old ci/lint", runs(20, "old"), true),
+        ("main ci/lint; old ci/lint; old ci/lint", runs(19, "old"), false),
+        ("main ci/lint; old ci/lint", runs(20, "old"), false),
+        ("main ci/lint; old ci/lint; old:deletion ci/lint", runs(20, "old"), false),
+        ("main ci/lint; old:a.md ci/lint; old ci/lint", runs(20, "old"), false),
+        ("main:web/a.js ci/lint; old:web/a.js ci/lint; old:web/a.js ci/lint", runs(20, "old:api/a.rs"), false),
+        ("main ci/lint ci/new; old ci/lint ci/new; old ci/lint ci/new", runs(20, "old"), false),
+    ] {
+        let found = usual_findings(&format!("{latest}{earlier}"));
+        let names = Vec::from_iter(found.idle_workflows.iter().map(|workflow| workflow.name.as_str()));
+        assert_eq!(names, Vec::from_iter(has_stopped.then_some("ci/test")), "{latest}");
+    }
+}
+
+#[test]
+fn a_workflow_that_a_person_has_disabled_is_named_only_beside_a_lack_of_builds() {
+    for (heads, disabled_by, is_named) in [
+        ("main", Some(DisabledBy::Person), true),
+        ("main; parent ci/test", Some(DisabledBy::Person), true),
+        ("main ci/lint", Some(DisabledBy::Person), false),
+        ("main ci/lint", Some(DisabledBy::Forge), true),
+        ("main", None, false),
+    ] {
+        let workflows = vec![ListedWorkflow { name: "Test".into(), disabled_by }];
+        let found = findings(&[RepositorySample { workflows, ..sample(heads) }], "*");
+        assert_eq!(found.idle_workflows.len(), usize::from(is_named), "{heads}, {disabled_by:?}");
+        assert_eq!((found.without_ci.len(), found.with_idle_ci.len()), (0, usize::from(heads == "main")));
     }
 }

@@ -1,0 +1,108 @@
+//! Reads which workflows are disabled, and the commits that can show that one has stopped while others still run.
+//!
+//! The alert's rule needs 23 builds. They are read only if an older commit has a workflow that the newest ones lack.
+
+use std::collections::BTreeSet;
+
+use surehook_core::model::builds::sample::{SampledHead, UsualBuilds};
+use surehook_core::model::builds::stops::{MISSES_TO_STOP, REGULAR_RUNS};
+
+use super::Sampler;
+use crate::builds::reader::ReadError;
+
+/// The workflows of one older commit whose ends are searched.
+const SUSPECTS_MAX: usize = 3;
+/// The commits within a push have no build, so this many are read for each build that is wanted.
+const COMMITS_PER_BUILD_MAX: usize = 3;
+
+impl Sampler<'_> {
+    /// It costs a request, so a head that another CI server has built does without.
+    pub(super) async fn list_workflows(&mut self) -> Result<(), ReadError> {
+        let (Some((client, source)), Some(head)) = (&self.forge, self.heads.first()) else { return Ok(()) };
+        if !head.is_built(&self.run.glob) || self.heads.iter().any(SampledHead::has_workflow_run) {
+            self.workflows = client.workflows(&source.name).await?;
+        }
+        Ok(())
+    }
+
+    /// Compares the newest build with two older ones: one for a young workflow, and one for a stop long ago.
+    pub(super) async fn search_stopped_workflows(&mut self) -> Result<(), ReadError> {
+        let Some(newest) = self.last_build() else { return Ok(()) };
+        let first = newest + REGULAR_RUNS;
+        if self.heads.len() < first + MISSES_TO_STOP || self.known.workflows_of(&self.heads[newest]).is_empty() {
+            return Ok(());
+        }
+
+        let mut examined = BTreeSet::new();
+        for depth in BTreeSet::from([first, first.max(self.heads.len() - REGULAR_RUNS)]) {
+            let Some(&older) = self.read_builds(depth, 1).await?.first() else { continue };
+            let suspects = &self.read_suspects(newest, older).await? - &examined;
+            for id in suspects.into_iter().take(SUSPECTS_MAX) {
+                self.read_stop(&id, older).await?;
+                examined.insert(id);
+            }
+        }
+        Ok(())
+    }
+
+    /// The workflows that ran for a few builds in a row from `older` on, and for none of the newest.
+    async fn read_suspects(&mut self, newest: usize, older: usize) -> Result<BTreeSet<String>, ReadError> {
+        if !self.known.absent_workflows(&self.heads, older).is_empty() {
+            self.read_builds(newest, MISSES_TO_STOP).await?;
+        }
+
+        let mut suspects = self.known.absent_workflows(&self.heads, older);
+        if !suspects.is_empty() {
+            for depth in self.read_builds(older, MISSES_TO_STOP).await? {
+                self.read_paths(depth).await?;
+                suspects.retain(|id| self.known.has_workflow(&self.heads[depth], id) != Some(false));
+            }
+        }
+        Ok(suspects)
+    }
+
+    /// Reads the last runs of a workflow, and what can explain their end.
+    async fn read_stop(&mut self, id: &str, older: usize) -> Result<(), ReadError> {
+        let test = |known: &UsualBuilds, commit: &SampledHead| known.has_workflow(commit, id);
+        let last_run = self.read_last_run(older, &test).await?;
+        if self.read_retirement(last_run).await? {
+            return Ok(());
+        }
+
+        // The files show a filter for paths.
+        for depth in 0..self.heads.len().min(last_run + MISSES_TO_STOP) {
+            if !self.heads[depth].reports.is_empty() {
+                self.read_paths(depth).await?;
+            }
+        }
+
+        let mut runs = 0;
+        for depth in last_run..self.heads.len() {
+            self.read_statuses(depth).await?;
+            if test(&self.known, &self.heads[depth]) == Some(false) {
+                self.read_paths(depth).await?;
+            }
+            match test(&self.known, &self.heads[depth]) {
+                Some(true) if runs + 1 < REGULAR_RUNS => runs += 1,
+                Some(_) => break,
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// The positions of up to `count` commits from `start` on that a known CI server has built.
+    async fn read_builds(&mut self, start: usize, count: usize) -> Result<Vec<usize>, ReadError> {
+        let mut built = Vec::new();
+        for depth in start..self.heads.len().min(start + count * COMMITS_PER_BUILD_MAX) {
+            self.read_statuses(depth).await?;
+            if !self.known.workflows_of(&self.heads[depth]).is_empty() {
+                built.push(depth);
+            }
+            if built.len() == count {
+                break;
+            }
+        }
+        Ok(built)
+    }
+}
