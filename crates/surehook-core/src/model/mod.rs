@@ -2,6 +2,7 @@
 
 pub mod alerts;
 pub mod builds;
+pub mod chat;
 pub mod endpoints;
 pub mod forges;
 pub mod installation;

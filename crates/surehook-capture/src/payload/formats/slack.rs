@@ -1,11 +1,11 @@
 //! Messages for Slack's incoming webhooks and for the chat servers that accept the same body.
 
 use serde_json::json;
-use surehook_core::telemetry::terminal;
+use surehook_core::model::chat;
 use surehook_core::text::shortened;
 use surehook_outbox::model::routing::Webhook;
 
-use super::{Push, escape_markup};
+use super::Push;
 
 /// The name of the webhook.
 pub(crate) const NAME: &str = "message";
@@ -39,25 +39,17 @@ pub(crate) fn push(push: &Push) -> Webhook {
     message(&lines.join("\n"))
 }
 
-/// A message with this text. Escaping keeps a commit message from mentioning `<!channel>` or disguising a link,
-/// and control characters from reordering or hiding the text around them.
+/// A message with this plain text.
 pub(crate) fn message(text: &str) -> Webhook {
-    Webhook::new(NAME, json!({ "text": escape_markup(&terminal::escape(text)).replace('\r', "\\u000d") }).to_string())
+    with_markup(&chat::escape(text))
+}
+
+/// A message with a text that is already escaped.
+pub(crate) fn with_markup(text: &str) -> Webhook {
+    Webhook::new(NAME, json!({ "text": text }).to_string())
 }
 
 fn excerpt(text: &str, bytes_max: usize) -> String {
     let (start, is_cut) = shortened(text, bytes_max);
     format!("{start}{}", if is_cut { "…" } else { "" })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn control_characters_are_written_out() {
-        let webhook = message("a\u{202e}b\x1b[2J\rc\r\n<d>");
-        let body: serde_json::Value = serde_json::from_slice(&webhook.body).unwrap();
-        assert_eq!(body["text"], "a\\u202eb\\u001b[2J\\u000dc\\u000d\n&lt;d&gt;");
-    }
 }
