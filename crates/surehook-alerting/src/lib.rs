@@ -2,13 +2,15 @@
 //! through the outbox, the [`watchdog`] sends them directly, and one planner decides for both.
 //!
 //! `planner/` compares the causes and members of the open problems with the pages that were sent, and decides which
-//! pages to open, combine and resolve.
+//! pages to open, combine and resolve. `follow_ups` reports single builds to the chat. Core's `model/alerts/message`
+//! renders all messages.
 //!
 //! This crate is internal to surehook. The compatibility promise does not cover it, and any release can change it.
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
 #![expect(missing_docs, reason = "an item here is public for the crates above, not for users")]
 
 mod delivery_text;
+mod follow_ups;
 pub mod heartbeat;
 pub mod loops;
 pub mod members;
@@ -81,7 +83,8 @@ impl PeriodicTask for AlertingTask {
             drift_quiet_s: self.config.drift_quiet_s,
             mute: self.config.mute.clone(),
         };
-        let watched = monitor::check(&self.database, &settings, |page| render(page, &self.origin)).await?;
+        let origin = &self.origin;
+        let watched = monitor::check(&self.database, &settings, origin, |page| render(page, origin)).await?;
         if watched.told > 0 {
             self.wake.wake();
         }

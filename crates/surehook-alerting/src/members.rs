@@ -5,7 +5,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use surehook_core::model::alerts::problem::{Cause, Kind, Listing, Member, Problem};
+use surehook_core::model::alerts::problem::{Cause, EVENT_TYPE_PREFIX, Kind, Listing, Member, Problem};
 use surehook_outbox::internal::failures::{self, FailureGroup, Undelivered};
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::alerts::changes;
@@ -15,8 +15,6 @@ use crate::delivery_text::{NAME_CHARS_MAX, describe};
 
 /// A delivery gets a fresh attempt after a minute. This leaves time for its result.
 pub const FAILING_MAX_S: f64 = 65.0;
-/// Begins the name of a member that is an application's event type.
-pub(crate) const EVENT_TYPE_PREFIX: &str = "events of type ";
 const GONE: Cause = Cause::Http(410);
 
 /// `pending_max` is the age at which a delivery becomes a member of `oldest_pending`.

@@ -6,10 +6,11 @@ use jiff::Timestamp;
 use surehook_capture::payload::subject::subject_of;
 use surehook_capture::routing::EventRouter;
 pub use surehook_core::model::alerts::ALERT_EVENT;
-use surehook_core::model::alerts::Alert;
 pub use surehook_core::model::alerts::message::RenderedAlert;
+use surehook_core::model::alerts::message::{Origin, render_follow_up};
 use surehook_core::model::alerts::problem::page::PageMessage;
 use surehook_core::model::alerts::problem::{Kind, Problem};
+use surehook_core::model::alerts::{Alert, FOLLOW_UP_EVENT};
 use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::monitoring::monitor::{self, Progress};
 use surehook_outbox::store::publishing::routing::enqueue_routed;
@@ -18,7 +19,8 @@ use surehook_store::alerts::changes::{self, Scope};
 use surehook_store::alerts::outages::{self, Continuity};
 use surehook_store::alerts::{self, monitors};
 
-use crate::{members, pages};
+use crate::members;
+use crate::pages::{self, DueMessages};
 
 /// The kinds that [`watch`] opens and resolves. The others are opened where they are detected.
 const WATCHED: [Kind; 6] = [
@@ -72,12 +74,13 @@ pub async fn watch(
     settings: &WatchSettings,
     render: impl Fn(&Alert) -> RenderedAlert,
 ) -> Result<Watched, DatabaseError> {
-    check(database, settings, move |page| render(&page.alert)).await
+    check(database, settings, &Origin::default(), move |page| render(&page.alert)).await
 }
 
 pub(super) async fn check(
     database: &Database,
     settings: &WatchSettings,
+    origin: &Origin,
     render: impl Fn(&PageMessage) -> RenderedAlert,
 ) -> Result<Watched, DatabaseError> {
     let mut session = database.session().await?;
@@ -107,16 +110,14 @@ pub(super) async fn check(
     }
     changes::reconcile(&transaction, Scope::Kinds(&WATCHED), &problems).await?;
     let due = pages::update(&transaction, &settings.mute).await?;
-    if !due.is_empty() {
-        enqueue(&transaction, &due, render).await?;
-    }
+    let enqueued = enqueue(&transaction, &due, origin, render).await?;
     transaction.commit().await?;
 
     // Replays lock further lanes, which must not happen out of order in the same transaction.
     let transaction = session.transaction().await?;
     let replayed = pages::replay_lost(&transaction).await?;
     transaction.commit().await?;
-    Ok(Watched { told: due.len() + replayed })
+    Ok(Watched { told: enqueued + replayed })
 }
 
 /// Reads the watchdog's measurements.
@@ -126,22 +127,32 @@ pub async fn vitals(database: &Database) -> Result<Vitals, DatabaseError> {
     Ok(Vitals { now, pending, oldest_pending_age_s, is_work_without_workers })
 }
 
+/// Returns the number of events.
 async fn enqueue(
     transaction: &Transaction<'_>,
-    pages: &[PageMessage],
+    due: &DueMessages,
+    origin: &Origin,
     render: impl Fn(&PageMessage) -> RenderedAlert,
-) -> Result<(), DatabaseError> {
-    let aggregates: Vec<String> = pages.iter().map(|page| page.alert.aggregate_id()).collect();
-    let bodies: Vec<RenderedAlert> = pages.iter().map(render).collect();
+) -> Result<usize, DatabaseError> {
+    let pages = Vec::from_iter(due.pages.iter().map(|page| (page.alert.aggregate_id(), render(page))));
+    let follow_up = due.follow_up.as_ref().map(|page| (page.alert.aggregate_id(), render_follow_up(page, origin)));
+
     let mut events = Vec::new();
     let mut renderings = Vec::new();
-    for (event, (aggregate_id, bodies)) in aggregates.iter().zip(&bodies).enumerate() {
+    for (event, (aggregate_id, bodies)) in pages.iter().enumerate() {
         let payload = &bodies.native;
         events.push(NewEvent { event_type: ALERT_EVENT, aggregate_id, payload, ..NewEvent::default() });
         let webhook_name = ALERT_EVENT;
         let body = &bodies.pagerduty;
         renderings.push(Rendering { event, format: PAGERDUTY, webhook_name, headers: "{}", body });
     }
+    if let Some((aggregate_id, payload)) = &follow_up {
+        events.push(NewEvent { event_type: FOLLOW_UP_EVENT, aggregate_id, payload, ..NewEvent::default() });
+    }
+
     // A single call locks all lanes in a consistent order.
-    enqueue_routed(transaction, &EventRouter, &events, &renderings).await.map(drop)
+    if !events.is_empty() {
+        enqueue_routed(transaction, &EventRouter, &events, &renderings).await?;
+    }
+    Ok(events.len())
 }

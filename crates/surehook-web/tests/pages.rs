@@ -45,7 +45,10 @@ async fn alerts_read_as_sentences_and_no_page_has_a_bidirectional_control() {
     for path in ["", "events", "deliveries", "dead-letters"] {
         let page = browser.page(&format!("/-/{path}")).await;
         // The overview lists only pushes.
-        assert!(path.is_empty() || page.contains(">Alert: endpoint ci has 1 dead letter"), "{path}: {page}");
+        assert!(
+            path.is_empty() || page.contains(">Alert: Webhooks could not be delivered: endpoint ci"),
+            "{path}: {page}"
+        );
         assert!(page.contains(r"fix\u202eniam") && !page.contains("surehook.alerts/"), "{path}: {page}");
         shown.push(page);
     }

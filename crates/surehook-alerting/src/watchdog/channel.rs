@@ -3,11 +3,10 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use serde_json::json;
 use surehook_capture::routing::preview;
-use surehook_core::model::alerts::message::{self, Origin, PagerDutyEvent};
-use surehook_core::model::alerts::problem::{Kind, Severity};
-use surehook_core::model::alerts::{ALERT_EVENT, runbook};
+use surehook_core::model::alerts::ALERT_EVENT;
+use surehook_core::model::alerts::message::{self, MeasuredProblem, Origin};
+use surehook_core::model::alerts::problem::Kind;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::http::{Sender, Sent};
 use surehook_outbox::internal::endpoints::AlertEndpoint;
@@ -135,50 +134,14 @@ impl Channel {
 
 /// The message about a problem that the watchdog has measured, for the configured destination.
 fn render_measured(kind: Kind, page: &Transmission, is_pagerduty: bool, context: &Context) -> Vec<u8> {
-    let Origin { node: name, runbook_url, .. } = &context.origin;
-    // Delivery has stopped, so none of these is only a warning.
-    let severity = if kind.severity() == Some(Severity::Critical) { Severity::Critical } else { Severity::Error };
-    let advice = match kind {
-        // The usual advice names an endpoint, which is unknown here.
-        Kind::OldestPending => vec!["Find the cause: surehook doctor".into()],
-        _ => kind.advice(""),
+    let problem = MeasuredProblem {
+        kind,
+        cause: page.message.cause,
+        details: &page.message.alert.details,
+        message_id: page.attempts.message_id,
+        is_open: page.is_open,
+        changed_at: context.clock.at(page.timer.since.filter(|_| page.is_open).unwrap_or_else(Instant::now)),
     };
-    let kind = kind.name();
-    let dedup_key = format!("surehook:watchdog:{kind}:{name}");
-    let link = runbook::link_to(runbook_url, kind);
-    let cause = message::cause_code(page.message.cause);
-    let details = page.message.alert.details.as_str();
-    let began = context.clock.at(page.timer.since.filter(|_| page.is_open).unwrap_or_else(Instant::now)).to_string();
-    let body = match (page.is_open, is_pagerduty) {
-        (false, true) => json!({ "event_action": "resolve", "dedup_key": dedup_key }),
-        (true, true) => PagerDutyEvent {
-            dedup_key: &dedup_key,
-            summary: details,
-            source: name,
-            severity: severity.as_str(),
-            timestamp: &began,
-            class: kind,
-            details: json!({ "what to do": advice.join("\n"), "runbook": link, "cause": cause, "told by": "watchdog" }),
-            link: (!runbook_url.is_empty()).then_some(&link),
-        }
-        .trigger(),
-        (is_open, false) => json!({
-            "event_type": ALERT_EVENT,
-            "alert_id": page.attempts.message_id,
-            "state": if is_open { "open" } else { "resolved" },
-            "kind": kind,
-            "subject": name,
-            "name": name,
-            "severity": severity.as_str(),
-            "details": if is_open { details } else { "resolved" },
-            "cause": cause,
-            "what_to_do": advice,
-            "runbook": link,
-            "dedup_key": dedup_key,
-            "opened_at": is_open.then_some(&began),
-            "resolved_at": (!is_open).then_some(&began),
-            "told_by": "watchdog",
-        }),
-    };
-    body.to_string().into_bytes()
+    let bodies = message::render_measured(&problem, &context.origin);
+    if is_pagerduty { bodies.pagerduty } else { bodies.native }
 }

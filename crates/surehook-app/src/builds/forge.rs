@@ -184,6 +184,13 @@ async fn read_build(
             }
         }
     }
+    // People repair a lost build with another push, whose first read could otherwise be a minute away.
+    if is_overdue
+        && read.build.expectation.state == ExpectationState::Missing
+        && let Some(newest) = forge_statuses::later_commits(database, push).await?.first()
+    {
+        reader.read_commit(&read.source, newest).await?;
+    }
     let is_rescue_near = read.is_deciding && is_overdue && !is_running && may_be_rescued(&read.build, deadline);
     if is_rescue_near || read.is_evidence_requested {
         let evidence = Box::pin(evidence::surroundings(database, &read.build)).await?;

@@ -10,7 +10,7 @@
 //! - `rescue` sends a withheld webhook unless `evidence` speaks against it. `redelivery` prepares it.
 //! - `survey` reads existing heads for precedents, and `recording` records what builds each update. `check/` compares
 //!   existing heads with an endpoint's settings.
-//! - `view` has a build's current state. `missing_text`, `built_elsewhere` and `without_ci` explain a missing one.
+//! - `view` has a build's current state. `missing_facts`, `built_elsewhere` and `without_ci` explain a missing one.
 //!
 //! [`crate::pushes`] lists builds with their results.
 
@@ -23,7 +23,7 @@ mod evidence;
 mod forge;
 mod heads;
 mod learning;
-pub(crate) mod missing_text;
+pub(crate) mod missing_facts;
 mod overdue;
 pub(crate) mod queues;
 mod reader;

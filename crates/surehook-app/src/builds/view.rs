@@ -4,6 +4,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 
 use jiff::Timestamp;
+use surehook_core::model::alerts::message::missing_builds::{self, sentence};
 use surehook_core::model::builds::status::{CommitStatus, StatusState};
 use surehook_core::model::builds::{
     BuildTarget, Coverage, Ending, Expectation, ExpectationState, QueuePlace, Reports, Update,
@@ -16,7 +17,7 @@ use url::Url;
 use uuid::Uuid;
 
 use super::checker::COMMIT_DELAY_MAX;
-use super::missing_text::explain_missing_build;
+use super::missing_facts::MissingBuild;
 use super::{queues, seen_by};
 use crate::lookup::links;
 use crate::{App, AppError};
@@ -111,8 +112,11 @@ pub(crate) async fn missing_build_notes(app: &App, event_id: Uuid) -> Result<Has
         let Some(deadline) = deadline.filter(|_| build.expectation.state == ExpectationState::Missing) else {
             continue;
         };
-        let sentences = Box::pin(explain_missing_build(&app.database, deadline, &build, app.actor.is_admin)).await?;
-        notes.insert(build.endpoint_id, sentences.into_iter().map(|sentence| sentence + ".").collect());
+
+        let mut missing = MissingBuild::read(&app.database, deadline, &build).await?;
+        let diagnosis = Box::pin(missing.diagnose(&app.database, app.actor.is_admin)).await?;
+        let sentences = missing_builds::full_explanation(&missing.alerted, &diagnosis);
+        notes.insert(build.endpoint_id, sentences.iter().map(|text| sentence(text)).collect());
     }
     Ok(notes)
 }

@@ -20,6 +20,9 @@ pub struct AlertView {
     pub subject: String,
     /// The subject's name, or empty.
     pub name: String,
+    /// What is wrong and where, in at most 160 characters.
+    #[serde(default)]
+    pub title: String,
     /// A description of the problem.
     pub details: String,
     pub opened_at: Timestamp,
@@ -43,7 +46,7 @@ pub(crate) async fn open_for(app: &App, subject: &str) -> Result<Vec<AlertView>,
     Ok(open.into_iter().filter(is_about).map(|alert| view(alert, now)).collect())
 }
 
-pub(crate) fn view(StoredAlert { alert, facts }: StoredAlert, as_of: Timestamp) -> AlertView {
+pub(crate) fn view(StoredAlert { alert, title, facts }: StoredAlert, as_of: Timestamp) -> AlertView {
     let entry = runbook::Entry::of(&alert.kind, &alert.name);
     AlertView {
         severity: entry.as_ref().map(|entry| entry.severity.as_str().to_owned()),
@@ -53,6 +56,7 @@ pub(crate) fn view(StoredAlert { alert, facts }: StoredAlert, as_of: Timestamp) 
         kind: alert.kind,
         subject: alert.subject,
         name: alert.name,
+        title,
         details: alert.details,
         opened_at: alert.opened_at,
         resolved_at: alert.resolved_at,

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use surehook_outbox::Database;
 use surehook_store::repositories::identity;
 use url::Url;
 use uuid::Uuid;
@@ -10,11 +11,24 @@ use crate::{App, AppError};
 
 /// The home pages of those repositories that have one.
 pub(crate) async fn home_pages(app: &App, repository_ids: &[Uuid]) -> Result<HashMap<Uuid, Url>, AppError> {
+    home_pages_in(&app.database, repository_ids).await
+}
+
+/// Like [`home_pages`], for a health check.
+pub(crate) async fn home_pages_in(
+    database: &Database,
+    repository_ids: &[Uuid],
+) -> Result<HashMap<Uuid, Url>, AppError> {
     if repository_ids.is_empty() {
         return Ok(HashMap::new());
     }
-    let pages = identity::home_pages(&app.database.session().await?, repository_ids).await?;
+    let pages = identity::home_pages(&database.session().await?, repository_ids).await?;
     Ok(pages.into_iter().filter_map(|(id, url)| Some((id, web_url(&url?)?))).collect())
+}
+
+/// The page of a commit, below its repository's home page.
+pub(crate) fn commit_url(home_page: &Url, commit: &str) -> String {
+    format!("{}/commit/{commit}", home_page.as_str().trim_end_matches('/'))
 }
 
 /// `None` unless it is safe to link to.

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use surehook_core::model::alerts::{ALERT_EVENT, ALERT_KEYS};
+use surehook_core::model::alerts::{ALERT_EVENT, ALERT_KEYS, FOLLOW_UP_EVENT};
 use surehook_outbox::internal::bodies::inspect_payloads;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -115,14 +115,21 @@ struct Push {
 struct AlertEvent {
     event_type: String,
     state: String,
+    /// An earlier release has stored none.
+    title: Option<String>,
     details: String,
 }
 
 impl AlertEvent {
     fn sentence(self) -> Option<String> {
-        let lead = if self.state == "resolved" { "Resolved" } else { "Alert" };
-        let problem = first_line(split_lead(&self.details).0)?;
-        (self.event_type == ALERT_EVENT).then(|| format!("{lead}: {problem}"))
+        let lead = match self.event_type.as_str() {
+            ALERT_EVENT if self.state == "resolved" => "Resolved",
+            ALERT_EVENT => "Alert",
+            FOLLOW_UP_EVENT => "Follow-up",
+            _ => return None,
+        };
+        let problem = self.title.as_deref().unwrap_or(split_lead(&self.details).0);
+        Some(format!("{lead}: {}", first_line(problem.trim_start_matches("Resolved: "))?))
     }
 }
 

@@ -65,7 +65,7 @@ impl ChangeView {
     /// Links a push to its commit below the repository's home page.
     pub(super) fn link_commit(&mut self, home_page: &url::Url) {
         if let Some(commit) = self.commit.as_ref().filter(|_| !self.is_pull_request()) {
-            self.url = Some(format!("{}/commit/{commit}", home_page.as_str().trim_end_matches('/')));
+            self.url = Some(crate::lookup::links::commit_url(home_page, commit));
         }
     }
 
@@ -132,7 +132,7 @@ pub(crate) async fn labels(app: &App, event_ids: &[Uuid]) -> Result<HashMap<Uuid
         let push = PushSummary::of(event.payload);
         let change = match heads.remove(&event_id) {
             Some(head) => {
-                let PullRequestHeading { title, author, url } = PullRequestHeading::read(event.payload);
+                let PullRequestHeading { title, author, url, .. } = PullRequestHeading::read(event.payload);
                 let url = url.as_deref().and_then(links::web_url).map(String::from);
                 let change = ChangeView { url, ..ChangeView::of_ref(head.ref_name, Some(head.commit_sha)) };
                 Some(change.with_heading(title.as_deref(), author.as_deref()))

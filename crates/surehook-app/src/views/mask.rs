@@ -3,6 +3,11 @@
 use surehook_outbox::model::mask;
 pub use surehook_outbox::model::mask::HIDDEN;
 
+/// A word of this length that contains a digit may be a credential.
+const SECRET_CHARS_MIN: usize = 16;
+/// The word after one that contains any of these may be a credential.
+const SECRET_LABELS: [&str; 6] = ["token", "secret", "password", "key", "bearer", "basic"];
+
 /// Whether credentials are displayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mask {
@@ -36,6 +41,25 @@ impl Mask {
         };
         text.split_inclusive(ends_word).map(hide).collect()
     }
+}
+
+/// The body of a response on one line, for a third party. Anything that resembles a credential is hidden.
+pub(crate) fn response(body: &str) -> String {
+    let words = body.split(|character: char| character.is_whitespace() || character.is_control());
+    let line = Mask::Hide.text(&words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" "));
+    let is_separator = |character: char| !character.is_alphanumeric() && !"_-+/".contains(character);
+    let mut masked = String::new();
+    let mut follows_label = false;
+    for part in line.split_inclusive(is_separator) {
+        let word = part.trim_end_matches(is_separator);
+        let is_opaque = word.len() >= SECRET_CHARS_MIN && word.bytes().any(|byte| byte.is_ascii_digit());
+        masked += if !word.is_empty() && (follows_label || is_opaque) { HIDDEN } else { word };
+        masked += &part[word.len()..];
+        if !word.is_empty() {
+            follows_label = SECRET_LABELS.iter().any(|label| word.to_lowercase().contains(label));
+        }
+    }
+    masked
 }
 
 /// Whether a value is a URL, or Git's short form `USER@HOST:PATH`.

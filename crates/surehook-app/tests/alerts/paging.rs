@@ -58,7 +58,12 @@ async fn a_dead_letter_pages_and_its_replay_resolves() {
     assert_eq!(paged[0]["routing_key"], ROUTING_KEY);
     assert_eq!(paged[0]["event_action"], "trigger");
     assert_eq!(paged[0]["payload"]["severity"], "error");
-    assert!(paged[0]["payload"]["summary"].as_str().unwrap().contains("endpoint ci has 1 dead letter (max_attempts)"));
+    assert!(
+        paged[0]["payload"]["custom_details"]["details"]
+            .as_str()
+            .unwrap()
+            .contains("endpoint ci has 1 dead letter (max_attempts)")
+    );
     let shown = test.open_alerts().await;
     assert_eq!(shown[0]["kind"], "dead_letters");
     assert_eq!(

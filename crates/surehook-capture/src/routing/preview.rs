@@ -94,7 +94,7 @@ pub fn alert(subscription: &Subscription, bodies: message::RenderedAlert) -> Web
     match Format::parse(&subscription.format) {
         Some(Format::Native) => Webhook::new(ALERT_EVENT, bodies.native),
         Some(Format::PagerDuty) => Webhook::new(ALERT_EVENT, bodies.pagerduty),
-        Some(Format::Slack) => slack::message(&message::slack::text(&fields)),
+        Some(Format::Slack) => slack::with_markup(&message::slack::text(&fields)),
         Some(Format::Template) => rule.render_template(Ok(Context::of_event(ALERT_EVENT, fields))),
         Some(Format::Forge(_)) | None => rule.unsupported(),
     }

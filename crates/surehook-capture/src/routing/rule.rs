@@ -1,6 +1,6 @@
 //! The decision for one endpoint and one event. Pure, and it never fails: an error becomes a dead letter.
 
-use surehook_core::model::alerts::{ALERT_EVENT, message};
+use surehook_core::model::alerts::{ALERT_EVENT, FOLLOW_UP_EVENT, message};
 use surehook_core::model::forges::ForgeKind;
 use surehook_outbox::model::routing::{Decision, Subscription, Webhook};
 
@@ -131,10 +131,10 @@ fn render_slack(source: &Source<'_>) -> Webhook {
     if let Ok(push) = &source.push {
         return slack::push(push);
     }
-    if event.event_type == ALERT_EVENT
+    if matches!(event.event_type, ALERT_EVENT | FOLLOW_UP_EVENT)
         && let Ok(alert) = source.json()
     {
-        return slack::message(&message::slack::text(&alert));
+        return slack::with_markup(&message::slack::text(&alert));
     }
     slack::message(&format!("[{}] {}", event.aggregate_id, event.event_type))
 }

@@ -2,6 +2,8 @@
 
 use std::fmt::Display;
 
+use uuid::Uuid;
+
 /// "1 delivery", "2 deliveries".
 pub fn count<N: Display + PartialEq + From<u8>>(number: N, one: &str, many: &str) -> String {
     format!("{number} {}", if number == N::from(1) { one } else { many })
@@ -23,4 +25,34 @@ pub fn span_words(seconds: u64) -> String {
 pub fn split_lead(details: &str) -> (&str, &str) {
     let splits = ["; ", ". "].into_iter().filter_map(|separator| details.split_once(separator));
     splits.min_by_key(|(lead, _)| lead.len()).unwrap_or((details, ""))
+}
+
+/// "a, b and 3 more": the first `listed_max` names, and the number of the others.
+pub fn list(names: &[impl AsRef<str>], listed_max: usize) -> String {
+    let listed = Vec::from_iter(names.iter().take(listed_max).map(AsRef::as_ref)).join(", ");
+    match names.len().saturating_sub(listed_max) {
+        0 => listed,
+        others => format!("{listed} and {others} more"),
+    }
+}
+
+/// At most `chars_max` characters, of which the last is an ellipsis if the text is longer.
+pub fn truncate(text: &str, chars_max: usize) -> String {
+    if text.chars().count() <= chars_max {
+        return text.to_owned();
+    }
+    let kept = chars_max.saturating_sub(1);
+    format!("{text:.kept$}…")
+}
+
+/// Begins a sentence with a capital letter, unless its first word may be a name.
+pub fn capitalized(text: &str) -> String {
+    let word = text.split(' ').next().unwrap_or_default();
+    let is_ordinary = !word.is_empty() && word != "surehook" && word.bytes().all(|byte| byte.is_ascii_lowercase());
+    if is_ordinary { text[..1].to_ascii_uppercase() + &text[1..] } else { text.to_owned() }
+}
+
+/// The prefix of an id that lists show, and that commands accept.
+pub fn short_id(id: Uuid) -> String {
+    format!("{:.8}", id.to_string())
 }

@@ -21,6 +21,13 @@ pub struct PullDetails {
     pub(crate) fields: Value,
 }
 
+impl PullDetails {
+    /// Whether a conflict keeps the CI from building it. Only GitHub has this field; the other forges build its head.
+    pub fn has_blocking_conflict(&self) -> bool {
+        self.fields["mergeable_state"] == "dirty"
+    }
+}
+
 /// A change of a pull request whose webhook is missing.
 #[derive(Clone, Copy)]
 pub(crate) struct MissedChange<'a> {

@@ -9,6 +9,8 @@ pub struct PullRequestHeading {
     pub title: Option<String>,
     /// The login of its author. On GitLab, the name of its last commit's author.
     pub author: Option<String>,
+    /// The login of the account that has caused the webhook.
+    pub sender: Option<String>,
     /// Its page, as reported. It can have any scheme.
     pub url: Option<String>,
 }
@@ -16,12 +18,13 @@ pub struct PullRequestHeading {
 impl PullRequestHeading {
     /// Empty for another kind of body.
     pub fn read(body: &[u8]) -> Self {
-        let Ok(Body { pull_request }) = serde_json::from_slice(body) else { return Self::default() };
+        let Ok(Body { pull_request, sender }) = serde_json::from_slice(body) else { return Self::default() };
         // GitLab gives only the id of a merge request's author.
         let author = pull_request.user.or(pull_request.last_commit.and_then(|commit| commit.author));
         Self {
             title: pull_request.title,
             author: author.and_then(|author| author.login.or(author.name)),
+            sender: sender.and_then(|sender| sender.login),
             url: pull_request.html_url.or(pull_request.url),
         }
     }
@@ -31,6 +34,7 @@ impl PullRequestHeading {
 struct Body {
     #[serde(alias = "object_attributes")]
     pull_request: Fields,
+    sender: Option<Person>,
 }
 
 #[derive(Deserialize)]

@@ -1,6 +1,7 @@
 //! Opens and resolves alerts in bulk, and reads them as problems.
 
 use surehook_core::model::alerts::Alert;
+use surehook_core::model::alerts::message::title;
 use surehook_core::model::alerts::problem::{Cause, Kind, Listing, OpenProblem, Problem, subject_id};
 use surehook_outbox::internal::receivers;
 use surehook_outbox::internal::sql::{RunStatement as _, Statement, fragment, statement};
@@ -41,10 +42,11 @@ pub async fn reconcile(client: &impl Sql, scope: Scope<'_>, problems: &[Problem]
     };
     let causes = Vec::from_iter(alerting.iter().map(cause));
     let members = Vec::from_iter(alerting.iter().copied().map(members_json));
+    let titles = Vec::from_iter(alerting.iter().copied().map(title::of_problem));
     statement!(OPEN_ALERTS = include_str!("sql/changes_open.sql"));
     if !alerting.is_empty() {
         let params: Params<'_> =
-            &[&kinds, &subjects, &details, &names, &tentative, &causes, &members, &source, &PROCESS_SOURCE];
+            &[&kinds, &subjects, &details, &names, &tentative, &causes, &members, &titles, &source, &PROCESS_SOURCE];
         client.run(&OPEN_ALERTS, params).await?;
     }
     statement!(

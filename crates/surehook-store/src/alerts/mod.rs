@@ -19,11 +19,13 @@ pub mod scopes;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use surehook_core::model::alerts::message::title;
 use surehook_core::model::alerts::problem::{AdviceFacts, Cause, Kind, Listing, MEMBERS_MAX, Member, Problem};
 pub use surehook_core::model::alerts::{Alert, AlertKind, KINDS, kind_names};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
 use surehook_outbox::store::monitoring::monitor;
+use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
 use uuid::Uuid;
 
@@ -38,10 +40,11 @@ pub enum AlertChange {
     Unchanged,
 }
 
-/// An alert, with the facts for its first steps. [`Alert`] is released, so it cannot gain fields.
+/// An alert, with its title and the facts for its first steps. [`Alert`] is released, so it cannot gain fields.
 #[derive(Clone, Debug)]
 pub struct StoredAlert {
     pub alert: Alert,
+    pub title: String,
     pub facts: AdviceFacts,
 }
 
@@ -53,7 +56,7 @@ pub(super) fn read_alert(row: &tokio_postgres::Row) -> Result<Alert, DatabaseErr
 }
 
 /// The columns of `alerts` that [`read_stored`] needs.
-const STORED_COLUMNS: &str = fragment!("{ALERT_COLUMNS}, cause, members ->> 0 AS first_member", ALERT_COLUMNS);
+const STORED_COLUMNS: &str = fragment!("{ALERT_COLUMNS}, title, cause, members ->> 0 AS first_member", ALERT_COLUMNS);
 
 fn read_stored(row: &tokio_postgres::Row) -> Result<StoredAlert, DatabaseError> {
     let cause: Option<&str> = row.try_get("cause")?;
@@ -61,7 +64,10 @@ fn read_stored(row: &tokio_postgres::Row) -> Result<StoredAlert, DatabaseError> 
 
     let member: Option<Member> = member_json.and_then(|json| serde_json::from_str(json).ok());
     let facts = AdviceFacts::new(cause.map(Cause::parse).unwrap_or_default(), member.as_ref());
-    Ok(StoredAlert { alert: read_alert(row)?, facts })
+
+    let alert = read_alert(row)?;
+    let title = row.try_get::<_, Option<String>>("title")?.unwrap_or_else(|| title::of_alert(&alert, facts.cause));
+    Ok(StoredAlert { alert, title, facts })
 }
 
 /// Opens an alert, or updates the details of the open one. Idempotent.
@@ -77,7 +83,7 @@ pub async fn open(
         OPEN_ALERT = "
         INSERT INTO alerts (kind, subject, name, details) VALUES ($1, $2, $3, $4)
         ON CONFLICT (kind, subject) WHERE resolved_at IS NULL
-        DO UPDATE SET name = excluded.name, details = excluded.details, seen_at = now()
+        DO UPDATE SET name = excluded.name, details = excluded.details, title = NULL, seen_at = now()
         RETURNING xmax = 0"
     );
     let row = client.fetch_one(&OPEN_ALERT, &[&kind.as_str(), &subject, &name, &details]).await?;
@@ -110,16 +116,24 @@ pub async fn raise(client: &impl Sql, problem: &Problem) -> Result<AlertChange, 
     // `xmax` is 0 in a row that was inserted rather than updated.
     statement!(
         RAISE_PROBLEM = "
-        INSERT INTO alerts (kind, subject, name, details, cause, members) VALUES ($1, $2, $3, $4, $5, $6::text::jsonb)
+        INSERT INTO alerts (kind, subject, name, details, cause, members, title)
+        VALUES ($1, $2, $3, $4, $5, $6::text::jsonb, $7)
             ON CONFLICT (kind, subject) WHERE resolved_at IS NULL
             DO UPDATE SET name = excluded.name, details = excluded.details, cause = excluded.cause,
-                          members = excluded.members, seen_at = now()
+                          members = excluded.members, title = excluded.title, seen_at = now()
         RETURNING xmax = 0"
     );
     let Problem { kind, subject, name, details, cause, .. } = problem;
-    let row = client
-        .fetch_one(&RAISE_PROBLEM, &[&kind.name(), subject, name, details, &cause.to_string(), &members_json(problem)])
-        .await?;
+    let params: Params<'_> = &[
+        &kind.name(),
+        subject,
+        name,
+        details,
+        &cause.to_string(),
+        &members_json(problem),
+        &title::of_problem(problem),
+    ];
+    let row = client.fetch_one(&RAISE_PROBLEM, params).await?;
     Ok(if row.try_get(0)? { AlertChange::Opened } else { AlertChange::Unchanged })
 }
 

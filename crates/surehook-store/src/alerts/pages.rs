@@ -20,7 +20,8 @@ pub async fn list_recent(client: &impl Sql, history: SignedDuration) -> Result<V
     statement!(
         LIST_RECENT_PAGES = "
         SELECT page_id AS alert_id, alert_id AS source_id, kind, subject, name, details, opened_at, resolved_at, number,
-               dedup_key, cause, scope, members, subjects, named::text AS named, failed_at, delivery_id
+               dedup_key, cause, scope, members, subjects, named::text AS named, failed_at, delivery_id,
+               builds::text AS builds
           FROM alert_pages
          WHERE coalesce(resolved_at, 'infinity') > now() - $1 * interval '1 second'
          ORDER BY opened_at, number"
@@ -122,14 +123,21 @@ pub async fn update(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseE
     transaction.run(&UPDATE_PAGE, &[&page.id(), &named_json(page), &page.message.alert.resolved_at]).await.map(drop)
 }
 
+/// Stores the builds that a page and its follow-ups have named.
+pub async fn save_builds(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseError> {
+    statement!(SAVE_PAGE_BUILDS = "UPDATE alert_pages SET builds = $2::text::jsonb WHERE page_id = $1");
+    let builds = serde_json::json!(page.message.builds).to_string();
+    transaction.run(&SAVE_PAGE_BUILDS, &[&page.id(), &builds]).await.map(drop)
+}
+
 pub async fn insert(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseError> {
     statement!(
         INSERT_PAGE = "
         INSERT INTO alert_pages (page_id, alert_id, kind, subject, number, dedup_key, name, details, cause, scope,
-                                 members, subjects, named, failed_at, opened_at, delivery_id)
-        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13::text::jsonb, $14, $15, $16)"
+                                 members, subjects, named, failed_at, opened_at, delivery_id, builds)
+        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13::text::jsonb, $14, $15, $16, $17::text::jsonb)"
     );
-    let PageMessage { alert, dedup_key, cause, delivery_id, members, subjects } = &page.message;
+    let PageMessage { alert, dedup_key, cause, delivery_id, members, subjects, builds } = &page.message;
     let cause = cause.to_string();
     let named = named_json(page);
     let params: Params<'_> = &[
@@ -149,6 +157,7 @@ pub async fn insert(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseE
         &page.failed_at,
         &alert.opened_at,
         delivery_id,
+        &serde_json::json!(builds).to_string(),
     ];
     transaction.run(&INSERT_PAGE, params).await?;
     raise_number(transaction, alert, page.number).await
@@ -179,6 +188,7 @@ fn read_page(row: &Row) -> Result<Option<Page>, DatabaseError> {
         delivery_id: row.try_get("delivery_id")?,
         members: row.try_get("members")?,
         subjects: row.try_get("subjects")?,
+        builds: serde_json::from_str(row.try_get("builds")?).unwrap_or_default(),
     };
     let alert_id: Uuid = row.try_get("source_id")?;
     let number = row.try_get("number")?;

@@ -171,6 +171,7 @@ pub async fn save(
         &decided_by,
         &reason,
         &obstacle.map(<&str>::from),
+        &coverage.status.map(|status| status.status_id),
     ];
     database.session().await?.run(&SAVE_BUILD, params).await.map(drop)
 }

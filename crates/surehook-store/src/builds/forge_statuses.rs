@@ -25,6 +25,11 @@ use super::statuses::NewStatus;
 use crate::forges::schedule;
 
 const DUE_MAX: u32 = 1_000;
+/// With the checks that follow a read, an alert ends within about a minute of its repair, and after an hour within ten.
+const LATE_NEW_S: u32 = 30;
+const LATE_OLD_S: u32 = 9 * 60;
+/// This keeps the further reads of a connection's new late builds below 240 an hour, and those of its old ones too.
+const LATE_EACH_S: u32 = 15;
 /// The most later pushes whose commits are read before a build becomes missing.
 const LATER_PUSHES_MAX: u32 = 20;
 /// The builds `b` of the repositories of connections, with their next deadline as `t.due_at`.
@@ -78,7 +83,8 @@ pub async fn due(
 ) -> Result<Vec<DueRead>, DatabaseError> {
     statement! {
         fn list_due_reads(work: Work) = include_str!("sql/forge_statuses_due.sql"),
-            BUILD_COLUMNS, IS_UNDECIDED, ON_FORGES, IS_OPEN, IS_CHECKED_HERE, DUE_MAX,
+            BUILD_COLUMNS, IS_UNDECIDED, ON_FORGES, IS_OPEN, IS_CHECKED_HERE, DUE_MAX, LATE_NEW_S, LATE_OLD_S,
+            LATE_EACH_S,
             INTERVAL = schedule::interval(work, "extract(epoch FROM t.age)"),
             BACKOFF_MAX_S = work.rules().backoff_max.as_secs(),
             URGENT_AFTER_S = work.rules().overdue_after.as_secs() / 2;

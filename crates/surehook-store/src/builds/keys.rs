@@ -8,7 +8,8 @@ use surehook_forge::hooks::PullRequestHeading;
 use surehook_outbox::internal::bodies::inspect_payloads;
 use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
 use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Plan};
+use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
+use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::expected::ExpectedBuild;
@@ -61,7 +62,21 @@ pub async fn save_missed(
 
 /// The facts that [`save_missed`] has stored for a build.
 pub async fn find_missed(database: &Database, build: &ExpectedBuild) -> Result<Option<MissedUpdate>, DatabaseError> {
-    Ok(list_missed(database, &[build.push.event_id]).await?.remove(&(build.push.event_id, build.endpoint_id)))
+    missed_at(&database.session().await?, build.push.event_id, build.endpoint_id).await
+}
+
+pub(super) async fn missed_at(
+    client: &impl Sql,
+    event_id: Uuid,
+    endpoint_id: Uuid,
+) -> Result<Option<MissedUpdate>, DatabaseError> {
+    statement!(
+        FIND_MISSED_KEYS = "
+        SELECT kind, family, people, areas, unrecognized_contexts FROM missed_build_keys
+         WHERE event_id = $1 AND endpoint_id = $2"
+    );
+    let row = client.fetch_optional(&FIND_MISSED_KEYS, &[&event_id, &endpoint_id]).await?;
+    row.as_ref().map_or(Ok(None), read_missed)
 }
 
 /// The facts that [`save_missed`] has stored for these events, by event and endpoint.
@@ -80,14 +95,19 @@ pub async fn list_missed(
     }
 
     for row in fetch_planned(Plan::Indexed, database, &LIST_MISSED_KEYS, &[&event_ids]).await? {
-        let Some(class) = UpdateClass::from_stored(row.try_get("kind")?, row.try_get("family")?) else { continue };
-        let people: Vec<String> = row.try_get("people")?;
-        let areas: Vec<String> = row.try_get("areas")?;
-        let keys = people.into_iter().zip(areas).map(|(person, area)| ChangeKey { person, area }).collect();
-
-        let unrecognized_contexts = row.try_get("unrecognized_contexts")?;
-        let missed = MissedUpdate { keys: UpdateKeys { class, keys }, unrecognized_contexts };
-        found.insert((row.try_get("event_id")?, row.try_get("endpoint_id")?), missed);
+        if let Some(missed) = read_missed(&row)? {
+            found.insert((row.try_get("event_id")?, row.try_get("endpoint_id")?), missed);
+        }
     }
     Ok(found)
+}
+
+fn read_missed(row: &Row) -> Result<Option<MissedUpdate>, DatabaseError> {
+    let Some(class) = UpdateClass::from_stored(row.try_get("kind")?, row.try_get("family")?) else { return Ok(None) };
+    let people: Vec<String> = row.try_get("people")?;
+    let areas: Vec<String> = row.try_get("areas")?;
+    let keys = people.into_iter().zip(areas).map(|(person, area)| ChangeKey { person, area }).collect();
+
+    let unrecognized_contexts = row.try_get("unrecognized_contexts")?;
+    Ok(Some(MissedUpdate { keys: UpdateKeys { class, keys }, unrecognized_contexts }))
 }

@@ -1,12 +1,20 @@
 //! Reads the builds that are missing, for their alerts.
 
 use jiff::Timestamp;
+use surehook_core::model::alerts::builds::EarlierBuild;
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
+use surehook_outbox::store::postgres::session::Params;
+use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
+
+use super::expected::ExpectedBuild;
+
+const EVENTS_MAX: u32 = 50;
+/// The most builds of a repository among which an earlier one is sought.
+const EXAMINED_MAX: u32 = 500;
 
 /// The missing builds of one repository and class of refs at one endpoint that have started, or those that have not.
 #[derive(Clone, Debug)]
@@ -19,7 +27,8 @@ pub struct Misses {
     /// When the first of them started.
     pub first_started_at: Option<Timestamp>,
     pub builds: i64,
-    pub newest_event_id: Uuid,
+    /// The events of the newest of them, newest first.
+    pub event_ids: Vec<Uuid>,
     pub newest_delivered_at: Timestamp,
     /// When the last build that worked began, of those that began before the newest missing one was delivered.
     pub worked_at: Option<Timestamp>,
@@ -27,14 +36,41 @@ pub struct Misses {
 
 /// The missing builds of these endpoints, by endpoint and newest first.
 pub async fn list(client: &impl Sql, deadlines: &[BuildDeadline]) -> Result<Vec<Misses>, DatabaseError> {
-    statement!(LIST_MISSES = include_str!("sql/missing.sql"));
+    statement!(LIST_MISSES = include_str!("sql/missing.sql"), EVENTS_MAX);
     let ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
     let needs_no_result = Vec::from_iter(deadlines.iter().map(|deadline| deadline.result_within_s.is_none()));
     let read = |row: &Row| {
         Ok(read_row!(row => Misses {
-            endpoint_id, repository_id, repository, has_started, builds, newest_event_id, newest_delivered_at, worked_at,
+            endpoint_id, repository_id, repository, has_started, builds, event_ids, newest_delivered_at, worked_at,
             first_started_at, ref_class,
         }))
     };
     client.fetch_all(&LIST_MISSES, &[&ids, &needs_no_result]).await?.iter().map(read).collect()
+}
+
+/// The latest build of an update like this one.
+pub async fn earlier_build(database: &Database, build: &ExpectedBuild) -> Result<Option<EarlierBuild>, DatabaseError> {
+    statement!(FIND_EARLIER_BUILD = include_str!("sql/missing_earlier_build.sql"), EXAMINED_MAX);
+    let name = &build.push.ref_name;
+    let prefix = ["refs/tags/", "refs/pull/", "refs/merge-requests/"].into_iter().find(|start| name.starts_with(start));
+
+    let params: Params<'_> =
+        &[&build.push.repository_id, &build.endpoint_id, &name.as_bytes(), &prefix.map(str::as_bytes)];
+    let rows = fetch_planned(Plan::Indexed, database, &FIND_EARLIER_BUILD, params).await?;
+    rows.first().map(|row| Ok(read_row!(row => EarlierBuild { context, is_of_same_ref }))).transpose()
+}
+
+/// Whether the build's pull request had a conflict when it was last read.
+pub async fn has_conflict(database: &Database, build: &ExpectedBuild) -> Result<bool, DatabaseError> {
+    statement!(FIND_CONFLICT = "SELECT FROM expected_builds WHERE event_id = $1 AND endpoint_id = $2 AND has_conflict");
+    let session = database.session().await?;
+    Ok(session.fetch_optional(&FIND_CONFLICT, &[&build.push.event_id, &build.endpoint_id]).await?.is_some())
+}
+
+/// Records for every endpoint whether the pull request of this event has a conflict. Idempotent.
+pub async fn record_conflict(client: &impl Sql, event_id: Uuid, has_conflict: bool) -> Result<(), DatabaseError> {
+    statement!(
+        RECORD_CONFLICT = "UPDATE expected_builds SET has_conflict = $2 WHERE event_id = $1 AND has_conflict <> $2"
+    );
+    client.run(&RECORD_CONFLICT, &[&event_id, &has_conflict]).await.map(drop)
 }

@@ -6,8 +6,8 @@
 //!   `pull_request_changes` starts and ends those of pull requests, and `deadline_checks` has each server's progress.
 //! - `facts` gathers what decides a build, with `shared_pushes`. `queues`, `precedents`, `keys`, `excuses`,
 //!   `records` and `rescues` serve the rules of the same names.
-//! - `list` pages through builds for people.
-//! - `missing` is read for alerts, `start_times` for statistics, and `samples` for the check of an endpoint.
+//! - `list` pages through builds for people, and `counts` has the sizes of those lists.
+//! - `missing` and `outcomes` are read for alerts, `start_times` for statistics, and `samples` for the check of an endpoint.
 //!   `contexts` is read for an endpoint's health.
 
 pub mod contexts;
@@ -20,6 +20,7 @@ pub mod forge_statuses;
 pub mod keys;
 pub mod list;
 pub mod missing;
+pub mod outcomes;
 pub mod precedents;
 pub mod pull_request_changes;
 pub mod queues;

@@ -7,7 +7,7 @@ use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
 use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Plan};
+use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -168,6 +168,12 @@ pub(crate) fn from_row(row: &Row) -> Result<CommitStatus, DatabaseError> {
 pub(crate) fn read_state<T: FromStr>(row: &Row) -> Result<T, DatabaseError> {
     let state: &str = row.try_get("state")?;
     state.parse().map_err(|_| DatabaseError::Unsuitable(format!("the state {state:?} is unknown")))
+}
+
+/// `None` if it has expired.
+pub(super) async fn find(client: &impl Sql, status_id: i64) -> Result<Option<CommitStatus>, DatabaseError> {
+    statement!(FIND_STATUS = "SELECT {STATUS_COLUMNS} FROM commit_statuses WHERE status_id = $1", STATUS_COLUMNS);
+    client.fetch_optional(&FIND_STATUS, &[&status_id]).await?.as_ref().map(from_row).transpose()
 }
 
 /// Whether any status of a repository was ever stored.

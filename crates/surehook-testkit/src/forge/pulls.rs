@@ -17,6 +17,8 @@ pub struct PullRequest {
     pub is_open: bool,
     /// Whether it is marked as a draft.
     pub is_draft: bool,
+    /// Whether it cannot be merged. Only GitHub shows it.
+    pub has_conflict: bool,
     /// The id of the repository that has its branch.
     pub source_id: i64,
     /// Its branch. If that is set, GitHub and Gitea show it, with the default branch as the base.
@@ -39,6 +41,7 @@ impl MockForge {
             head,
             is_open: true,
             is_draft: false,
+            has_conflict: false,
             source_id,
             branch: None,
             created_at,
@@ -138,8 +141,12 @@ pub(super) fn details(state: &State, repository: &Repository, pull: &PullRequest
         body["head"] = json!({ "sha": pull.head });
         body["base"] = json!({ "repo": bodies::repository(state, repository) });
         body["user"] = json!({ "id": 1, "login": "ada" });
+        if state.dialect == Dialect::Github && pull.has_conflict {
+            body["mergeable_state"] = "dirty".into();
+        }
         if let Some(branch) = &pull.branch {
             body["head"]["ref"] = branch.as_str().into();
+            body["head"]["repo"] = json!({ "id": pull.source_id });
             body["base"]["ref"] = repository.default_branch.as_str().into();
         }
     }

@@ -6,6 +6,7 @@ mod excuses;
 mod filters;
 mod forge_reads;
 pub(crate) mod forge_results;
+mod messages;
 mod pull_requests;
 mod queues;
 mod rescues;

@@ -108,9 +108,11 @@ async fn expectations_start_and_end_without_any_webhook() {
     change(&site, 2, 8, |pull| pull.is_draft = true);
     assert_eq!(check.states_after(2).await, "dismissed dismissed missing missing");
     let alert = assert_reported(test, "build_missing").await.to_string();
-    for part in
-        ["the build of acme/app (pull request 4) is missing. ", "1 other build is", "no job builds pull requests"]
-    {
+    for part in [
+        "the build of acme/app (pull request 4) is missing. ",
+        "1 other build is",
+        "Check that the CI builds pull requests",
+    ] {
         assert!(alert.contains(part), "{alert}");
     }
 

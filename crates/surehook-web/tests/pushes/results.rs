@@ -75,6 +75,8 @@ async fn only_a_commit_that_was_built_has_a_result_of_its_own() {
         (json!({ "state": "covered" }), vec![&missed, &unbuilt]),
         (json!({ "state": "covered", "commit": unbuilt }), vec![&unbuilt]),
         (json!({ "state": "missed" }), vec![&missed]),
+        (json!({ "state": "late" }), vec![&missed]),
+        (json!({ "state": "never_built" }), vec![]),
     ] {
         assert_eq!(json!(commits(&test, query.clone()).await), json!(expected), "{query}");
     }
@@ -130,7 +132,7 @@ async fn a_missing_build_leads_to_its_commit_and_to_commands_that_can_be_run() {
     let heading = forge.git("acme/app", ["log", "-1", "--format=\"%s\" by %an", "main"]);
     assert!(alert["details"].as_str().unwrap().contains(&heading), "{alert}");
     for command in ["delivery explain", "build dismiss"] {
-        assert!(alert["what_to_do"].to_string().contains(&format!("{command} {delivery_id}")), "{alert}");
+        assert!(alert["what_to_do"].to_string().contains(&format!("{command} {delivery_id:.8}")), "{alert}");
     }
 
     let reader = Browser::with_token(&test, json!({ "read": ["acme/app"] })).await;

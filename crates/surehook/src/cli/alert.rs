@@ -5,6 +5,7 @@ use surehook_app::alerts::AlertQuery;
 use surehook_app::health::alerts::AlertView;
 use surehook_app::{Page, PageRequest};
 use surehook_core::manual;
+use surehook_core::model::alerts::message::title;
 
 use super::client::with_client;
 use super::output::{Out, cell, properties, when, when_or};
@@ -64,14 +65,20 @@ fn print_list(page: &Page<AlertView>, all: bool, out: Out) -> Result<(), CliErro
             ("KIND", alert.kind.clone()),
             ("OPENED", when(alert.opened_at, alert.as_of)),
             ("RESOLVED", when_or(alert.resolved_at, alert.as_of, "-")),
-            ("DETAILS", cell(&alert.details, 120)),
+            ("TITLE", cell(title(alert), title::CHARS_MAX)),
         ]
     })
+}
+
+/// A server of an earlier release sends none.
+fn title(alert: &AlertView) -> &str {
+    if alert.title.is_empty() { &alert.details } else { &alert.title }
 }
 
 fn describe(alert: &AlertView) -> String {
     let mut rows = vec![
         ("id", alert.alert_id.to_string()),
+        ("title", title(alert).to_owned()),
         ("kind", alert.kind.clone()),
         ("severity", alert.severity.as_deref().unwrap_or("unknown").to_owned()),
         ("details", alert.details.clone()),

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use surehook_core::model::alerts::problem::Kind;
+
 use super::cases::CASES;
 use super::site::Site;
 use super::support::{Observer, expect_alert};
@@ -23,11 +25,7 @@ fn own_tests(directory: &Path) -> String {
 
 #[test]
 fn each_kind_that_alerts_has_a_case_or_its_own_test() {
-    let rows = include_str!("../../../surehook-core/src/model/alerts/problem/kinds.rs")
-        .lines()
-        .filter(|line| line.contains("\", Some("));
-    let mut kinds = Vec::from_iter(rows.filter_map(|row| row.split('"').nth(1)));
-    assert!(CASES.iter().all(|case| kinds.contains(&case.kind)), "cannot read the table of kinds: {kinds:?}");
+    let mut kinds = Vec::from_iter(Kind::ALL.iter().filter(|kind| kind.severity().is_some()).map(|kind| kind.name()));
     let manifest_directory = Path::new(env!("CARGO_MANIFEST_DIR"));
     let tests = ["tests", "../surehook-web/tests"].map(|tests| own_tests(&manifest_directory.join(tests))).concat();
     kinds.retain(|kind| CASES.iter().all(|case| case.kind != *kind) && !tests.contains(&format!("\"{kind}\"")));

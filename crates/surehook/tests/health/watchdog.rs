@@ -45,7 +45,7 @@ async fn a_read_only_database_is_reported_once_in_every_format() {
     let ops = Receiver::accepting().await;
     let formats: [(&str, &[&str], [&str; 2]); 4] = [
         ("native", &[], ["\"state\":\"open\"", "\"state\":\"resolved\""]),
-        ("slack", &[], ["[critical]", "[resolved]"]),
+        ("slack", &[], ["`, critical", "Resolved: "]),
         ("pagerduty", &["--secret", "0123456789abcdef0123456789abcdef"], ["\"trigger\"", "\"resolve\""]),
         ("template", &["--template", r#"{"is": "{{ state }} {{ kind }}"}"#], ["open d", "resolved d"]),
     ];

@@ -116,7 +116,7 @@ async fn stalled_worker_pages_until_it_resumes() {
         work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
     }
     let page = world.until_paged(&pager, "surehook:worker_stuck:", 1, 0).await;
-    let summary = page["payload"]["summary"].as_str().unwrap();
+    let summary = page["payload"]["custom_details"]["details"].as_str().unwrap();
     assert!(summary.contains("its claims loop is stalled"), "{summary}");
     assert!(summary.contains(&format!("(process {})", hangs.id())), "{summary}");
     world.run_loop("alerting").await;
@@ -128,7 +128,7 @@ async fn stalled_worker_pages_until_it_resumes() {
     world.drained().await;
     stopped.signal("STOP");
     let page = world.until_paged(&pager, "surehook:worker_stuck:", 2, 1).await;
-    let summary = page["payload"]["summary"].as_str().unwrap();
+    let summary = page["payload"]["custom_details"]["details"].as_str().unwrap();
     assert!(summary.contains(&format!("(process {})", stopped.id())), "{summary}");
     let shown = eventually(DEADLINE, async || {
         let (status, text) = server.get("/metrics").await;
@@ -184,7 +184,7 @@ async fn ref_update_that_bypasses_the_server_pages_and_a_push_does_not() {
     assert!(moved.success());
     let page = world.until_paged(&pager, "surehook:drift:", 1, 0).await;
     assert_eq!(page["payload"]["severity"], "warning");
-    let summary = page["payload"]["summary"].as_str().unwrap();
+    let summary = page["payload"]["custom_details"]["details"].as_str().unwrap();
     assert!(summary.starts_with("app: the scan found 1 ref update"), "{summary}");
     assert_eq!(world.count("SELECT count(*) FROM outbox_events WHERE event_type <> 'surehook.alert'").await, 21);
 

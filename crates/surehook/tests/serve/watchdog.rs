@@ -103,7 +103,7 @@ async fn stalled_worker_pages_without_the_outbox() {
     work.commit("file", "1").await;
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
     let page = world.until_paged(&pager, "surehook:watchdog:worker_stuck:node-1", 1, 1).await;
-    let summary = page["payload"]["summary"].as_str().unwrap();
+    let summary = page["payload"]["custom_details"]["details"].as_str().unwrap();
     assert!(summary.contains("claims for "), "{summary}");
     assert!(ci.requests().is_empty());
     std::fs::remove_file(points.join("claim.chosen.reached")).unwrap();

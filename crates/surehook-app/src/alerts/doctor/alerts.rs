@@ -26,7 +26,7 @@ pub(super) async fn add(
     Ok(())
 }
 
-fn evaluate(StoredAlert { alert, facts }: StoredAlert, now: Timestamp) -> Finding {
+fn evaluate(StoredAlert { alert, facts, .. }: StoredAlert, now: Timestamp) -> Finding {
     let age = span_words((now.as_second() - alert.opened_at.as_second()).max(0).unsigned_abs());
     let found = format!("{} (for {age})", alert.details);
     let Some(kind) = Kind::parse(&alert.kind) else {

@@ -1,19 +1,27 @@
 //! Checks that no expected build is missing. An endpoint has one problem, whose members are the repositories.
 
+use std::collections::BTreeSet;
+
 use jiff::SignedDuration;
+use surehook_core::model::alerts::builds::{AlertedBuild, BuildResult};
+use surehook_core::model::alerts::message::missing_builds::{self as words, MissedDeadline};
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline, SendMode};
+use surehook_store::builds::expected;
 use surehook_store::builds::missing::{self, Misses};
+use uuid::Uuid;
 
 use super::Finding;
 use crate::AppError;
-use crate::builds::missing_text::describe;
+use crate::builds::missing_facts::MissingBuild;
 use crate::health::{contexts, rescues};
 use crate::wording::count;
 
-/// A description takes several queries, so only about this many members get one, and at least the newest of each endpoint.
-const DESCRIBED_MAX: usize = 20;
+/// The most builds that the members list, with at least the newest of each endpoint.
+const LISTED_MAX: usize = 50;
+/// A diagnosis takes a dozen queries, so only this many of those builds get one.
+const DIAGNOSED_MAX: usize = 20;
 
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
     let deadlines = endpoints::build_deadlines(database).await?;
@@ -25,8 +33,7 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     let mut findings = Vec::new();
     for misses in &by_endpoint {
         if let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == misses[0].endpoint_id) {
-            let described = (DESCRIBED_MAX / by_endpoint.len()).max(1);
-            findings.push(Finding::problem(problem(database, deadline, misses, described).await?));
+            findings.push(Finding::problem(Box::pin(problem(database, deadline, misses, by_endpoint.len())).await?));
         }
     }
     if findings.is_empty() {
@@ -46,29 +53,80 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     Ok(findings)
 }
 
-/// The first `described` of `misses` get a text with the likely causes.
+/// `misses` has the newest first. `share` divides the limits, which several endpoints share.
 async fn problem(
     database: &Database,
     deadline: &BuildDeadline,
     misses: &[Misses],
-    described: usize,
+    share: usize,
 ) -> Result<Problem, AppError> {
+    let listed_max = (LISTED_MAX / share).max(1);
+    let listed_per_member = (listed_max / misses.len()).max(1);
+    let listed = misses.iter().take(listed_max).map(|group| group.event_ids.iter().take(listed_per_member));
+    let builds = expected::of_events(database, &Vec::from_iter(listed.flatten().copied())).await?;
+    let find = |event_id: &Uuid| {
+        builds.iter().find(|build| build.endpoint_id == deadline.endpoint_id && build.push.event_id == *event_id)
+    };
+
+    let total = misses.iter().map(|group| group.builds.unsigned_abs()).sum::<u64>();
+    let diagnosed_members = (DIAGNOSED_MAX / share).max(1);
+    let diagnosed_per_member = (diagnosed_members / misses.len()).max(1);
     let mut members = Vec::new();
+    let mut details = None;
     for (position, group) in misses.iter().enumerate() {
-        let (details, delivery_id) = if position < described {
-            describe(database, deadline, &[group]).await?
-        } else {
-            let builds = count(group.builds, "missing build", "missing builds");
-            (format!("endpoint {} has {builds} in {}", deadline.name, group.repository), None)
-        };
-        members.push(Member { details: Some(details), delivery_id, ..member(deadline, group) });
+        let mut member = member(deadline, group);
+        for (index, build) in group.event_ids.iter().filter_map(find).enumerate() {
+            let mut missing = MissingBuild::read(database, deadline, build).await?;
+            if position < diagnosed_members && index < diagnosed_per_member {
+                let sentences = Box::pin(explain(database, &mut missing)).await?;
+                let describe = |builds: u64| describe(deadline, &missing.alerted, builds, &sentences);
+                details.get_or_insert_with(|| describe(total));
+                if index == 0 {
+                    member.details = Some(describe(member.failures));
+                    member.delivery_id = Some(build.delivery_id);
+                }
+            }
+            member.builds.push(missing.alerted);
+        }
+        members.push(member);
     }
 
-    let details = match &mut members[..] {
-        [only] => only.details.take().unwrap_or_default(),
-        _ => describe(database, deadline, &Vec::from_iter(misses)).await?.0,
-    };
+    let details = combined_details(deadline, &mut members, details);
     Ok(Problem::new(Kind::BuildMissing, deadline.endpoint_id, &deadline.name, details).with_members(members))
+}
+
+/// Adds the short explanation to the build, and returns the sentences of the full one.
+async fn explain(database: &Database, missing: &mut MissingBuild<'_>) -> Result<Vec<String>, AppError> {
+    let diagnosis = missing.diagnose(database, true).await?;
+    missing.alerted.explanation = words::paragraph(&words::explanation(&missing.alerted, &diagnosis));
+    Ok(words::full_explanation(&missing.alerted, &diagnosis))
+}
+
+/// The details of the newest of this many `builds`.
+fn describe(deadline: &BuildDeadline, newest: &AlertedBuild, builds: u64, sentences: &[String]) -> String {
+    let is_stuck = newest.result == BuildResult::Stuck;
+    let for_result = deadline.result_within_s.filter(|limit_s| is_stuck || *limit_s < deadline.within_s);
+    let missed = MissedDeadline {
+        is_for_result: for_result.is_some(),
+        limit_s: for_result.unwrap_or(deadline.within_s),
+        context: &deadline.context,
+    };
+    words::details(newest, &missed, builds.saturating_sub(1), sentences)
+}
+
+/// The details of the whole problem. `newest` are those of its newest build, unless that has just been removed.
+fn combined_details(deadline: &BuildDeadline, members: &mut [Member], newest: Option<String>) -> String {
+    let newest = newest.unwrap_or_else(|| format!("a build is missing at endpoint {}", deadline.name));
+    if let [only] = members {
+        only.details = None;
+    }
+
+    let repositories = BTreeSet::from_iter(members.iter().map(|member| member.name.as_str()));
+    if repositories.len() == 1 {
+        newest
+    } else {
+        words::details_of_repositories(&Vec::from_iter(repositories), &newest)
+    }
 }
 
 fn member(deadline: &BuildDeadline, group: &Misses) -> Member {
@@ -78,8 +136,10 @@ fn member(deadline: &BuildDeadline, group: &Misses) -> Member {
         (Cause::NoStatus, deadline.within_s)
     };
     let deadline_at = group.newest_delivered_at + SignedDuration::from_secs(limit_s.into());
+    let builds = count(group.builds, "missing build", "missing builds");
     Member {
         cause,
+        details: Some(format!("endpoint {} has {builds} in {}", deadline.name, group.repository)),
         refs: group.ref_class.as_deref().and_then(|class| class.parse().ok()),
         failures: group.builds.unsigned_abs(),
         failed_at: Some(deadline_at).max(group.first_started_at),

@@ -134,7 +134,8 @@ async fn pushes_and_alerts_reach_chat() {
     site.add("custom", json!({ "alerts": true, "body_template": r#"{"content": "{{ state }} {{ kind }}"}"# })).await;
     site.add("broken", json!({ "max_attempts": 1 })).await;
     let commit = site.push_message(&site.checkout().await, "Wake <!channel>\n\nDetails").await;
-    let alerts = || site.field("alerts", "text").into_iter().filter(|text| text.contains("`dead_letters`"));
+    let alerts =
+        || site.field("alerts", "text").into_iter().filter(|text| text.contains("Webhooks could not be delivered"));
     site.settled(1).await;
     site.app.send_alerts().await;
     let opened = eventually(DEADLINE, async || alerts().next()).await;
@@ -146,7 +147,7 @@ async fn pushes_and_alerts_reach_chat() {
     let text = &site.field("pushes", "text")[0];
     assert!(text.contains(&format!("created branch `main`\n`{}` Wake &lt;!channel&gt; (", &commit[..8])), "{text}");
     assert!(opened.contains("endpoint broken") && opened.contains("surehook dlq"), "{opened}");
-    assert!(resolved.starts_with("[resolved]") && !resolved.contains('\n'), "{resolved}");
+    assert!(resolved.starts_with("Resolved: ") && !resolved.contains('\n'), "{resolved}");
     assert!(site.field("custom", "content").contains(&"resolved dead_letters".into()));
 }
 

@@ -2,10 +2,12 @@
 //!
 //! A check finds a `problem`, which has a kind, a cause and members. `problem/kinds` lists every kind. This file has
 //! the stored alert, `problem/page` what a person receives, and `problem/advice` and `runbook` the first steps.
+//! `builds` has the facts about missing builds, and `message` puts all of this into words for each channel.
 //!
 //! A decision that depends on why something failed compares a code from `problem/cause`, and never a text. The outbox's
 //! `error` and `store/postgres/error_code`, Git's `stderr` and the forges' `api` classify their failures.
 
+pub mod builds;
 pub mod message;
 pub mod problem;
 pub mod runbook;
@@ -18,6 +20,9 @@ use self::problem::Kind;
 
 /// The event type of alerts. Only endpoints that subscribe to it by name receive them.
 pub const ALERT_EVENT: &str = "surehook.alert";
+
+/// The event type of further messages about a page's builds. Endpoints of the Slack format get them with their alerts.
+pub const FOLLOW_UP_EVENT: &str = "surehook.alert.follow_up";
 
 /// The prefix of the lanes in which alerts are sent.
 pub const ALERT_KEYS: &str = "surehook.alerts/";

@@ -75,6 +75,12 @@ impl Precedents {
             || (class.is_tag() && tag_families >= TAG_FAMILIES_FOR_ALL)
     }
 
+    /// A context that has built such updates, in lowercase.
+    pub fn context_for(&self, class: &UpdateClass) -> Option<&str> {
+        let is_similar = |built: &UpdateClass| built.is_precedent_for(class) || (built.is_tag() && class.is_tag());
+        self.0.iter().find(|(built, _)| is_similar(built)).map(|(_, context)| context.as_str())
+    }
+
     /// Whether the update is a pull request whose commit needs a build, although it is unknown which ref starts that.
     /// Where branches are known to be built, the branch's own build is the one that is missing.
     pub(super) fn has_pair_for(&self, update: &Update) -> bool {

@@ -6,6 +6,7 @@
 
 use super::Report;
 use super::status::Trigger;
+use crate::model::alerts::builds::CiKind;
 
 /// The glob that leaves the choice of contexts to surehook.
 pub const ANY_CONTEXT: &str = "*";
@@ -20,6 +21,7 @@ const CI_PREFIXES: [&str; 7] =
 /// The slugs of the apps through which CI servers report check runs begin with these.
 const CI_APPS: &str = "github-actions appveyor azure-pipelines bitrise buildkite circleci cirrus-ci codemagic \
     google-cloud-build jenkins semaphore teamcity travis-ci xcode-cloud";
+const ACTIONS_APP: &str = "github-actions";
 /// The event in the context of a workflow that comes from the base branch, such as a labeler.
 const BASE_EVENT: &str = "(pull_request_target)";
 
@@ -72,10 +74,29 @@ impl Reporter {
     }
 }
 
+impl CiKind {
+    /// Gitea's Actions report plain statuses, such as `CI / test (push)`.
+    pub fn named_in(context: &str) -> Self {
+        let is_job = context.contains(" / ") && context.ends_with(')') && Trigger::named_in(context).is_some();
+        if is_job { Self::Actions } else { Self::External }
+    }
+}
+
 impl Report {
     /// Whether it is known to be a CI server's work on the commit's own code.
-    pub(super) fn is_recognized(&self) -> bool {
+    pub fn is_recognized(&self) -> bool {
         !self.is_from_base() && (self.has_ci_origin() || is_ci_context(&self.status.context.to_lowercase()))
+    }
+
+    /// The kind of CI server that has reported it.
+    pub fn ci_kind(&self) -> CiKind {
+        if self.origin.workflow_id().is_some() || self.origin.app() == Some(ACTIONS_APP) {
+            CiKind::Actions
+        } else if self.origin.is_pipeline() {
+            CiKind::Pipelines
+        } else {
+            CiKind::named_in(&self.status.context)
+        }
     }
 
     pub(super) fn is_from_base(&self) -> bool {

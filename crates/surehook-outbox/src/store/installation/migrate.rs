@@ -104,6 +104,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0161_expired_history",
     "m0176_partition_owners",
     "m0177_kept_events",
+    "m0184_alert_follow_ups",
 ];
 
 /// From this migration on, `functions.sql` applies.

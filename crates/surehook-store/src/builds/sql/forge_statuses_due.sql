@@ -11,8 +11,20 @@
 -- {INTERVAL}         The regular wait, which grows with `t.age` up to 10 minutes.
 -- {BACKOFF_MAX_S}    The longest wait after the failure of a read that a decision needs.
 -- {URGENT_AFTER_S}   A deciding read that is this late is halfway to an alert.
+-- {LATE_NEW_S}       The wait between reads of a late build in the hour after its deadline.
+-- {LATE_OLD_S}       That wait afterwards.
+-- {LATE_EACH_S}      Each late build of a connection adds this much to the wait of those that are as new or as old.
 -- {DUE_MAX}          The most rows to return.
 
+WITH late AS MATERIALIZED (
+    -- The builds that are or were missing, and have no result. People wait for the end of their alerts.
+    SELECT jsonb_object_agg(key, wait_s) AS waits
+      FROM (SELECT key, greatest(CASE WHEN is_new THEN {LATE_NEW_S} ELSE {LATE_OLD_S} END,
+                                 {LATE_EACH_S} * count(*) OVER (PARTITION BY connection_id, is_new)) AS wait_s
+              FROM (SELECT concat(b.event_id, b.endpoint_id) AS key, m.connection_id,
+                           coalesce(t.due_at, b.counted_from) > now() - interval '1 hour' AS is_new
+                      FROM {ON_FORGES} WHERE {IS_OPEN} AND (b.was_missed OR b.state = 'missing')) AS l) AS w
+)
 SELECT {BUILD_COLUMNS}, r.name AS repository,
        true AS is_on_forge, m.connection_id, m.upstream_id, now() AS as_of,
        {IS_UNDECIDED} AS is_deciding, b.is_evidence_requested
@@ -34,7 +46,13 @@ SELECT {BUILD_COLUMNS}, r.name AS repository,
        -- Regular reads begin a minute after the delivery. The wait then doubles up to 10 minutes, and is later a sixth
        -- of the build's age.
        WHEN b.forge_tried_at IS NULL THEN b.delivered_at + interval '1 minute'
-       ELSE b.forge_tried_at + greatest({INTERVAL}, t.age / 6) END
+       ELSE b.forge_tried_at + least(
+            greatest({INTERVAL}, t.age / 6),
+            -- A late build is read sooner, unless its last read has failed. The lookup is in a JSON object, because
+            -- `late` has no index.
+            CASE WHEN b.forge_problem IS NULL
+                 THEN ((SELECT waits FROM late) ->> concat(b.event_id, b.endpoint_id))::integer * interval '1 second'
+            END) END
  -- Urgent reads come first, because a slow forge lets a run make only a few. The order is otherwise random, so that no
  -- failing commit can hold back the others.
  ORDER BY is_deciding DESC,

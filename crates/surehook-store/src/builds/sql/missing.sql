@@ -3,8 +3,10 @@
 --
 -- $1  The endpoints.
 -- $2  For each, whether it has no deadline for a result.
+--
+-- {EVENTS_MAX}  The most events to list in one row.
 
-SELECT endpoint_id, repository_id, r.name AS repository, has_started, first_started_at, builds, newest_event_id,
+SELECT endpoint_id, repository_id, r.name AS repository, has_started, first_started_at, builds, event_ids,
        newest_delivered_at, ref_class,
        -- The last build that worked, before the newest missing one: it has a result, or has started and needs none. The
        -- inner `greatest` is the expression of the index `expected_builds_started`.
@@ -19,7 +21,7 @@ SELECT endpoint_id, repository_id, r.name AS repository, has_started, first_star
            CASE WHEN m.expired_build_at <= m.newest_delivered_at THEN m.expired_build_at END) AS worked_at
   FROM (SELECT endpoint_id, repository_id, started_at IS NOT NULL AS has_started, ref_class,
                count(*) AS builds, max(expired_build_at) AS expired_build_at,
-               (array_agg(event_id ORDER BY delivered_at DESC, sequence DESC))[1] AS newest_event_id,
+               (array_agg(event_id ORDER BY delivered_at DESC, sequence DESC))[:{EVENTS_MAX}] AS event_ids,
                max(delivered_at) AS newest_delivered_at, min(started_at) AS first_started_at
           FROM expected_builds WHERE state = 'missing' GROUP BY 1, 2, 3, 4) AS m
   JOIN unnest($1::uuid[], $2::boolean[]) AS d (endpoint_id, needs_no_result) USING (endpoint_id)

@@ -1,18 +1,41 @@
-//! Renders alerts as native and PagerDuty payloads. Pure.
+//! Puts alerts into words, and renders them for each channel. Pure.
+//!
+//! - `title` writes the first line of every kind, and `details` the text of a page with several members.
+//! - `missing_builds` and `ended_builds` have the sentences about builds.
+//! - `native`, `pagerduty` and `slack` each render one channel. Slack's text and templates derive from the native body,
+//!   so that a backfill renders them as the monitor did.
+//!
+//! `tests/messages.txt` shows the opening and the closing message of every kind.
 
+pub mod details;
+pub mod ended_builds;
+pub mod missing_builds;
+mod native;
+mod pagerduty;
 pub mod slack;
+#[cfg(test)]
+mod tests;
+pub mod title;
 
-use serde_json::json;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use uuid::Uuid;
 
-use crate::model::alerts::problem::page::PageMessage;
-use crate::model::alerts::problem::{AdviceFacts, Cause, Kind};
-use crate::model::alerts::runbook::{self, Severity};
-use crate::model::alerts::{ALERT_EVENT, Alert, AlertKind};
+use super::builds::AlertedBuild;
+use super::problem::page::PageMessage;
+use super::problem::{AdviceFacts, Cause, Kind, Severity};
+use super::{Alert, AlertKind, runbook};
 
-/// PagerDuty's limit on a summary.
-const SUMMARY_CHARS_MAX: usize = 1024;
+/// The details of a resolve whose trigger is unknown.
+pub const RESOLVED_DETAILS: &str = "resolved";
+
+/// The most builds in one body.
+const BUILDS_MAX: usize = 20;
 /// Three lists of this size keep an event below PagerDuty's limit of 512 KB.
 const NAMES_BYTES_MAX: usize = 128 * 1024;
+const DETAILS_LINK: &str = "Details";
+const RUNBOOK_LINK: &str = "Runbook";
 
 /// The bodies of an event about an alert.
 #[derive(Clone, Debug)]
@@ -31,81 +54,182 @@ pub struct Origin {
     pub public_url: String,
 }
 
-/// Renders the trigger or the resolve of a page.
-pub fn render(message: &PageMessage, origin: &Origin) -> RenderedAlert {
-    let PageMessage { alert, dedup_key, .. } = message;
-    let Origin { node, runbook_url, public_url } = origin;
-    let dashboard_url = (!public_url.is_empty()).then(|| {
-        let page = Kind::parse(&alert.kind).and_then(|kind| kind.subject_page(&alert.name));
-        format!("{}/-/{}", public_url.trim_end_matches('/'), page.as_deref().unwrap_or("alerts"))
-    });
-    let entry = runbook::Entry::of(&alert.kind, &alert.name);
-    let severity = entry.as_ref().map_or(Severity::Error, |entry| entry.severity).as_str();
-    let runbook = entry.is_some().then(|| runbook::link_to(runbook_url, &alert.kind));
-    let facts = AdviceFacts { cause: message.cause, delivery_id: message.delivery_id };
-    let advice = Kind::parse(&alert.kind).map(|kind| kind.advice_for(&alert.name, facts)).unwrap_or_default();
-    let mut native = json!({
-        "event_type": ALERT_EVENT,
-        "alert_id": alert.alert_id,
-        "state": if alert.resolved_at.is_some() { "resolved" } else { "open" },
-        "kind": alert.kind,
-        "subject": alert.subject,
-        "name": alert.name,
-        "severity": severity,
-        "details": alert.details,
-        "what_to_do": advice,
-        "runbook": runbook,
-        "dashboard_url": dashboard_url,
-        "dedup_key": dedup_key,
-        "opened_at": alert.opened_at.to_string(),
-        "resolved_at": alert.resolved_at.map(|at| at.to_string()),
-    });
-    add_members(&mut native, message);
-    let pagerduty = if alert.resolved_at.is_some() {
-        json!({ "event_action": "resolve", "dedup_key": dedup_key })
-    } else {
-        let page = PagerDutyEvent {
-            dedup_key,
-            summary: &alert.details,
-            source: node,
-            severity,
-            timestamp: &alert.opened_at.to_string(),
-            class: &alert.kind,
-            details: json!({
-                "alert_id": alert.alert_id,
-                "subject": alert.subject,
-                "name": alert.name,
-                "what to do": advice.join("\n"),
-                "runbook": runbook,
-            }),
-            link: (!runbook_url.is_empty()).then_some(runbook.as_deref()).flatten(),
-        };
-        let mut trigger = page.trigger();
-        add_members(&mut trigger["payload"]["custom_details"], message);
-        if let Some(url) = dashboard_url {
-            let mut links = trigger["links"].as_array().cloned().unwrap_or_default();
-            links.push(json!({ "href": url, "text": "Dashboard" }));
-            trigger["links"] = links.into();
-        }
-        trigger
-    };
-    RenderedAlert { native: native.to_string().into_bytes(), pagerduty: pagerduty.to_string().into_bytes() }
+/// A problem that a watchdog has measured itself, for its own destination.
+pub struct MeasuredProblem<'a> {
+    pub kind: Kind,
+    pub cause: Cause,
+    pub details: &'a str,
+    pub message_id: Uuid,
+    pub is_open: bool,
+    /// When it began or ended.
+    pub changed_at: Timestamp,
 }
 
-/// The details have room for only some of the members, so these fields list them.
-fn add_members(fields: &mut serde_json::Value, message: &PageMessage) {
-    let members = within_size(&message.members);
-    fields["cause"] = cause_code(message.cause);
-    fields["members"] = json!(members);
-    fields["subjects"] = json!(within_size(&message.subjects));
-    if message.alert.kind == Kind::BuildMissing.name() && message.alert.resolved_at.is_none() {
-        fields["repositories"] = json!(members);
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Link {
+    text: String,
+    url: String,
+}
+
+/// What every channel shows of a message.
+struct Content<'a> {
+    message: &'a PageMessage,
+    origin: &'a Origin,
+    title: String,
+    severity: Severity,
+    advice: Vec<String>,
+    /// `None` for a kind of a later release.
+    runbook: Option<String>,
+    dashboard_url: Option<String>,
+    builds: Vec<AlertedBuild>,
+}
+
+/// Renders the trigger or the resolve of a page.
+pub fn render(message: &PageMessage, origin: &Origin) -> RenderedAlert {
+    let content = Content::new(message, origin);
+    RenderedAlert { native: bytes(&native::page(&content)), pagerduty: bytes(&pagerduty::page(&content)) }
+}
+
+/// Renders the native body of a follow-up. `message` is that of its page, with the builds to report.
+pub fn render_follow_up(message: &PageMessage, origin: &Origin) -> Vec<u8> {
+    bytes(&native::follow_up(&Content::new(message, origin)))
+}
+
+/// Renders the trigger or the resolve of a measured problem.
+pub fn render_measured(problem: &MeasuredProblem<'_>, origin: &Origin) -> RenderedAlert {
+    let alert = Alert {
+        alert_id: problem.message_id,
+        kind: problem.kind.name().into(),
+        subject: origin.node.clone(),
+        name: String::new(),
+        details: problem.details.into(),
+        opened_at: problem.changed_at,
+        resolved_at: (!problem.is_open).then_some(problem.changed_at),
+    };
+    let dedup_key = format!("surehook:watchdog:{}:{}", alert.kind, origin.node);
+    let message = PageMessage { dedup_key, cause: problem.cause, ..PageMessage::new(alert, 1) };
+
+    let mut content = Content { dashboard_url: None, ..Content::new(&message, origin) };
+    // Delivery has stopped, so none of these is only a warning.
+    if content.severity == Severity::Warning {
+        content.severity = Severity::Error;
+    }
+    // The usual advice names an endpoint, which is unknown here.
+    if problem.kind == Kind::OldestPending {
+        content.advice = vec!["Find the cause: surehook doctor".into()];
+    }
+    RenderedAlert { native: bytes(&native::measured(&content)), pagerduty: bytes(&pagerduty::measured(&content)) }
+}
+
+/// The native payload of a sample alert, for validating and testing templates.
+pub fn sample(opened_at: Timestamp, resolved_at: Option<Timestamp>) -> Value {
+    let alert = Alert {
+        alert_id: Uuid::nil(),
+        kind: AlertKind::DeadLetters.as_str().into(),
+        subject: "test".into(),
+        name: "test".into(),
+        details: "This is a test from surehook.".into(),
+        opened_at,
+        resolved_at,
+    };
+    let mut sample = native::page(&Content::new(&PageMessage::new(alert, 1), &Origin::default()));
+    sample["title"] = "This is a test from surehook".into();
+    sample
+}
+
+impl<'a> Content<'a> {
+    fn new(message: &'a PageMessage, origin: &'a Origin) -> Self {
+        let alert = &message.alert;
+        let kind = Kind::parse(&alert.kind);
+        let facts = AdviceFacts { cause: message.cause, delivery_id: message.delivery_id };
+        let page = kind.and_then(|kind| kind.subject_page(&alert.name));
+
+        let mut builds = Vec::from_iter(message.builds.listed.iter().take(BUILDS_MAX).cloned());
+        for build in &mut builds {
+            build.links.dashboard = origin.dashboard(&format!("events/{}", build.event_id));
+        }
+
+        Self {
+            message,
+            origin,
+            title: title::of_page(message),
+            severity: kind.and_then(Kind::severity).unwrap_or(Severity::Error),
+            advice: kind.map(|kind| kind.advice_for(&alert.name, facts)).unwrap_or_default(),
+            runbook: kind.map(|_| runbook::link_to(&origin.runbook_url, &alert.kind)),
+            dashboard_url: origin.dashboard(page.as_deref().unwrap_or("alerts")),
+            builds,
+        }
+    }
+
+    /// The pages that a reader can open, the most specific first.
+    fn links(&self) -> Vec<Link> {
+        let mut links = self.build_links();
+        links.extend(link(DETAILS_LINK, self.details_url().as_ref()));
+        links.extend(link(RUNBOOK_LINK, self.runbook_url()));
+        links
+    }
+
+    /// The pages on the forge and in the CI server, if the message is about one build.
+    fn build_links(&self) -> Vec<Link> {
+        let [only] = &self.builds[..] else { return Vec::new() };
+        let urls = &only.links;
+        let pages = [("Pull request", &urls.pull_request), ("Commit", &urls.commit), ("Build", &urls.build)];
+        pages.into_iter().filter_map(|(text, url)| link(text, url.as_ref())).collect()
+    }
+
+    /// For builds, a page that also opens for a token that may only read their repository.
+    fn details_url(&self) -> Option<String> {
+        match &self.builds[..] {
+            [] => self.dashboard_url.clone(),
+            [only] => only.links.dashboard.clone(),
+            [first, others @ ..] => {
+                let mut query = url::form_urlencoded::Serializer::new(String::new());
+                if first.result.is_missing() {
+                    query.append_pair("state", "missing");
+                }
+                if others.iter().all(|other| other.repository == first.repository) {
+                    query.append_pair("repository", &first.repository);
+                }
+                self.origin.dashboard(format!("builds?{}", query.finish()).trim_end_matches('?'))
+            }
+        }
+    }
+
+    /// By default, the runbook is a path in the source code, which is no link.
+    fn runbook_url(&self) -> Option<&String> {
+        self.runbook.as_ref().filter(|_| !self.origin.runbook_url.is_empty())
+    }
+
+    /// Null if the cause is unspecified.
+    fn cause_code(&self) -> Value {
+        match self.message.cause {
+            Cause::Unspecified => Value::Null,
+            cause => cause.to_string().into(),
+        }
+    }
+
+    /// The details have room for only some of the members, so these fields list them.
+    fn add_members(&self, fields: &mut Value) {
+        let message = self.message;
+        let members = within_size(&message.members);
+        fields["cause"] = self.cause_code();
+        fields["members"] = members.into();
+        fields["subjects"] = within_size(&message.subjects).into();
+        if message.alert.kind == Kind::BuildMissing.name() && message.alert.resolved_at.is_none() {
+            fields["repositories"] = members.into();
+        }
     }
 }
 
-/// Null if the cause is unspecified.
-pub fn cause_code(cause: Cause) -> serde_json::Value {
-    if cause == Cause::Unspecified { serde_json::Value::Null } else { cause.to_string().into() }
+impl Origin {
+    /// The address of a page of the dashboard.
+    fn dashboard(&self, path: &str) -> Option<String> {
+        (!self.public_url.is_empty()).then(|| format!("{}/-/{path}", self.public_url.trim_end_matches('/')))
+    }
+}
+
+fn link(text: &str, url: Option<&String>) -> Option<Link> {
+    url.map(|url| Link { text: text.to_owned(), url: url.clone() })
 }
 
 fn within_size(names: &[String]) -> &[String] {
@@ -117,91 +241,6 @@ fn within_size(names: &[String]) -> &[String] {
     &names[..names.iter().take_while(fits).count()]
 }
 
-/// The native payload of a sample alert, for validating and testing templates.
-pub fn sample(opened_at: jiff::Timestamp, resolved_at: Option<jiff::Timestamp>) -> serde_json::Value {
-    let alert = Alert {
-        alert_id: uuid::Uuid::nil(),
-        kind: AlertKind::DeadLetters.as_str().into(),
-        subject: "test".into(),
-        name: "test".into(),
-        details: "This is a test from surehook.".into(),
-        opened_at,
-        resolved_at,
-    };
-    serde_json::from_slice(&render(&PageMessage::new(alert, 1), &Origin::default()).native).unwrap_or_default()
-}
-
-/// A trigger of PagerDuty's Events API v2, without the routing key.
-pub struct PagerDutyEvent<'a> {
-    pub dedup_key: &'a str,
-    /// The title of the incident; truncated to PagerDuty's limit.
-    pub summary: &'a str,
-    pub source: &'a str,
-    pub severity: &'a str,
-    pub timestamp: &'a str,
-    pub class: &'a str,
-    pub details: serde_json::Value,
-    /// PagerDuty accepts only absolute URLs.
-    pub link: Option<&'a str>,
-}
-
-impl PagerDutyEvent<'_> {
-    pub fn trigger(&self) -> serde_json::Value {
-        let summary: String = self.summary.chars().take(SUMMARY_CHARS_MAX).collect();
-        let mut trigger = json!({
-            "event_action": "trigger",
-            "dedup_key": self.dedup_key,
-            "client": "surehook",
-            "payload": {
-                "summary": summary,
-                "source": self.source,
-                "severity": self.severity,
-                "timestamp": self.timestamp,
-                "component": "surehook",
-                "class": self.class,
-                "custom_details": self.details,
-            },
-        });
-        if let Some(link) = self.link {
-            trigger["links"] = json!([{ "href": link, "text": format!("Runbook: {}", self.class) }]);
-        }
-        trigger
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use jiff::Timestamp;
-    use serde_json::Value;
-    use uuid::Uuid;
-
-    use super::*;
-
-    fn alert(resolved: bool) -> PageMessage {
-        let alert = Alert {
-            alert_id: Uuid::nil(),
-            kind: "dead_letters".into(),
-            subject: "7".repeat(300),
-            name: "ci".into(),
-            details: "é".repeat(2_000),
-            opened_at: Timestamp::UNIX_EPOCH,
-            resolved_at: resolved.then_some(Timestamp::UNIX_EPOCH),
-        };
-        PageMessage::new(alert, 2)
-    }
-
-    #[test]
-    fn resolve_reuses_the_trigger_key_and_summaries_are_truncated() {
-        let read = |bytes: &[u8]| serde_json::from_slice::<Value>(bytes).unwrap();
-        let wiki = Origin { runbook_url: "https://wiki.example.com/surehook".into(), ..Origin::default() };
-        let trigger = read(&render(&alert(false), &wiki).pagerduty);
-        let resolve = read(&render(&alert(true), &Origin::default()).pagerduty);
-        assert_eq!(trigger["links"][0]["href"], "https://wiki.example.com/surehook#dead_letters");
-        assert!(read(&render(&alert(false), &Origin::default()).pagerduty).get("links").is_none(), "a path is no link");
-        assert_eq!(trigger["event_action"], "trigger");
-        assert_eq!(resolve["event_action"], "resolve");
-        assert_eq!(trigger["dedup_key"], resolve["dedup_key"]);
-        assert!(trigger["dedup_key"].as_str().unwrap().len() <= 255);
-        assert_eq!(trigger["payload"]["summary"].as_str().unwrap().chars().count(), SUMMARY_CHARS_MAX);
-    }
+fn bytes(body: &Value) -> Vec<u8> {
+    body.to_string().into_bytes()
 }

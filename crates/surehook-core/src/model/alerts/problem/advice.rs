@@ -6,6 +6,7 @@
 use uuid::Uuid;
 
 use super::{Cause, Kind, Member, Problem};
+use crate::model::wording::short_id;
 
 /// The step after a failure of the outbound proxy.
 pub const PROXY_FIX: &str = "Check the address and credentials in outbound.proxy, and that the proxy allows CONNECT \
@@ -54,7 +55,7 @@ impl Kind {
 
     /// Like [`Self::advice`], for one problem.
     pub fn advice_for(self, name: &str, facts: AdviceFacts) -> Vec<String> {
-        let delivery = facts.delivery_id.map_or("DELIVERY".to_owned(), |id| id.to_string());
+        let delivery = facts.delivery_id.map_or("DELIVERY".to_owned(), short_id);
         let fill_in = |step: &str| step.replace("DELIVERY", &delivery).replace("{name}", name);
         self.steps(facts.cause).into_iter().map(fill_in).collect()
     }

@@ -9,7 +9,8 @@ use super::Severity::{self, Critical, Error, Warning};
 macro_rules! kinds {
     ($(
         $(#[doc = $cause:literal])+
-        $kind:ident = $name:literal, $severity:expr, explained_by: [$($other:ident),*], remedy: [$($step:literal),+ $(,)?];
+        $kind:ident = $name:literal, $headline:literal,
+        $severity:expr, explained_by: [$($other:ident),*], remedy: [$($step:literal),+ $(,)?];
     )+) => {
         /// A kind of problem. The documentation of a variant is its cause.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -22,6 +23,11 @@ macro_rules! kinds {
 
             pub fn name(self) -> &'static str {
                 match self { $(Self::$kind => $name),+ }
+            }
+
+            /// What is wrong, as the start of a title.
+            pub fn headline(self) -> &'static str {
+                match self { $(Self::$kind => $headline),+ }
             }
 
             /// `None` for a notice, which opens no alert.
@@ -48,130 +54,84 @@ macro_rules! kinds {
     };
 }
 
-impl Kind {
-    /// Whether an alert of this kind also covers the subjects that depend on its own.
-    pub fn covers_other_subjects(self) -> bool {
-        matches!(
-            self,
-            Self::WorkersAway
-                | Self::SelfCheckFailing
-                | Self::DiskFull
-                | Self::FilesInaccessible
-                | Self::DatabaseAway
-                | Self::DatabaseUnwritable
-                | Self::StorageUnavailable
-                | Self::StorageUnserved
-        )
-    }
-
-    /// The dashboard's page for the subject of a problem, relative to `/-/`.
-    pub fn subject_page(self, name: &str) -> Option<String> {
-        match self {
-            _ if name.is_empty() => None,
-            Self::BuildMissing => Some(format!("builds?state=missing&endpoint={name}")),
-            Self::DeadLetters
-            | Self::EndpointGone
-            | Self::EndpointFailing
-            | Self::CircuitOpen
-            | Self::OldestPending
-            | Self::EndpointUnmatched
-            | Self::EndpointInvalid
-            | Self::ClientCertificateExpiring
-            | Self::AlertEndpointFailing
-            | Self::EndpointPaused
-            | Self::RescuesRepeated
-            | Self::StatusesUnmatched
-            | Self::WorkflowStopped
-            | Self::EndpointUnused => Some(format!("endpoints/{name}")),
-            Self::RepositoryUnavailable
-            | Self::RepositoryHeld
-            | Self::CaptureFailing
-            | Self::CaptureSuspended
-            | Self::RefsUnreadable
-            | Self::RefsSetAside
-            | Self::RefsHeld
-            | Self::RefLocked
-            | Self::Drift
-            | Self::RemoteUnreachable
-            | Self::RemoteRejected
-            | Self::RemoteRefsMissing
-            | Self::HooksRejected => Some(format!("repositories/{name}")),
-            Self::ForgeRejected | Self::ForgeUnreachable | Self::ForgeIncomplete | Self::ForgeHooksRejected => {
-                Some(format!("forges/{name}"))
-            }
-            _ => None,
-        }
-    }
-}
-
 kinds! {
     // Endpoints
 
     /// An endpoint has dead letters that are not delivered, dismissed, or outdated by a later push that it has received.
-    DeadLetters = "dead_letters", Some(Error), explained_by: [EndpointFailing, OldestPending], remedy: [
+    DeadLetters = "dead_letters", "Webhooks could not be delivered",
+    Some(Error), explained_by: [EndpointFailing, OldestPending], remedy: [
         "Show the errors: surehook dlq list --endpoint {name}",
         "Fix the receiver, then replay them: surehook dlq replay --endpoint {name}",
         "Dismiss any that are not needed. The alert resolves when all are delivered, dismissed or outdated.",
     ];
     /// An endpoint is paused because it responded with 410, or was disabled.
-    EndpointGone = "endpoint_gone", Some(Error), explained_by: [], remedy: [
+    EndpointGone = "endpoint_gone", "A receiver is gone, and its webhooks wait",
+    Some(Error), explained_by: [], remedy: [
         "The receiver is gone. Check the URL with its owner: surehook endpoint show {name}",
         "If it is still in use: surehook endpoint resume {name} --catch-up",
         "Otherwise: surehook endpoint remove {name}",
     ];
     /// A delivery has failed for a minute, although its endpoint's circuit is closed. The alert also opens if the endpoints of many owners begin to fail together.
-    EndpointFailing = "endpoint_failing", Some(Error),
-    explained_by: [DeadLetters, CircuitOpen, EndpointGone, OldestPending],
+    EndpointFailing = "endpoint_failing", "Webhooks are failing",
+    Some(Error), explained_by: [DeadLetters, CircuitOpen, EndpointGone, OldestPending],
     remedy: [
         "Show the last error: surehook endpoint show {name}",
         "Correct the receiver, URL or secret, then check it: surehook endpoint test {name}",
     ];
     /// An endpoint has been unreachable or busy for a minute, and gets only probes.
-    CircuitOpen = "circuit_open", Some(Warning), explained_by: [EndpointFailing, OldestPending], remedy: [
+    CircuitOpen = "circuit_open", "A receiver is unavailable, and its webhooks wait",
+    Some(Warning), explained_by: [EndpointFailing, OldestPending], remedy: [
         "Show the last error: surehook endpoint show {name}",
         "Restore the receiver or correct the URL. It is probed at least once a minute, and delivery resumes in order.",
     ];
     /// A delivery has waited longer than `alerts.oldest_pending_s`.
-    OldestPending = "oldest_pending", Some(Warning),
-    explained_by: [CircuitOpen, DeadLetters, EndpointFailing, EndpointGone, WorkersAway],
+    OldestPending = "oldest_pending", "Webhooks are late",
+    Some(Warning), explained_by: [CircuitOpen, DeadLetters, EndpointFailing, EndpointGone, WorkersAway],
     remedy: [
         "Show the cause: surehook endpoint show {name}",
         "If the endpoint is paused: surehook endpoint resume {name}",
         "If it is active and its receiver is down, delivery resumes in order when the receiver recovers.",
     ];
     /// An endpoint that has received pushes no longer matches any repository, branch or push, or misses those of a renamed repository.
-    EndpointUnmatched = "endpoint_unmatched", Some(Error), explained_by: [], remedy: [
+    EndpointUnmatched = "endpoint_unmatched", "Pushes no longer reach an endpoint",
+    Some(Error), explained_by: [], remedy: [
         "Show its scope and filter: surehook endpoint show {name}",
         "Correct them, or remove the endpoint: surehook endpoint remove {name}",
     ];
     /// The client certificate of an endpoint expires within 14 days, or has expired.
-    ClientCertificateExpiring = "client_certificate_expiring", Some(Warning), explained_by: [], remedy: [
+    ClientCertificateExpiring = "client_certificate_expiring", "A client certificate needs to be renewed",
+    Some(Warning), explained_by: [], remedy: [
         "Store a renewed one: surehook endpoint set {name} --client-cert-file FILE --client-key-file FILE",
         "Then check it: surehook endpoint test {name}",
     ];
     /// The stored filter or templates of an endpoint cannot be read, so it receives no pushes.
-    EndpointInvalid = "endpoint_invalid", Some(Error), explained_by: [], remedy: [
+    EndpointInvalid = "endpoint_invalid", "Settings are unreadable, so no push is sent",
+    Some(Error), explained_by: [], remedy: [
         "Set its whole filter again, such as: surehook endpoint set {name} --branch main",
         "Then send the pushes that it missed, such as: surehook endpoint backfill {name} --since 7d",
     ];
     /// A push or pull request was delivered, but the expected commit status did not arrive in time.
-    BuildMissing = "build_missing", Some(Error), explained_by: [], remedy: [
+    BuildMissing = "build_missing", "Missing builds",
+    Some(Error), explained_by: [], remedy: [
         "List the builds: surehook build list --state missing --endpoint {name}",
-        "Correct the CI server, then see how to start the build: surehook delivery explain DELIVERY",
+        "Show the cause, and how to start the build: surehook delivery explain DELIVERY",
         "If the build is not needed (with usual builds, --remember also silences similar ones): surehook build dismiss DELIVERY",
     ];
     /// A workflow or CI server ran for 20 updates in a row, and has missed three while another still runs.
-    WorkflowStopped = "workflow_stopped", Some(Warning), explained_by: [], remedy: [
+    WorkflowStopped = "workflow_stopped", "A workflow has stopped",
+    Some(Warning), explained_by: [], remedy: [
         "Check that its file is valid, that it is enabled, and that its triggers still match. Its next run resolves the alert.",
         "If it was stopped on purpose (--repo selects one repository): surehook build dismiss --endpoint {name} --stopped",
     ];
     /// An alert endpoint is paused, or does not accept alerts.
-    AlertEndpointFailing = "alert_endpoint_failing", Some(Error), explained_by: [], remedy: [
+    AlertEndpointFailing = "alert_endpoint_failing", "Alerts are not being delivered",
+    Some(Error), explained_by: [], remedy: [
         "Show the cause: surehook endpoint show {name}",
         "Correct it, then check it: surehook endpoint test {name}",
     ];
     /// A job has failed, a backfill has held back new events for 10 minutes without advancing, or a purge has waited too long.
-    JobFailed = "job_failed", Some(Error), explained_by: [WorkersAway, DiskFull, DatabaseAway, DatabaseUnwritable], remedy: [
+    JobFailed = "job_failed", "A job has failed",
+    Some(Error), explained_by: [WorkersAway, DiskFull, DatabaseAway, DatabaseUnwritable], remedy: [
         "Show the error: surehook job show {name}",
         "Fix its cause, then continue a failed job: surehook job resume {name}",
         "Or give it up: surehook job cancel {name}",
@@ -180,34 +140,36 @@ kinds! {
     // Processes
 
     /// Work is due, and no worker has sent a heartbeat for 30 s.
-    WorkersAway = "workers_away", Some(Critical), explained_by: [DatabaseAway, DatabaseUnwritable], remedy: [
+    WorkersAway = "workers_away", "No worker is running, so no webhook is sent",
+    Some(Critical), explained_by: [DatabaseAway, DatabaseUnwritable], remedy: [
         "Restart the server, or start a worker: surehook worker",
         "Then verify: surehook doctor",
     ];
     /// A worker has been stalled, or lost without a replacement, for `alerts.worker_stuck_s`.
-    WorkerStuck = "worker_stuck", Some(Warning), explained_by: [DatabaseAway, DatabaseUnwritable, SelfCheckFailing], remedy: [
+    WorkerStuck = "worker_stuck", "A worker is stalled",
+    Some(Warning), explained_by: [DatabaseAway, DatabaseUnwritable, SelfCheckFailing], remedy: [
         "If the worker's /readyz or log shows a database error, fix that; it then resumes on its own.",
         "Otherwise save its log and restart it. Other workers take over its deliveries.",
         "If its machine is gone for good, see: surehook storage forget-worker --help",
         "Then verify: surehook doctor",
     ];
     /// A background loop or a health check keeps failing or is stalled, a periodic task has not succeeded for 10 minutes, or a process has died three times within five minutes of its start.
-    LoopFailing = "loop_failing", Some(Error),
-    explained_by: [DiskFull, DatabaseAway, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, SelfCheckFailing],
+    LoopFailing = "loop_failing", "Background work is failing",
+    Some(Error), explained_by: [DiskFull, DatabaseAway, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, SelfCheckFailing],
     remedy: [
         "Find the error in the log of the named process.",
         "If its cause is not the database, save the log and restart the process.",
     ];
     /// A process has failed three times in a row to send a test event through its own path, or `public_url` has not led to the installation for a minute.
-    SelfCheckFailing = "self_check_failing", Some(Critical),
-    explained_by: [DiskFull, DatabaseAway, DatabaseUnwritable, FilesInaccessible, StorageUnavailable],
+    SelfCheckFailing = "self_check_failing", "The self-check is failing",
+    Some(Critical), explained_by: [DiskFull, DatabaseAway, DatabaseUnwritable, FilesInaccessible, StorageUnavailable],
     remedy: [
         "Show each step, and what blocks it: surehook doctor",
         "Repair what the named step needs. The alert resolves when the check passes.",
     ];
     /// The server failed to process the latest push to a repository, or a push token that is in use expires.
-    PushesFailing = "pushes_failing", Some(Error),
-    explained_by: [
+    PushesFailing = "pushes_failing", "Pushes are failing",
+    Some(Error), explained_by: [
         DiskFull, DatabaseAway, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, RepositoryUnavailable,
         RefLocked, CaptureFailing, SelfCheckFailing
     ],
@@ -220,46 +182,55 @@ kinds! {
     // Disks and the database
 
     /// A disk that surehook needs is almost full.
-    DiskLow = "disk_low", Some(Warning), explained_by: [DiskFull], remedy: [
+    DiskLow = "disk_low", "A disk is almost full",
+    Some(Warning), explained_by: [DiskFull], remedy: [
         "Free or add space before pushes start to fail.",
     ];
     /// A disk that surehook needs is full.
-    DiskFull = "disk_full", Some(Critical), explained_by: [DatabaseAway], remedy: [
+    DiskFull = "disk_full", "A disk is full",
+    Some(Critical), explained_by: [DatabaseAway], remedy: [
         "Free or add space. Pushes fail until then, and accepted pushes are not lost.",
     ];
     /// The server's account cannot write files in the data directory, or the disk of a watched directory is frozen or full.
-    FilesInaccessible = "files_inaccessible", Some(Critical), explained_by: [], remedy: [
+    FilesInaccessible = "files_inaccessible", "Files cannot be written",
+    Some(Critical), explained_by: [], remedy: [
         "Run the command that the alert names, then verify: surehook doctor",
         "If it names a disk instead, check that disk and the kernel's log. Accepted pushes are not lost.",
     ];
     /// The database is unavailable, or keeps becoming so. Only the watchdog sends this alert.
-    DatabaseAway = "database_away", Some(Critical), explained_by: [], remedy: [
+    DatabaseAway = "database_away", "The database is unavailable",
+    Some(Critical), explained_by: [], remedy: [
         "Check that PostgreSQL is running, reachable and has disk space, and read its log.",
         "Pushes are rejected and deliveries wait, but nothing is lost. For details: surehook doctor",
     ];
     /// The database responds, but does not accept writes.
-    DatabaseUnwritable = "database_unwritable", Some(Critical), explained_by: [DiskFull, DatabaseAway], remedy: [
+    DatabaseUnwritable = "database_unwritable", "The database accepts no writes",
+    Some(Critical), explained_by: [DiskFull, DatabaseAway], remedy: [
         "Check the database's disk and log, and that it is not a read-only replica.",
         "Pushes are rejected and deliveries wait, but nothing is lost.",
     ];
     /// The database went back in time, as after a restore or a failover that lost commits, or has duplicate ids.
-    DatabaseRewound = "database_rewound", Some(Error), explained_by: [], remedy: [
+    DatabaseRewound = "database_rewound", "The database has lost recent changes",
+    Some(Error), explained_by: [], remedy: [
         "If the alert reports duplicate ids, follow only the steps that this prints: surehook doctor",
         "Import, follow or create each named repository again. The alert then resolves.",
         "Repeat the other changes that were lost, such as new endpoints and revoked tokens. Lost pushes are captured again.",
         "To resolve it now: surehook storage accept-database",
     ];
     /// Other database roles can read, change or drop surehook's tables or functions.
-    DatabasePrivileges = "database_privileges", Some(Warning), explained_by: [], remedy: [
+    DatabasePrivileges = "database_privileges", "Other database roles have too many privileges",
+    Some(Warning), explained_by: [], remedy: [
         "Show the statements that correct this: surehook doctor",
     ];
     /// Next week's partitions do not exist, so events cannot be recorded then.
-    PartitionsMissing = "partitions_missing", Some(Critical), explained_by: [DatabaseAway, DatabaseUnwritable], remedy: [
+    PartitionsMissing = "partitions_missing", "Next week's partitions are missing",
+    Some(Critical), explained_by: [DatabaseAway, DatabaseUnwritable], remedy: [
         "A running server or worker creates them; its log shows why it cannot.",
         "To create them by hand, run: SELECT outbox_ensure_partitions()",
     ];
     /// The removal of expired events is two days late.
-    RetentionFailing = "retention_failing", Some(Warning), explained_by: [], remedy: [
+    RetentionFailing = "retention_failing", "Expired events are not being removed",
+    Some(Warning), explained_by: [], remedy: [
         "Check that a server or worker is running, and read its log.",
         "A long transaction, such as a dump, also blocks the removal.",
     ];
@@ -267,103 +238,119 @@ kinds! {
     // Repositories
 
     /// The `repositories/` directory, or a watched one, is missing or was replaced.
-    StorageUnavailable = "storage_unavailable", Some(Critical), explained_by: [], remedy: [
+    StorageUnavailable = "storage_unavailable", "A directory of repositories is unavailable",
+    Some(Critical), explained_by: [], remedy: [
         "Check that the volume is mounted. The next scan restores service.",
         "Until then its repositories are not served or captured. Accepted pushes are not lost.",
         "If it is lost for good, see: surehook storage forget --help",
     ];
     /// No server has served a data directory for two minutes, so its repositories send no webhooks.
-    StorageUnserved = "storage_unserved", Some(Error),
-    explained_by: [StorageUnavailable, DatabaseAway, DatabaseUnwritable, SelfCheckFailing],
+    StorageUnserved = "storage_unserved", "No server serves a data directory",
+    Some(Error), explained_by: [StorageUnavailable, DatabaseAway, DatabaseUnwritable, SelfCheckFailing],
     remedy: [
         "Start the server for that data directory: surehook serve",
         "It then captures the ref updates that were made meanwhile.",
         "If it is lost for good: surehook storage forget {name}",
     ];
     /// One repository is missing, unreadable or was replaced.
-    RepositoryUnavailable = "repository_unavailable", Some(Error), explained_by: [], remedy: [
+    RepositoryUnavailable = "repository_unavailable", "A repository is unavailable",
+    Some(Error), explained_by: [], remedy: [
         "Show the cause: surehook repo show {name}",
         "Repair the directory. Pushes are rejected until the next scan finds it intact.",
         "If a hosted repository is lost for good: surehook repo restore {name}",
     ];
     /// Most of a repository's refs disappeared without a push, or its directory is a stale copy.
-    RepositoryHeld = "repository_held", Some(Error), explained_by: [], remedy: [
+    RepositoryHeld = "repository_held", "A repository has lost refs, and is held",
+    Some(Error), explained_by: [], remedy: [
         "Show the cause: surehook repo show {name}",
         "Restore the refs or the current directory, and it resumes.",
         "To accept pushes again, and send nothing for what is lost: surehook repo confirm {name} --skip",
         "To send the refs on disk as force pushes and deletions: surehook repo confirm {name}",
     ];
     /// The creation, import or deletion of a repository has not finished for 10 minutes.
-    RepositoryUnfinished = "repository_unfinished", Some(Warning), explained_by: [], remedy: [
+    RepositoryUnfinished = "repository_unfinished", "A change of a repository has not finished",
+    Some(Warning), explained_by: [], remedy: [
         "Restart its server to finish it. If it is watched: surehook repo detach {name}",
     ];
     /// The ref updates of a repository cannot be captured, or their capture has stalled for five minutes, or for 35 s on a disk that hangs.
-    CaptureFailing = "capture_failing", Some(Error),
-    explained_by: [DiskFull, DatabaseAway, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, RepositoryUnavailable, SelfCheckFailing],
+    CaptureFailing = "capture_failing", "Pushes are not being captured",
+    Some(Error), explained_by: [DiskFull, DatabaseAway, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, RepositoryUnavailable, SelfCheckFailing],
     remedy: [
         "Find the error in the server's log. Every scan retries, and no update is lost.",
     ];
     /// The server crashed repeatedly while it captured a repository, so the repository is held.
-    CaptureSuspended = "capture_suspended", Some(Error), explained_by: [], remedy: [
+    CaptureSuspended = "capture_suspended", "Capture is suspended after crashes",
+    Some(Error), explained_by: [], remedy: [
         "Find the cause of the crashes in the server's or the kernel's log. Usually it needs more memory.",
         "Then resume the capture: surehook repo confirm {name}",
         "Until then the server rejects pushes to the repository. No ref update is lost.",
     ];
     /// Some refs cannot be read.
-    RefsUnreadable = "refs_unreadable", Some(Warning), explained_by: [], remedy: [
+    RefsUnreadable = "refs_unreadable", "Some refs cannot be read",
+    Some(Warning), explained_by: [], remedy: [
         "Restore the named file, or remove it to delete the ref.",
         "Other refs are not affected.",
     ];
     /// The events of some refs cannot be recorded.
-    RefsSetAside = "refs_set_aside", Some(Warning), explained_by: [], remedy: [
+    RefsSetAside = "refs_set_aside", "Some refs cannot be recorded",
+    Some(Warning), explained_by: [], remedy: [
         "Find the cause in the server's error log. Every capture retries these refs; other refs are not affected.",
         "If the repository is followed, rename or delete the refs upstream.",
     ];
     /// Refs appeared in a watched or newly found repository without evidence of a push, as in a migration, and their webhooks are held.
-    RefsHeld = "refs_held", Some(Warning), explained_by: [], remedy: [
+    RefsHeld = "refs_held", "The webhooks of new refs are held",
+    Some(Warning), explained_by: [], remedy: [
         "If they are old history: surehook repo confirm {name} --skip",
         "To send each of them as created: surehook repo confirm {name}",
         "Later pushes are not held.",
     ];
     /// A lock file that is older than a minute makes pushes to an imported or watched repository fail.
-    RefLocked = "ref_locked", Some(Warning), explained_by: [], remedy: [
+    RefLocked = "ref_locked", "A lock file makes pushes fail",
+    Some(Warning), explained_by: [], remedy: [
         "Delete the lock file if no git process is using the repository.",
         "A running server does so in hosted repositories, but never in watched ones.",
     ];
     /// Refs of a hosted repository changed outside surehook.
-    Drift = "drift", Some(Warning), explained_by: [], remedy: [
+    Drift = "drift", "Refs were changed outside surehook",
+    Some(Warning), explained_by: [], remedy: [
         "The updates were captured. Find out what writes to the repository directly: surehook event list --repo {name}",
         "If the change was intended, no action is needed: the alert resolves on its own.",
     ];
     /// A repository in a watched directory sends no webhooks, or the server cannot write there.
-    WatchSkipped = "watch_skipped", Some(Error), explained_by: [StorageUnavailable], remedy: [
+    WatchSkipped = "watch_skipped", "Watched repositories send no webhooks",
+    Some(Error), explained_by: [StorageUnavailable], remedy: [
         "Fix the cause, or leave the repository out: surehook repo watch {name} --exclude GLOB",
     ];
 
     // Followed repositories
 
     /// Polls of a followed repository have failed for `follow.alert_after_s`, or a reported push has waited for a minute.
-    RemoteUnreachable = "remote_unreachable", Some(Error), explained_by: [SelfCheckFailing], remedy: [
+    RemoteUnreachable = "remote_unreachable", "A repository cannot be fetched",
+    Some(Error), explained_by: [SelfCheckFailing], remedy: [
         "Show the last error: surehook repo remotes {name}",
         "Polling continues and catches up on its own. Retry now: surehook repo fetch {name}",
     ];
     /// Polls have failed for a minute because of the credentials, URL, address, host key or certificate.
-    RemoteRejected = "remote_rejected", Some(Error), explained_by: [], remedy: [
+    RemoteRejected = "remote_rejected", "A repository's host refuses fetches",
+    Some(Error), explained_by: [], remedy: [
         "Show the cause: surehook repo remotes {name}",
         "Correct the URL or credentials, for example: surehook repo set-remote {name} --token-file FILE",
     ];
     /// In two consecutive polls, all or most refs were missing upstream.
-    RemoteRefsMissing = "remote_refs_missing", Some(Error), explained_by: [], remedy: [
+    RemoteRefsMissing = "remote_refs_missing", "Most refs are missing upstream",
+    Some(Error), explained_by: [], remedy: [
         "Check the upstream repository. If the refs return, the alert resolves without any deletion.",
         "If they were deleted on purpose: surehook repo fetch {name} --prune",
     ];
     /// The poll of a followed repository is two minutes late.
-    PollsOverdue = "polls_overdue", Some(Error), explained_by: [StorageUnavailable, StorageUnserved, SelfCheckFailing], remedy: [
+    PollsOverdue = "polls_overdue", "Polls are overdue",
+    Some(Error), explained_by: [StorageUnavailable, StorageUnserved, SelfCheckFailing], remedy: [
         "Check that the server is running; workers do not poll. If it is, raise follow.polls_max.",
         "If a forge connection has used up its request budget for an hour, exclude repositories or choose its --interval.",
     ];
     /// The last three inbound hooks of a followed repository were rejected, so its webhooks wait for a poll.
-    HooksRejected = "hooks_rejected", Some(Warning), explained_by: [], remedy: [
+    HooksRejected = "hooks_rejected", "Inbound webhooks are rejected",
+    Some(Warning), explained_by: [], remedy: [
         "Show the cause: surehook repo remotes {name}",
         "Create a secret, and set it in the forge's webhook: surehook repo set-remote {name} --rotate-hook-secret",
     ];
@@ -371,22 +358,23 @@ kinds! {
     // Forge connections
 
     /// A connection's token, organization, address or certificate has been refused for a minute. The alert also opens if the token expires within a week, or cannot read the statuses of overdue builds.
-    ForgeRejected = "forge_rejected", Some(Error), explained_by: [], remedy: [
+    ForgeRejected = "forge_rejected", "Access is refused, so no build is being checked",
+    Some(Error), explained_by: [], remedy: [
         "Show the cause: surehook forge show {name}",
         "If the token is rejected or expires, renew it: surehook forge set {name} --token-file FILE",
         "If the organization was renamed: surehook forge set {name} --org NAME",
-        "For a GitHub App, replace a revoked key: surehook forge set {name} --app-key-file FILE",
     ];
     /// Listing a forge's repositories has failed for `follow.alert_after_s`, or fails while a push has waited for a minute. The alert also opens if a listing is five minutes overdue, or if the statuses of overdue builds cannot be read.
-    ForgeUnreachable = "forge_unreachable", Some(Error),
-    explained_by: [DatabaseAway, DatabaseUnwritable, StorageUnavailable, StorageUnserved],
+    ForgeUnreachable = "forge_unreachable", "A forge cannot be read",
+    Some(Error), explained_by: [DatabaseAway, DatabaseUnwritable, StorageUnavailable, StorageUnserved],
     remedy: [
         "Show the last error: surehook forge show {name}",
         "If the listing is overdue, check that the server is running; workers do not list.",
         "Polling continues and catches up on its own. Retry now: surehook forge sync {name}",
     ];
     /// A forge connection cannot follow, rename or fetch some of its repositories, or its token does not see them.
-    ForgeIncomplete = "forge_incomplete", Some(Error), explained_by: [DiskFull, StorageUnavailable, SelfCheckFailing], remedy: [
+    ForgeIncomplete = "forge_incomplete", "Some repositories are not being followed",
+    Some(Error), explained_by: [DiskFull, StorageUnavailable, SelfCheckFailing], remedy: [
         "List them with their causes: surehook forge show {name}",
         "Fix each cause, or leave the repository out: surehook forge set {name} --exclude GLOB",
         "A failed fetch is retried on its own. Retry now: surehook repo fetch REPOSITORY",
@@ -394,15 +382,16 @@ kinds! {
         "If all that it does not see were: surehook forge sync {name} --prune",
     ];
     /// The last three inbound hooks of a forge connection were rejected, or the forge did not report three changes. Pushes and pull requests are therefore late, and other events are lost.
-    ForgeHooksRejected = "forge_hooks_rejected", Some(Warning), explained_by: [], remedy: [
+    ForgeHooksRejected = "forge_hooks_rejected", "A forge's webhooks do not arrive",
+    Some(Warning), explained_by: [], remedy: [
         "Show the cause: surehook forge show {name}",
         "If they have stopped, enable the webhook in the forge, and check its recent deliveries there.",
         "If they are rejected, create a secret and set it in the forge: surehook forge set {name} --rotate-hook-secret",
         "If the webhook was removed on purpose, the same command resolves the alert.",
     ];
     /// Missed webhooks cannot be recovered: pull requests cannot be read, or GitHub does not redeliver.
-    RecoveryFailing = "recovery_failing", Some(Warning),
-    explained_by: [ForgeRejected, ForgeUnreachable, ForgeHooksRejected],
+    RecoveryFailing = "recovery_failing", "Missed webhooks cannot be recovered",
+    Some(Warning), explained_by: [ForgeRejected, ForgeUnreachable, ForgeHooksRejected],
     remedy: [
         "If pull requests cannot be read, give the token or app that permission.",
         "On GitHub, check that the app, or else the organization, has an active webhook with the hook URL: surehook forge show {name}",
@@ -410,7 +399,8 @@ kinds! {
         "Read the webhook's recent deliveries on GitHub, which keeps them for three days.",
     ];
     /// Webhooks of a forge may never have arrived: surehook was unavailable, GitHub discarded them, or one cannot be reconstructed.
-    HooksLost = "hooks_lost", Some(Error), explained_by: [], remedy: [
+    HooksLost = "hooks_lost", "Webhooks may have been lost",
+    Some(Error), explained_by: [], remedy: [
         "On Gitea and GitLab, resend the failed deliveries of that period in the webhook's settings.",
         "Otherwise start the builds of releases, and of any named pull request, by hand. Pushes are not affected.",
         "The alert resolves after a day.",
@@ -419,54 +409,66 @@ kinds! {
     // Notices, which delay or lose no webhook
 
     /// No endpoint receives alerts.
-    NoAlertEndpoint = "no_alert_endpoint", None, explained_by: [], remedy: [
+    NoAlertEndpoint = "no_alert_endpoint", "No endpoint receives alerts",
+    None, explained_by: [], remedy: [
         "Add one: surehook endpoint add ops --alerts --url URL",
     ];
     /// An operator has paused an endpoint.
-    EndpointPaused = "endpoint_paused", None, explained_by: [], remedy: [
+    EndpointPaused = "endpoint_paused", "An endpoint is paused",
+    None, explained_by: [], remedy: [
         "See why: surehook endpoint show {name}",
         "Resume it: surehook endpoint resume {name}",
     ];
     /// An endpoint matches no repository, branch or aggregate, and is not known to miss pushes.
-    EndpointUnused = "endpoint_unused", None, explained_by: [], remedy: [
+    EndpointUnused = "endpoint_unused", "An endpoint matches nothing",
+    None, explained_by: [], remedy: [
         "Check its scope and filter: surehook endpoint show {name}",
     ];
     /// Ten builds in a row have needed a rescue, so the forge's own webhook does not reach the CI server.
-    RescuesRepeated = "rescues_repeated", None, explained_by: [], remedy: [
+    RescuesRepeated = "rescues_repeated", "Builds keep needing a rescue",
+    None, explained_by: [], remedy: [
         "Repair the CI server's webhook in the forge. The next build without a rescue ends this notice.",
         "If that webhook was removed on purpose: surehook endpoint set {name} --send always",
     ];
     /// An endpoint that expects usual builds keeps getting statuses that it does not match or cannot read, so it notices no missing build.
-    StatusesUnmatched = "statuses_unmatched", None, explained_by: [], remedy: [
+    StatusesUnmatched = "statuses_unmatched", "No status matches, so no missing build is noticed",
+    None, explained_by: [], remedy: [
         "Compare its expected status with existing builds: surehook endpoint test {name}",
         "Then correct --expect-status, or give the forge connection a token that can read the results.",
     ];
     /// A repository lacks surehook's hook, so webhooks are late or lack the pusher.
-    HookMissing = "hook_missing", None, explained_by: [], remedy: [
+    HookMissing = "hook_missing", "A repository lacks surehook's hook",
+    None, explained_by: [], remedy: [
         "Show how to install it: surehook doctor",
     ];
     /// A repository has no reflogs, so consecutive pushes may be merged into one event.
-    ReflogsOff = "reflogs_off", None, explained_by: [], remedy: [
+    ReflogsOff = "reflogs_off", "A repository has no reflogs",
+    None, explained_by: [], remedy: [
         "Show how to turn them on: surehook doctor",
     ];
     /// A server or worker runs an earlier release.
-    ProcessOutdated = "process_outdated", None, explained_by: [], remedy: [
+    ProcessOutdated = "process_outdated", "A process runs an earlier release",
+    None, explained_by: [], remedy: [
         "Upgrade and restart it. Until then it ignores newer settings, and it cannot be restarted.",
     ];
     /// Stored secrets are not protected as well as they could be.
-    SecretsExposed = "secrets_exposed", None, explained_by: [], remedy: [
+    SecretsExposed = "secrets_exposed", "Stored secrets are not fully protected",
+    None, explained_by: [], remedy: [
         "Show the state of the master key: surehook key status",
     ];
     /// A power failure can lose or corrupt committed data.
-    FsyncOff = "fsync_off", None, explained_by: [], remedy: [
+    FsyncOff = "fsync_off", "A power failure can lose data",
+    None, explained_by: [], remedy: [
         "Set fsync = on in postgresql.conf.",
     ];
     /// The database server's certificate is not verified.
-    TlsUnverified = "tls_unverified", None, explained_by: [], remedy: [
+    TlsUnverified = "tls_unverified", "The database's certificate is not verified",
+    None, explained_by: [], remedy: [
         "Set sslmode=verify-full, and sslrootcert to the CA's certificate file or to system.",
     ];
     /// A transaction has been open for five minutes.
-    LongTransaction = "long_transaction", None, explained_by: [], remedy: [
+    LongTransaction = "long_transaction", "A transaction has been open for long",
+    None, explained_by: [], remedy: [
         "It blocks vacuum. Find it by xact_start in pg_stat_activity.",
     ];
 }

@@ -7,6 +7,7 @@ mod kinds;
 mod local;
 pub mod page;
 pub mod scopes;
+mod subjects;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,8 @@ pub use self::advice::AdviceFacts;
 pub use self::cause::Cause;
 pub use self::kinds::Kind;
 pub use self::local::LocalProblems;
+pub use self::subjects::SubjectType;
+use super::builds::{AlertedBuild, PageBuilds};
 
 /// The subject of the database's problems. All processes use it, so that they share one page.
 pub const DATABASE_SUBJECT: &str = "database";
@@ -25,6 +28,9 @@ pub const NOTICE: &str = "notice";
 
 /// The most members that are stored for a problem, and listed in a page.
 pub const MEMBERS_MAX: usize = 1_000;
+
+/// Begins the name of a member that is an application's event type.
+pub const EVENT_TYPE_PREFIX: &str = "events of type ";
 
 /// The id with which a subject begins.
 pub fn subject_id(subject: &str) -> Option<Uuid> {
@@ -101,6 +107,16 @@ pub struct Member {
     /// The delivery that the first steps name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delivery_id: Option<Uuid>,
+    /// Its newest missing builds, newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub builds: Vec<AlertedBuild>,
+}
+
+/// The missing builds of these members, in their order.
+pub fn builds_of<'a>(members: impl Iterator<Item = &'a Member> + Clone) -> PageBuilds {
+    let listed = Vec::from_iter(members.clone().flat_map(|member| &member.builds).cloned());
+    let total = if listed.is_empty() { 0 } else { members.map(|member| member.failures).sum() };
+    PageBuilds { listed, total, ..PageBuilds::default() }
 }
 
 impl Member {

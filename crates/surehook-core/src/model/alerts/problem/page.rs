@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::{Cause, Kind, RefClass, codes};
 use crate::model::alerts::Alert;
+use crate::model::alerts::builds::PageBuilds;
 
 /// PagerDuty accepts keys of 255 characters. This leaves room for the number.
 const KEY_CHARS_MAX: usize = 240;
@@ -25,6 +26,7 @@ pub struct PageMessage {
     pub members: Vec<String>,
     /// The names of the subjects whose problems it reports.
     pub subjects: Vec<String>,
+    pub builds: PageBuilds,
 }
 
 impl PageMessage {
@@ -38,6 +40,7 @@ impl PageMessage {
             delivery_id: None,
             members: Vec::new(),
             subjects: Vec::new(),
+            builds: PageBuilds::default(),
         }
     }
 }

@@ -1,0 +1,224 @@
+//! The facts that alerts report about builds. [`super::message`] puts them into words.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::model::builds::rescue::RescueObstacle;
+use crate::model::builds::status::{CommitStatus, StartFailure};
+use crate::model::builds::{Ending, ExpectationState};
+
+/// The most builds that one chat message names. A follow-up names the others.
+pub const CHAT_BUILDS_MAX: usize = 8;
+
+/// A build that is or was missing. It is stored and sent, so names must not change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AlertedBuild {
+    pub event_id: Uuid,
+    pub delivery_id: Uuid,
+    pub endpoint_id: Uuid,
+    pub endpoint: String,
+    pub repository_id: Uuid,
+    pub repository: String,
+    #[serde(rename = "ref")]
+    pub ref_name: String,
+    pub commit: String,
+    /// That of the commit or pull request. `None` if its event has expired.
+    pub title: Option<String>,
+    pub author: Option<String>,
+    pub email: Option<String>,
+    pub pushed_at: Timestamp,
+    pub links: BuildLinks,
+    pub result: BuildResult,
+    /// The context of the status that `links.build` leads to.
+    pub context: Option<String>,
+    /// The time of that status.
+    pub reported_at: Option<Timestamp>,
+    /// The later commit that has that status, if it is not the build's own.
+    pub later_commit: Option<String>,
+    /// The likely cause and the remedy, or why it has ended, in whole sentences. It can be empty.
+    pub explanation: String,
+}
+
+/// The pages about a build.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BuildLinks {
+    pub commit: Option<String>,
+    pub pull_request: Option<String>,
+    /// In the CI server.
+    pub build: Option<String>,
+    /// Only the sending process knows its address, so this is not stored.
+    pub dashboard: Option<String>,
+}
+
+/// What has become of a build, most urgent first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BuildResult {
+    #[default]
+    Missing,
+    /// It has started, and has no result.
+    Stuck,
+    Failed,
+    Running,
+    Passed,
+    /// It has a result that is no longer known.
+    Finished,
+    /// An operator has dismissed it.
+    Dismissed,
+    /// It was dismissed, and similar updates no longer alert.
+    NotBuilt,
+    /// Its ref or pull request has ended, or it no longer passes the endpoint's filters.
+    Unneeded,
+}
+
+/// The builds of one page or follow-up. It is stored, so names must not change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PageBuilds {
+    /// A stored page has those that the chat has been sent, each as it was last reported.
+    pub listed: Vec<AlertedBuild>,
+    /// Their number, with those that are not listed.
+    pub total: u64,
+    /// When a follow-up was last sent.
+    pub followed_up_at: Option<Timestamp>,
+    /// In a message about builds that have ended: the other refs of their repositories that lack a build.
+    #[serde(skip)]
+    pub still_missing: Vec<MissingRef>,
+}
+
+/// A ref or pull request with a missing build.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MissingRef {
+    pub repository: String,
+    #[serde(rename = "ref")]
+    pub ref_name: String,
+}
+
+/// What is known about the reason for a missing build.
+#[derive(Clone, Debug)]
+pub struct MissDiagnosis {
+    pub cause: MissCause,
+    pub webhook: WebhookOutcome,
+    pub ci: CiKind,
+    /// `None` unless the CI server is known to build such updates.
+    pub precedent: Option<EarlierBuild>,
+    /// The ref has a later push, which a build of this one could undo.
+    pub is_outdated: bool,
+    /// surehook can send the webhook to the CI server.
+    pub has_url: bool,
+    /// `--remember` applies to it.
+    pub can_be_remembered: bool,
+    /// Further sentences without final periods, for the long form only.
+    pub notes: Vec<String>,
+}
+
+/// The most specific reason that the facts support.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MissCause {
+    Stuck,
+    /// The build's `context` is that of the run.
+    StartFailure(StartFailure),
+    Conflict,
+    /// The account of a workflow's own token has made the update.
+    WorkflowToken(String),
+    /// Only these contexts have reported. Each may be a CI server that surehook does not recognize.
+    UnrecognizedContexts(Vec<String>),
+    /// Only known bots have reported, such as this one.
+    Bystander(String),
+    /// Only these contexts have reported, and the endpoint's glob matches none.
+    UnmatchedContexts(Vec<String>),
+    /// The commit was built for another ref or a pull request.
+    OtherRefBuilt,
+    Unreported,
+}
+
+/// What surehook did with the webhook of a missing build.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WebhookOutcome {
+    /// The endpoint only alerts.
+    NeverSent,
+    /// A rescue could have repeated a build or canceled a newer one, for this reason if it is known.
+    Withheld(Option<RescueObstacle>),
+    /// The build had started without it.
+    Unneeded,
+    /// A rescue has become a dead letter.
+    Undelivered,
+    /// `None` if its attempt has expired.
+    Delivered(Option<CiResponse>),
+}
+
+/// The CI server's response to a webhook.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CiResponse {
+    pub status: i32,
+    /// The start of its body, without anything that resembles a credential. It can be empty.
+    pub excerpt: String,
+    pub is_to_rescue: bool,
+}
+
+/// How a CI server learns of an update, which decides how a person starts a lost build.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CiKind {
+    /// The forge's own workflows, which need no webhook.
+    Actions,
+    /// The forge's own pipelines, which need none either.
+    Pipelines,
+    /// It gets webhooks, or nothing is known about it.
+    External,
+}
+
+/// A build of an update like the missing one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EarlierBuild {
+    pub context: Option<String>,
+    pub is_of_same_ref: bool,
+}
+
+/// The present state of a build that was missing.
+#[derive(Clone, Debug)]
+pub struct BuildOutcome {
+    pub state: ExpectationState,
+    /// The status that has decided the state.
+    pub status: Option<CommitStatus>,
+    /// The page of that status.
+    pub link: Option<String>,
+    /// Why surehook has dismissed it.
+    pub ending: Option<Ending>,
+    /// The endpoint has learned that similar updates need no build.
+    pub is_learned: bool,
+}
+
+impl AlertedBuild {
+    /// Whether both are the build of one update at one endpoint.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.event_id == other.event_id && self.endpoint_id == other.endpoint_id
+    }
+
+    pub fn set_status(&mut self, status: &CommitStatus, link: Option<String>) {
+        self.context = Some(status.context.clone());
+        self.reported_at = Some(status.created_at);
+        self.later_commit = Some(status.sha.clone()).filter(|sha| *sha != self.commit);
+        self.links.build = link;
+    }
+}
+
+impl BuildResult {
+    pub fn is_missing(self) -> bool {
+        matches!(self, Self::Missing | Self::Stuck)
+    }
+
+    /// Whether no further message about the build is expected.
+    pub fn is_final(self) -> bool {
+        !self.is_missing() && self != Self::Running
+    }
+}
+
+impl PageBuilds {
+    pub fn new(listed: Vec<AlertedBuild>) -> Self {
+        Self { total: listed.len() as u64, listed, ..Self::default() }
+    }
+}
