@@ -48,7 +48,7 @@ def measure(binary: Path, root: Path, endpoints: int) -> None:
             times, counts = [], []
             for _ in range(REPEATS):
                 before = installation.value(STATEMENTS)
-                times.append(installation.get(path, token).milliseconds)
+                times.append(installation.get(f"/api/v1/{path}", {"Authorization": f"Bearer {token}"}).milliseconds)
                 counts.append(installation.value(STATEMENTS) - before)
             row(name, f"{endpoints:,}", round(statistics.median(times)), min(counts))
 

@@ -5,6 +5,8 @@ lists.sql describes the data. Time is the median of several requests over loopba
 pages of 50. Buffers are the shared blocks that PostgreSQL hit or read to plan and run a request's statements, from
 pg_stat_statements. The lowest count is used, because the server's background loops add to it.
 
+A second table has the dashboard's figures about builds, and their lists, on the data of lists_builds.sql.
+
 With --baseline, it compares two binaries at the larger size instead. Each has its own database, and the requests alternate.
 
 Needs psql and pg_stat_statements. Prints a Markdown table, and fails if a request misses a target.
@@ -32,6 +34,8 @@ from pathlib import Path
 from push import ENVIRONMENT, Servers, free_port, header, row, run, server, wait_for
 
 TIME_MAX_MS = 100
+BUILDS_TIME_MAX_MS = 500
+DELIVERIES_MIN = 10_000
 GROWTH_MAX = 2
 SLOWDOWN_MAX = 2
 # Each pooled connection plans a statement on first use.
@@ -85,6 +89,18 @@ REQUESTS = {
     "attempts": ["cursor={old_attempt}", "cursor={old_attempt}&endpoint=unused"],
     f"repositories/{BUSIEST}/events": ["after=10"],
 }
+# The pages and requests that count builds, and the lists that their figures link to.
+BUILD_TARGETS = [
+    *(f"/-/?range={period}" for period in ("24h", "7d", "30d", "30d&repositories=all")),
+    "/-/endpoints/builds?range=30d",
+    "/api/v1/statistics?range=30d",
+    "/api/v1/endpoints/builds",
+    *(
+        f"/-/builds?state={state}&since=30d&repository=org/service-{number}&endpoint=builds"
+        for state in ("seen", "late", "never_built", "rescued")
+        for number in (0, 999)
+    ),
+]
 
 
 @dataclass
@@ -108,18 +124,39 @@ class Installation:
         print(script, file=self.psql.stdin, flush=True)
         return int(self.psql.stdout.readline() or sys.exit("psql failed"))
 
-    def get(self, target: str, token: str) -> Result:
+    def get(self, target: str, headers: dict[str, str]) -> Result:
         before, start = self.value(BUFFERS), time.perf_counter()
         with closing(http.client.HTTPConnection("127.0.0.1", self.port)) as connection:
-            connection.request("GET", f"/api/v1/{target}", headers={"Authorization": f"Bearer {token}"})
+            connection.request("GET", target, headers=headers)
             response = connection.getresponse()
             body = response.read()
         milliseconds = 1000 * (time.perf_counter() - start)
         if response.status != 200:
             sys.exit(f"GET {target} returned {response.status}: {body.decode()}")
-        reply = json.loads(body)
-        items = reply if isinstance(reply, list) else reply.get("items")
-        return Result(None if items is None else len(items), milliseconds, self.value(BUFFERS) - before)
+        return Result(count_items(target, body), milliseconds, self.value(BUFFERS) - before)
+
+    def authorization(self, mark: str) -> dict[str, str]:
+        return {"Authorization": f"Bearer {self.tokens[mark]}"}
+
+    def sign_in(self) -> dict[str, str]:
+        """Returns the cookie of an administrator's session."""
+        with closing(http.client.HTTPConnection("127.0.0.1", self.port)) as connection:
+            connection.request("POST", "/-/sign-in", body=f"token={self.tokens['']}")
+            return {"Cookie": connection.getresponse().headers["Set-Cookie"].split(";")[0]}
+
+
+def count_items(target: str, body: bytes) -> int | None:
+    """The rows of a page's tables about builds, or the items of a response of the API."""
+    if target.startswith("/-/"):
+        return body.count(b'<tr class="counts"') or body.count(b'<tr class="push"')
+    reply = json.loads(body)
+    items = reply if isinstance(reply, list) else reply.get("items", reply.get("builds_by_repository"))
+    return None if items is None else len(items)
+
+
+def summarize(samples: list[Result]) -> Result:
+    median_ms = statistics.median(sample.milliseconds for sample in samples)
+    return Result(samples[0].items, median_ms, min(sample.buffers for sample in samples))
 
 
 def placeholders() -> dict[str, str]:
@@ -192,16 +229,35 @@ def measure(*installations: Installation) -> list[dict[str, Result]]:
         for query in queries:
             name = f"{path}?{query.removesuffix(TEAM)}".rstrip("?")
             note = TEAM if query.endswith(TEAM) else ""
-            target = name.format_map(placeholders())
+            target = "/api/v1/" + name.format_map(placeholders())
             rounds = [
-                [each.get(target, each.tokens[note]) for each in installations] for _ in range(WARM_UPS + REPEATS)
+                [each.get(target, each.authorization(note)) for each in installations]
+                for _ in range(WARM_UPS + REPEATS)
             ]
             for index, result in enumerate(results):
-                samples = [responses[index] for responses in rounds[WARM_UPS:]]
-                median_ms = statistics.median(sample.milliseconds for sample in samples)
-                buffers = min(sample.buffers for sample in samples)
-                result[f"`{name}`{note}"] = Result(samples[0].items, median_ms, buffers)
+                result[f"`{name}`{note}"] = summarize([responses[index] for responses in rounds[WARM_UPS:]])
     return results
+
+
+def report_builds(binary: Path, builds: int) -> list[str]:
+    """Prints the table of the figures about builds, and returns the requests that are too slow."""
+    missed = []
+    with seeded(binary, DELIVERIES_MIN) as installation:
+        installation.value(rf"""
+            \set builds {builds}
+            \out /dev/null
+            \include '{Path(__file__).with_name("lists_builds.sql")}'
+            {MAINTENANCE}
+            \out
+            SELECT 1;""")
+        headers = installation.authorization("") | installation.sign_in()
+        header("Request", "Rows", f"ms at {builds:,} builds", "Buffers")
+        for target in BUILD_TARGETS:
+            result = summarize([installation.get(target, headers) for _ in range(WARM_UPS + REPEATS)][WARM_UPS:])
+            row(f"`{target}`", result.items or 0, round(result.milliseconds), result.buffers)
+            if result.milliseconds >= BUILDS_TIME_MAX_MS:
+                missed.append(f"`{target}`")
+    return missed
 
 
 def compare(binary: Path, baseline: Path, deliveries: int) -> list[str]:
@@ -241,28 +297,36 @@ def main() -> None:
     default_binary = os.environ.get("SUREHOOK_BINARY", "target/dist/surehook")
     parser.add_argument("binary", nargs="?", type=Path, default=default_binary, help="default: $SUREHOOK_BINARY")
     parser.add_argument("--deliveries", type=int, default=1_000_000, help="the larger size")
+    parser.add_argument("--builds", type=int, default=1_000_000, help="the builds of the second table")
+    parser.add_argument("--only", choices=["deliveries", "builds"], help="measure only this table")
     parser.add_argument("--baseline", type=Path, help="another surehook binary to compare with")
     parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmark")
     arguments = parser.parse_args()
-    binary, deliveries = arguments.binary.absolute(), 10_000 if arguments.smoke else arguments.deliveries
-    if deliveries < 10_000:
-        parser.error("--deliveries must be at least 10000")
+    binary, deliveries = arguments.binary.absolute(), DELIVERIES_MIN if arguments.smoke else arguments.deliveries
+    if deliveries < DELIVERIES_MIN:
+        parser.error(f"--deliveries must be at least {DELIVERIES_MIN}")
     baseline = arguments.baseline and arguments.baseline.absolute()
     for program in filter(None, ("psql", binary, baseline)):
         if not shutil.which(program):
             parser.error(f"cannot find {program}")
+
+    # The requests that miss each target.
+    missed: dict[str, list[str]] = {}
     if baseline:
-        missed = compare(binary, baseline, deliveries)
-        limits = f"At least {SLOWDOWN_MAX} times the baseline's time"
-    else:
+        missed[f"At least {SLOWDOWN_MAX} times the baseline's time"] = compare(binary, baseline, deliveries)
+    if not baseline and arguments.only != "builds":
         results = []
         for size in (deliveries // 10, deliveries):
             with seeded(binary, size) as installation:
                 results += measure(installation)
-        missed = report(deliveries, *results)
-        limits = f"Over {TIME_MAX_MS} ms, or over {GROWTH_MAX} times the buffers"
-    if missed and not arguments.smoke:
-        sys.exit(f"{limits}: {', '.join(missed)}")
+        missed[f"Over {TIME_MAX_MS} ms, or over {GROWTH_MAX} times the buffers"] = report(deliveries, *results)
+        print()
+    if not baseline and arguments.only != "deliveries":
+        missed[f"Over {BUILDS_TIME_MAX_MS} ms"] = report_builds(binary, 1_000 if arguments.smoke else arguments.builds)
+
+    failures = [f"{target}: {', '.join(names)}" for target, names in missed.items() if names]
+    if failures and not arguments.smoke:
+        sys.exit("\n".join(failures))
 
 
 if __name__ == "__main__":

@@ -128,6 +128,7 @@ def api() -> Rows:
         ("JSON nesting", count("core/model/json.rs:DEPTH_MAX", "levels"), "400"),
         ("List page", count("outbox/store/operate/lists.rs:LIMIT_MAX", "items"), REJECTED),
         ("Results in a list page", count("app/pushes/progress/mod.rs:OUTCOMES_MAX"), "Further `outcome`s are null"),
+        ("Repositories in the statistics", count("app/deliveries/statistics.rs:REPOSITORIES_MAX"), "Omitted"),
         ("Form", size("web/dashboard/dispatch.rs:FORM_LIMIT.bytes_max"), "413"),
         ("Form fields", count("web/dashboard/dispatch.rs:FIELDS_MAX"), "413"),
         ("Inbound hook body", size("web/hooks.rs:BODY_LIMIT.bytes_max"), "413"),

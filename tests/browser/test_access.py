@@ -7,7 +7,7 @@ from playwright.sync_api import expect
 from support import PAGES, PUBLIC_URL, Project, check_page, fill, follow, press, see, sign_in
 
 SOME_ID = "00000000-0000-0000-0000-000000000000"
-OPEN_TO_REPOSITORY_TOKENS = ("", "pushes", "events", "deliveries", "search", "push", SOME_ID)
+OPEN_TO_REPOSITORY_TOKENS = ("", "pushes", "builds", "events", "deliveries", "search", "push", SOME_ID)
 
 
 def routes():

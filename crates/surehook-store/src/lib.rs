@@ -98,6 +98,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0173_page_deliveries",
     "m0180_run_facts",
     "m0181_build_records",
+    "m0182_build_counts",
     "m0183_alert_facts",
 ];
 

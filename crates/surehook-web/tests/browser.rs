@@ -18,11 +18,22 @@ impl<'a> Browser<'a> {
     }
 
     pub(crate) async fn with_token(test: &'a TestApp, grants: Value) -> Self {
+        Self::submit_token(test, grants, "").await.0
+    }
+
+    /// Opens a page without a session, and signs in where that leads. Returns the target of the final redirect.
+    pub(crate) async fn follow_link(test: &'a TestApp, grants: Value, path: &str) -> (Self, String) {
+        let response = Self { test, cookie: String::new() }.send("GET", path, "").await;
+        let (_, query) = response.headers["location"].to_str().unwrap().split_once("sign-in?").unwrap();
+        Self::submit_token(test, grants, query).await
+    }
+
+    async fn submit_token(test: &'a TestApp, grants: Value, fields: &str) -> (Self, String) {
         let token = test.token(grants).await;
         let anonymous = Self { test, cookie: String::new() };
-        let response = anonymous.submit("/-/sign-in", &format!("token={token}")).await;
-        let cookie = response.headers["set-cookie"].to_str().unwrap();
-        Self { test, cookie: cookie.split(';').next().unwrap().to_owned() }
+        let response = anonymous.submit("/-/sign-in", &format!("token={token}&{fields}")).await;
+        let [cookie, target] = ["set-cookie", "location"].map(|name| response.headers[name].to_str().unwrap());
+        (Self { test, cookie: cookie.split(';').next().unwrap().to_owned() }, target.to_owned())
     }
 
     /// The HTML of a page.

@@ -45,6 +45,10 @@ UNIT_TESTS = {
         "surehook-web/tests/pushes/list.rs",
         "only_the_first_hundred_changes_of_a_page_have_an_outcome",
     ),
+    "Repositories in the statistics": (
+        "surehook-web/tests/pushes/figures.rs",
+        "the_totals_include_the_repositories_beyond_the_first_thousand",
+    ),
     "Free space": THRESHOLDS,
     "Last free space": THRESHOLDS,
     "Search for inaccessible files": ("surehook-app/src/alerts/doctor/files.rs", "the_search_ends_at_its_deadline"),

@@ -67,6 +67,9 @@ row_view! {
         /// Whether its `send` is `if-missing` or `never`.
         #[serde(default)]
         pub withholds_webhooks: bool = endpoint.settings.send_mode() != endpoints::SendMode::Always,
+        /// Whether its `send` is `never`.
+        #[serde(default)]
+        pub only_alerts: bool = endpoint.settings.send_mode() == endpoints::SendMode::Never,
         pub endpoint_id: Uuid,
         pub name: String,
         pub health: HealthState = assessment.health,

@@ -1,16 +1,21 @@
-//! Time series of backlog, outcomes and response time.
+//! Time series of backlog, outcomes, response time and builds.
 
 use std::collections::BTreeMap;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use surehook_outbox::store::operate::history::statistics::{self, Series};
-use surehook_store::builds::rescues::{self, BuildCounts};
+use surehook_store::builds::counts;
+pub use surehook_store::builds::counts::{BuildCounts, RepositoryBuilds};
 use surehook_store::builds::start_times::{self, BuildStarts};
 use utoipa::ToSchema;
 
 use crate::lookup::filters;
-use crate::{App, AppError};
+use crate::{App, AppError, time};
+
+/// The most entries of `builds_by_repository`.
+pub const REPOSITORIES_MAX: u32 = 1_000;
+const DAY_S: i32 = 86_400;
 
 /// Selects statistics.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -22,15 +27,21 @@ pub struct StatisticsQuery {
 }
 
 /// A period that ends now.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, strum::IntoStaticStr)]
 pub enum StatisticsRange {
     #[serde(rename = "1h")]
+    #[strum(serialize = "1h")]
     Hour,
     #[default]
     #[serde(rename = "24h")]
+    #[strum(serialize = "24h")]
     Day,
     #[serde(rename = "7d")]
+    #[strum(serialize = "7d")]
     Week,
+    #[serde(rename = "30d")]
+    #[strum(serialize = "30d")]
+    Month,
 }
 
 /// The activity in a period.
@@ -46,6 +57,25 @@ pub struct Statistics {
     pub build_start: BuildStarts,
     /// Oldest first, without gaps. The last one is still in progress.
     pub buckets: Vec<Bucket>,
+    /// `builds` over time, oldest first, without gaps. For 7 and 30 days, a bucket is a day in UTC. The first one begins
+    /// with the range, and is shorter.
+    #[serde(default)]
+    pub build_buckets: Vec<BuildBucket>,
+    /// `builds` for each repository and endpoint, with the most losses first. At most 1,000 entries.
+    #[serde(default)]
+    pub builds_by_repository: Vec<RepositoryBuilds>,
+    /// The time of the oldest finished build, if that is more than a bucket after the start of the range. Earlier builds
+    /// have then passed the retention period, or none was expected.
+    #[serde(default)]
+    pub builds_stored_since: Option<Timestamp>,
+}
+
+/// The builds whose webhooks were delivered or withheld from `start` until the next bucket.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct BuildBucket {
+    pub start: Timestamp,
+    #[serde(flatten)]
+    pub counts: BuildCounts,
 }
 
 /// One point of the time series.
@@ -90,15 +120,22 @@ impl Outcomes {
 }
 
 pub async fn show(app: &App, query: StatisticsQuery) -> Result<Statistics, AppError> {
-    let (series, hours) = match query.range {
-        StatisticsRange::Hour => (Series::HOUR, 1),
-        StatisticsRange::Day => (Series::DAY, 24),
-        StatisticsRange::Week => (Series::WEEK, 7 * 24),
+    let (series, range_s, build_bucket_s) = match query.range {
+        StatisticsRange::Hour => (Series::HOUR, 3_600, Series::HOUR.bucket_s),
+        StatisticsRange::Day => (Series::DAY, DAY_S, Series::DAY.bucket_s),
+        StatisticsRange::Week => (Series::WEEK, 7 * DAY_S, DAY_S),
+        StatisticsRange::Month => (Series::MONTH, 30 * DAY_S, DAY_S),
     };
     let endpoint_id = filters::endpoint_id(app, query.endpoint).await?;
     let buckets = statistics::read(&app.database, series, endpoint_id).await?;
-    let build_start = start_times::read(&app.database.session().await?, hours * 3_600, endpoint_id).await?;
-    let builds = rescues::recent_counts(&app.database.session().await?, hours * 3_600, endpoint_id).await?;
+
+    let starts = bucket_starts(time::now(app).await?, range_s, build_bucket_s);
+    let builds = counts::read(&app.database, &starts, endpoint_id, REPOSITORIES_MAX).await?;
+    let build_start = start_times::read(&app.database.session().await?, range_s, endpoint_id).await?;
+    // A retention period as long as the range leaves no build before it, so a gap of one bucket is not reported.
+    let oldest_at = counts::oldest_finished_at(&app.database, endpoint_id).await?;
+    let builds_stored_since = oldest_at.filter(|at| at.duration_since(starts[0]).as_secs() > build_bucket_s.into());
+
     let view = |bucket: &statistics::Bucket| Bucket {
         start: bucket.start,
         backlog: bucket.backlog,
@@ -108,10 +145,28 @@ pub async fn show(app: &App, query: StatisticsQuery) -> Result<Statistics, AppEr
         range: query.range,
         bucket_s: series.bucket_s,
         totals: Outcomes::of(&buckets),
-        builds,
+        builds: builds.total,
         build_start,
         buckets: buckets.iter().map(view).collect(),
+        build_buckets: starts
+            .into_iter()
+            .zip(builds.by_period)
+            .map(|(start, counts)| BuildBucket { start, counts })
+            .collect(),
+        builds_by_repository: builds.by_repository,
+        builds_stored_since,
     })
+}
+
+/// The start of a range that ends now, and every multiple of `bucket_s` within it.
+fn bucket_starts(now: Timestamp, range_s: i32, bucket_s: i32) -> Vec<Timestamp> {
+    let since = now - SignedDuration::from_secs(range_s.into());
+    let bucket_s = i64::from(bucket_s);
+    let numbers = since.as_second() / bucket_s + 1..=now.as_second() / bucket_s;
+
+    let mut starts = vec![since];
+    starts.extend(numbers.map(|number| Timestamp::UNIX_EPOCH + SignedDuration::from_secs(number * bucket_s)));
+    starts
 }
 
 /// The smallest value that at least `percent` of the counted values do not exceed.

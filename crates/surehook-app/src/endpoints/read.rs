@@ -11,13 +11,13 @@ use surehook_core::model::builds::keys::describe_accepted;
 use surehook_core::model::message::Warning;
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{
-    self, EndpointBatch, EndpointColumns, EndpointName, MULTIPLE, Selector, StoredEndpoint,
+    self, EndpointBatch, EndpointColumns, EndpointName, MULTIPLE, Selector, SendMode, StoredEndpoint,
 };
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::Session;
 use surehook_outbox::store::lanes::concurrency;
 use surehook_outbox::store::monitoring::monitor::{Backlog, backlogs, endpoint_backlog};
-use surehook_store::builds::rescues::{self, BuildCounts};
+use surehook_store::builds::counts::{self, BuildCounts, RepositoryBuilds};
 use surehook_store::builds::{excuses, records};
 use surehook_store::endpoints::scopes;
 use utoipa::ToSchema;
@@ -35,6 +35,8 @@ use crate::{App, AppError, Page, PageRequest, access};
 
 /// The number of endpoints after which [`summarize_page`] checks whether its page is full.
 const SUMMARIZED_TOGETHER: usize = 200;
+/// The most entries of `builds_by_repository`.
+const REPOSITORIES_SHOWN: u32 = 20;
 
 /// Selects endpoints.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -89,9 +91,12 @@ pub struct EndpointDetail {
     /// One entry per worker that has used the endpoint recently.
     pub windows: Vec<ConcurrencyView>,
     pub now: BacklogView,
-    /// Null without `expect_status`.
+    /// Its builds within the retention period. Null without `expect_status`.
     #[serde(default)]
     pub builds: Option<BuildCounts>,
+    /// `builds` for the 20 repositories with the most losses. `/statistics` has more, and other periods.
+    #[serde(default)]
+    pub builds_by_repository: Vec<RepositoryBuilds>,
     /// Up to 20 contexts that were reported for its latest builds, whether or not `expect_status` matches them.
     #[serde(default)]
     pub reported_contexts: Vec<String>,
@@ -129,6 +134,11 @@ impl EndpointView {
         let EndpointRecord { aggregate_id, aggregate_group, event_types, .. } = &self.record;
         let has_no_scope = aggregate_id.is_none() && aggregate_group.is_none();
         has_no_scope && event_types.as_ref().is_some_and(|types| types == &[ALERT_EVENT])
+    }
+
+    /// Whether it sends no webhooks, and only alerts about missing builds.
+    pub fn only_alerts(&self) -> bool {
+        self.record.options.send == SendMode::Never.as_str()
     }
 
     /// Its [`Self::scopes`] in one line.
@@ -272,6 +282,10 @@ pub async fn show(app: &App, name: &str) -> Result<EndpointDetail, AppError> {
 pub(crate) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<EndpointDetail, AppError> {
     let id = endpoint.endpoint_id;
     let alerts = crate::health::alerts::open_for(app, &id.to_string()).await?;
+    let figures = match endpoint.settings.expect_status {
+        Some(_) => Some(counts::read(&app.database, &[Timestamp::UNIX_EPOCH], Some(id), REPOSITORIES_SHOWN).await?),
+        None => None,
+    };
     let reader = Reader::new(app, std::slice::from_ref(&endpoint)).await?;
     let session = &reader.session;
     let backlog = endpoint_backlog(session, id).await?;
@@ -285,12 +299,8 @@ pub(crate) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<Endpoi
     patterns.extend(missing_branches(session, &[(&endpoint, &routing)]).await?.into_iter().map(Warning::from));
     patterns.extend(glob_aggregates(session, std::slice::from_ref(&endpoint)).await?.into_iter().map(Warning::from));
     patterns.extend(super::owned::missing_builds_warning(&endpoint));
-    let builds = match endpoint.settings.expect_status {
-        Some(_) => Some(rescues::counts(session, id).await?),
-        None => None,
-    };
     let reported_contexts =
-        if builds.is_some() { crate::health::contexts::latest(session, id).await? } else { Vec::new() };
+        if figures.is_some() { crate::health::contexts::latest(session, id).await? } else { Vec::new() };
     let excused_updates = excused_updates(session, &endpoint).await?;
     let endpoint = reader.view(endpoint, routing, &backlog).await?;
     let unmatched = reader.problems.unmatched(id).iter().map(unmatched_scope);
@@ -298,7 +308,8 @@ pub(crate) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<Endpoi
     Ok(EndpointDetail {
         endpoint,
         windows: windows.into_iter().map(Into::into).collect(),
-        builds,
+        builds: figures.as_ref().map(|figures| figures.total),
+        builds_by_repository: figures.map(|figures| figures.by_repository).unwrap_or_default(),
         reported_contexts,
         excused_updates,
         now: BacklogView::new(backlog, alerts),

@@ -28,7 +28,7 @@ const MISMATCHES_MAX: usize = 300;
 /// A batch takes the same number of queries however small it is.
 const BATCH_MIN: u32 = 20;
 
-/// A stored state, a result as it is shown, or a mark.
+/// A stored state, a result as it is shown, or one of the figures of the statistics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::EnumString, strum::VariantNames)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -44,7 +44,10 @@ pub enum BuildFilter {
     Running,
     Missing,
     Missed,
+    Late,
+    NeverBuilt,
     Rescued,
+    Seen,
     Expected,
     Finished,
     Dismissed,
@@ -68,6 +71,9 @@ impl BuildFilter {
             Self::Running => (InState(ExpectationState::Running), None),
             Self::Missing => (InState(ExpectationState::Missing), None),
             Self::Missed => (BuildSubset::Missed, None),
+            Self::Late => (BuildSubset::Late, None),
+            Self::NeverBuilt => (BuildSubset::NeverBuilt, None),
+            Self::Seen => (BuildSubset::Seen, None),
             Self::Rescued => (BuildSubset::Rescued, None),
             Self::Finished => (InState(ExpectationState::Finished), None),
             Self::Dismissed => (InState(ExpectationState::Dismissed), None),
@@ -80,7 +86,8 @@ impl BuildFilter {
 #[serde(default, deny_unknown_fields)]
 pub struct BuildQuery {
     /// `expected`, which includes queued builds, `running`, `finished`, `missing`, or `dismissed`, which includes unconfirmed ones.
-    /// Also a mark, `missed` or `rescued`, or an `own_result`: `failed`, `passed`, `cancelled`, `covered`, `superseded`,
+    /// Also a figure of `BuildCounts`: `seen`, `missed`, `late`, `never_built` or `rescued`.
+    /// Also an `own_result`: `failed`, `passed`, `cancelled`, `covered`, `superseded`,
     /// `no_build`, `unconfirmed` or `waiting`. A page for a result can be short or empty, and still have a `next_cursor`.
     #[schema(value_type = Option<String>)]
     pub state: Option<BuildFilter>,

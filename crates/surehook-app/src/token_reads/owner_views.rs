@@ -49,6 +49,7 @@ pub(crate) fn endpoint_detail(detail: EndpointDetail) -> EndpointDetail {
         windows: Vec::new(),
         now: backlog(&detail.now),
         builds: None,
+        builds_by_repository: Vec::new(),
         reported_contexts: Vec::new(),
         excused_updates: Vec::new(),
         warnings: Vec::new(),

@@ -1,4 +1,4 @@
-//! The use cases that are open to repository tokens: reading their repositories' events and delivery states.
+//! The use cases that are open to repository tokens: reading their repositories' events, builds and delivery states.
 //!
 //! Records of other repositories appear not to exist. URLs, errors and responses describe the receivers, so only
 //! administrators see them. The list queries restrict themselves to `App::visible_aggregates`.
@@ -10,6 +10,7 @@ use crate::deliveries::catch_up::{self, PullQuery, PulledEvents};
 use crate::deliveries::feed::{self, Feed, FeedQuery};
 use crate::deliveries::{self, AttemptView, DeliveryDetail, DeliveryQuery, DeliveryView};
 use crate::lookup::{filters, ids};
+use crate::pushes::build_list::{self, BuildQuery, ExpectedBuildView};
 use crate::pushes::events::{self, EventDetail, EventQuery, EventView};
 use crate::pushes::list;
 use crate::pushes::progress::{self, CommitProgress, CommitQuery, EndpointProgress};
@@ -34,6 +35,19 @@ impl Caller {
     pub async fn changes(&self, query: EventQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
         self.check_repository(query.repository.as_deref())?;
         Box::pin(list::list(&self.app, query, page)).await
+    }
+
+    /// Only administrators may list the builds of all repositories at once.
+    pub async fn builds(&self, query: BuildQuery, page: PageRequest) -> Result<Page<ExpectedBuildView>, AppError> {
+        if query.repository.is_none() {
+            self.admin()?;
+        }
+        self.check_repository(query.repository.as_deref())?;
+        Box::pin(build_list::list_with_outcomes(&self.app, query, page)).await
+    }
+
+    pub async fn events_with_ids(&self, ids: &[Uuid]) -> Result<Vec<EventView>, AppError> {
+        events::with_ids(&self.app, ids).await
     }
 
     pub async fn search(&self, query: SearchQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {

@@ -11,7 +11,11 @@ use super::expected::{BUILD_COLUMNS, ExpectedBuild, from_row};
 use super::rescues::IS_RESCUED;
 
 /// Whether a row of `expected_builds` is or was missing.
-const WAS_MISSED: &str = "(was_missed OR state = 'missing')";
+pub(super) const WAS_MISSED: &str = "(was_missed OR state = 'missing')";
+/// Whether it was missing, and has been built since.
+pub(super) const IS_LATE: &str = "(was_missed AND state IN ('running', 'finished'))";
+/// Whether `if-missing` has started it.
+pub(super) const WAS_RESCUED: &str = fragment!("({IS_RESCUED} AND started_at IS NOT NULL)", IS_RESCUED);
 
 /// Selects builds. All conditions that are set must match.
 pub struct BuildSelection {
@@ -38,18 +42,26 @@ pub enum BuildSubset {
     MayHaveFailed,
     /// It was dismissed, or another commit decided it.
     Unbuilt,
+    /// It has had a status.
+    Seen,
     Missed,
+    Late,
+    /// It was missed, and is not late.
+    NeverBuilt,
     Rescued,
 }
 
 impl BuildSubset {
     /// One subset of each variant.
-    const VARIANTS: [Self; 6] = [
+    const VARIANTS: [Self; 9] = [
         Self::All,
         Self::InState(ExpectationState::Expected),
         Self::MayHaveFailed,
         Self::Unbuilt,
+        Self::Seen,
         Self::Missed,
+        Self::Late,
+        Self::NeverBuilt,
         Self::Rescued,
     ];
 
@@ -60,8 +72,11 @@ impl BuildSubset {
             Self::InState(state) => format!("state = '{state}'"),
             Self::MayHaveFailed => "may_have_failed".to_owned(),
             Self::Unbuilt => "(state = 'dismissed' OR decided_by <> commit_sha)".to_owned(),
+            Self::Seen => "started_at IS NOT NULL".to_owned(),
             Self::Missed => WAS_MISSED.to_owned(),
-            Self::Rescued => fragment!("{IS_RESCUED} AND started_at IS NOT NULL", IS_RESCUED).to_owned(),
+            Self::Late => IS_LATE.to_owned(),
+            Self::NeverBuilt => format!("{WAS_MISSED} AND NOT {IS_LATE}"),
+            Self::Rescued => WAS_RESCUED.to_owned(),
         }
     }
 }

@@ -11,6 +11,7 @@
 //!   `contexts` is read for an endpoint's health.
 
 pub mod contexts;
+pub mod counts;
 pub mod deadline_checks;
 pub mod demands;
 pub mod excuses;

@@ -1,13 +1,11 @@
-//! Reads and records the rescues of builds whose webhooks were withheld, and counts an endpoint's builds.
+//! Reads and records the rescues of builds whose webhooks were withheld.
 
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
 use surehook_core::model::builds::{BuildTarget, Update};
 use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, Statement, fetch_planned, fragment, statement};
+use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
 use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
-use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::expected::{ExpectedBuild, IS_CHECKED_HERE};
@@ -16,23 +14,6 @@ use crate::forges::remotes::poll_periods;
 
 /// Whether `if-missing` started the build in a row of `expected_builds`, provided that it has a status.
 pub(super) const IS_RESCUED: &str = "rescued_at IS NOT NULL AND is_sent AND NOT was_missed";
-
-/// Pushes and pull requests, by what became of their builds.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct BuildCounts {
-    /// Those that got a status.
-    pub seen: i64,
-    /// Those of `seen` whose webhook was sent by `if-missing`.
-    pub rescued: i64,
-    /// Those that became missing, even if they were built or dismissed later.
-    pub missed: i64,
-}
-
-impl std::fmt::Display for BuildCounts {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(formatter, "{} seen, {} rescued, {} missed", self.seen, self.rescued, self.missed)
-    }
-}
 
 /// What surehook has read about a build's repository, and how far the other updates of its commit are.
 #[derive(Default)]
@@ -72,27 +53,6 @@ pub async fn latest_built_commits(
     rows.iter().map(|row| Ok(read_row!(row => BuiltCommit { repository, was_rescued }))).collect()
 }
 
-/// Counts an endpoint's builds within the retention period.
-pub async fn counts(client: &impl Sql, endpoint_id: Uuid) -> Result<BuildCounts, DatabaseError> {
-    statement!(COUNT_BUILDS = "SELECT {COUNT_COLUMNS} FROM expected_builds WHERE endpoint_id = $1", COUNT_COLUMNS);
-    fetch_counts(client, &COUNT_BUILDS, &[&endpoint_id]).await
-}
-
-/// Counts the builds whose webhooks were delivered or withheld in the last `period_s` seconds.
-pub async fn recent_counts(
-    client: &impl Sql,
-    period_s: i32,
-    endpoint_id: Option<Uuid>,
-) -> Result<BuildCounts, DatabaseError> {
-    statement!(
-        COUNT_RECENT_BUILDS = "
-        SELECT {COUNT_COLUMNS} FROM expected_builds
-         WHERE delivered_at > now() - $1::integer * interval '1 second' AND ($2::uuid IS NULL OR endpoint_id = $2)",
-        COUNT_COLUMNS
-    );
-    fetch_counts(client, &COUNT_RECENT_BUILDS, &[&period_s, &endpoint_id]).await
-}
-
 /// The event and endpoint of each build of these events that counts as rescued once it has a status.
 pub async fn rescued(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uuid, Uuid)>, DatabaseError> {
     statement!(
@@ -101,22 +61,6 @@ pub async fn rescued(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uui
     );
     let rows = fetch_planned(Plan::Indexed, database, &LIST_RESCUED, &[&event_ids]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
-}
-
-/// The aggregates over `expected_builds` that [`fetch_counts`] needs.
-const COUNT_COLUMNS: &str = fragment!(
-    "count(started_at) AS seen, count(started_at) FILTER (WHERE {IS_RESCUED}) AS rescued,
-     count(*) FILTER (WHERE was_missed OR state = 'missing') AS missed",
-    IS_RESCUED
-);
-
-async fn fetch_counts(
-    client: &impl Sql,
-    statement: &Statement,
-    params: Params<'_>,
-) -> Result<BuildCounts, DatabaseError> {
-    let row = client.fetch_one(statement, params).await?;
-    Ok(read_row!(row => BuildCounts { seen, rescued, missed }))
 }
 
 /// `within_s` is the endpoint's deadline for a first status.

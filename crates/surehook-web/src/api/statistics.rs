@@ -14,7 +14,7 @@ async fn summarize(Admin(app): Admin) -> Reply<Overview> {
     ok(overview::show(&app).await?)
 }
 
-/// Show outcomes, response times and the backlog over time
+/// Show outcomes, response times and the backlog over time, and builds by repository
 #[utoipa::path(get, path = "/statistics", params(Query<StatisticsQuery>), responses((status = 200, body = Statistics)))]
 async fn show(Admin(app): Admin, Query(query): Query<StatisticsQuery>) -> Reply<Statistics> {
     ok(statistics::show(&app, query).await?)

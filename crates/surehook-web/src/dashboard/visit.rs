@@ -151,7 +151,8 @@ impl Visit {
         }
     }
 
-    fn url_with(&self, name: &str, value: &str) -> String {
+    /// This page, with one parameter changed.
+    pub(super) fn url_with(&self, name: &str, value: &str) -> String {
         let mut query = Params::decode(self.request.query.as_bytes());
         query.set("cursor", "");
         query.set(name, value);

@@ -83,7 +83,8 @@ async fn the_newest_unbuilt_push_is_sent_once_and_only_the_second_miss_alerts() 
     assert!(assert_reported(&test, "build_missing").await.to_string().contains("after the first deadline"));
     assert_eq!(received(&receiver), [newest, ignored]);
     let shown = view(endpoints::show(&test.app, "ci").await.unwrap());
-    assert_eq!(shown["builds"], json!({ "seen": 3, "rescued": 1, "missed": 1 }));
+    let expected = json!({ "seen": 3, "on_time": 2, "rescued": 1, "missed": 1, "late": 0, "never_built": 1 });
+    assert_eq!(shown["builds"], expected);
 }
 
 #[tokio::test]

@@ -137,7 +137,7 @@ async fn each_change_is_listed_once_and_other_events_are_not() {
     assert!(admin.page("/-/events?show=all").await.contains("gitea.status"));
     // Every build started before its push was captured.
     let page = admin.page("/-/").await;
-    assert!(page.contains("<dt>Builds</dt><dd><strong>68<") && page.contains("Before surehook saw"), "{page}");
+    assert!(page.contains("state=seen&amp;since=24h\">68<") && page.contains("Before surehook saw"), "{page}");
 
     test.execute("DELETE FROM outbox_events WHERE event_type <> 'order.paid'").await;
     let page = admin.page("/-/builds?state=missing").await;

@@ -1,4 +1,5 @@
 //! Tests of pushes.
 
+mod figures;
 mod list;
 mod results;

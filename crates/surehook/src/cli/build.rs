@@ -25,7 +25,7 @@ pub enum BuildCommand {
         To see why a build is missing and how to start it, run: surehook delivery explain DELIVERY"
     )]
     List {
-        /// Only builds with this result or mark. Missed ones are or were missing, finished ones have any result, and dismissed ones are no longer expected
+        /// Only builds with this result or mark. Missed ones are or were missing, and are either late or never built. Seen ones got a status, finished ones have any result, and dismissed ones are no longer expected
         #[arg(long, value_parser = PossibleValuesParser::new(BuildFilter::WORDS))]
         state: Option<String>,
         /// Only builds of this endpoint

@@ -63,7 +63,7 @@ async fn a_late_commit_is_neither_missed_nor_counted_twice() {
     // First with the new attempts read directly, then with them rolled up.
     for _ in 0..2 {
         for (series, endpoint_id, length) in
-            [(Series::HOUR, None, 60), (Series::DAY, Some(ci), 48), (Series::WEEK, None, 56)]
+            [(Series::HOUR, None, 60), (Series::DAY, Some(ci), 48), (Series::WEEK, None, 56), (Series::MONTH, None, 30)]
         {
             let buckets = statistics::read(&database, series, endpoint_id).await.unwrap();
             assert_eq!((buckets.len(), buckets[0].backlog), (length, None));

@@ -1,19 +1,21 @@
 //! Filters the list of pushes by their expected builds, and redelivers or dismisses missing ones.
+//! A repository token can see the list of one repository, without the actions.
 
 use std::collections::HashSet;
 
 use maud::{Markup, Render as _, html};
+use surehook_app::AppError;
 use surehook_app::builds::{self, DismissBuilds, ExpectationState, ForgetExcuses};
 use surehook_app::endpoints::ExcusedUpdates;
-use surehook_app::pushes::build_list::{self, BuildQuery, ExpectedBuildView};
-use surehook_app::pushes::events::{self, EventView};
+use surehook_app::pushes::build_list::{BuildQuery, ExpectedBuildView};
+use surehook_app::pushes::events::EventView;
 use surehook_app::pushes::list::ChangeView;
 use surehook_app::pushes::progress::{PushOutcome, PushResult};
 use uuid::Uuid;
 
 use super::pushes::{self, PushRow};
 use super::ui::{self, Field};
-use super::{PageResult, Routes, Visit, action, links, page};
+use super::{PageResult, Reply, Routes, Visit, action, links, page};
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -23,8 +25,10 @@ pub(super) fn routes() -> Routes {
 }
 
 async fn list(visit: Visit) -> PageResult {
-    let app = visit.admin()?;
     let params = visit.params();
+    if !visit.is_admin() && !params.has("repository") {
+        return Ok(Reply::redirect("pushes"));
+    }
     let found = async {
         let state = params.typed("state")?;
         let since = params.time("since")?;
@@ -32,7 +36,7 @@ async fn list(visit: Visit) -> PageResult {
         let commit = params.commit("commit")?;
         let [endpoint, repository, ref_name] = ["endpoint", "repository", "ref"].map(|name| params.optional(name));
         let query = BuildQuery { state, endpoint, repository, ref_name, commit, since, until };
-        Box::pin(build_list::list_with_outcomes(app, query, visit.page())).await
+        visit.caller().builds(query, visit.page()).await
     };
     let mut found = found.await;
     // The stored state also counts the running build of a later commit.
@@ -41,10 +45,7 @@ async fn list(visit: Visit) -> PageResult {
     }
     let name = params.text("endpoint");
     let has_missing = found.iter().flat_map(|page| &page.items).any(|build| build.state == ExpectationState::Missing);
-    let mut event_ids = Vec::from_iter(found.iter().flat_map(|page| &page.items).map(|build| build.event_id));
-    let mut seen = HashSet::new();
-    event_ids.retain(|id| seen.insert(*id));
-    let events = events::with_ids(app, &event_ids).await?;
+    let table = table(&visit, found.as_ref().map_or(&[], |page| page.items.as_slice())).await?;
     let dismiss_all = html! {
         // It would also dismiss the builds that these filters hide.
         @if has_missing && !name.is_empty() && !["repository", "ref", "commit", "since", "until"].iter().any(|filter| params.has(filter)) {
@@ -64,9 +65,19 @@ async fn list(visit: Visit) -> PageResult {
         } @else if builds.is_empty() {
             (ui::empty("No matching pushes", html! { p { "This filter covers the endpoints that have an expected status." } }))
         } @else {
-            (pushes::table_of_rows(html! { @for id in &event_ids { (row(&visit, *id, &events, builds)) } }))
+            (table)
         }
     })
+}
+
+/// One row for each push that these builds belong to.
+pub(super) async fn table(visit: &Visit, builds: &[ExpectedBuildView]) -> Result<Markup, AppError> {
+    let mut event_ids = Vec::from_iter(builds.iter().map(|build| build.event_id));
+    let mut seen = HashSet::new();
+    event_ids.retain(|id| seen.insert(*id));
+
+    let events = visit.caller().events_with_ids(&event_ids).await?;
+    Ok(pushes::table_of_rows(html! { @for id in &event_ids { (row(visit, *id, &events, builds)) } }))
 }
 
 async fn dismiss(visit: Visit) -> PageResult {
@@ -122,7 +133,7 @@ fn particulars(visit: &Visit, build: &ExpectedBuildView, outcome: &PushOutcome, 
     html! {
         @if listed > 1 || outcome.endpoint.as_deref() != Some(name) { small { (name) ": " (build.result().to_string()) } }
         @if let Some(reason) = build.explanation().filter(|reason| !outcome.detail.contains(reason)) { small { (reason) } }
-        @if build.state == ExpectationState::Missing { div.row { (actions(visit, build)) } }
+        @if build.state == ExpectationState::Missing && visit.is_admin() { div.row { (actions(visit, build)) } }
     }
 }
 

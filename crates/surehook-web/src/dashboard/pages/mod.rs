@@ -3,6 +3,7 @@
 mod add_forge;
 mod alerts;
 mod audit;
+mod build_figures;
 mod builds;
 mod dead_letters;
 mod deliveries;

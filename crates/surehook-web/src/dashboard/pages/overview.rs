@@ -35,7 +35,9 @@ pub(super) async fn show(visit: Visit) -> PageResult {
         }));
     }
     let Overview { pending, oldest_pending_at, dead_letters, .. } = overview;
-    let charts = statistics::section(&visit, None, Backlog { pending, oldest_pending_at, dead_letters }).await?;
+    let backlog = Backlog { pending, oldest_pending_at, dead_letters };
+    let only_alerts = overview.endpoints.iter().all(|endpoint| endpoint.is_for_alerts || endpoint.only_alerts);
+    let charts = statistics::section(&visit, None, backlog, only_alerts).await?;
     let offer = if latest_pushes.0.is_empty() { check_offer(&visit, &overview.endpoints) } else { None };
     Ok(screen.actions(statistics::range_tabs(&visit)).show_live(html! {
         @if offer.is_none() || !problems.is_empty() { (attention(&problems)) }
@@ -181,7 +183,7 @@ fn endpoint_table(endpoints: &[EndpointSummary]) -> Markup {
                 (health::cell(endpoint.health, &endpoint.problems))
                 td { (ui::number(endpoint.pending)) }
                 td { (ui::number(endpoint.dead_letters)) }
-                td { (ui::time_or(endpoint.last_success_at, "Never")) }
+                td { (endpoints::last_success(endpoint.last_success_at, endpoint.only_alerts)) }
             }
         }
     };

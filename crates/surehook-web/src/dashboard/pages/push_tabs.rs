@@ -20,9 +20,13 @@ const MENU: &[(&str, &str)] = &[
     ("covered", "The CI built a later commit instead."),
     ("no_build", "No build is needed, as with [skip ci]."),
     ("unconfirmed", "It is unclear whether a build will come."),
-    ("missed", "The build is missing, or once was."),
+    ("late", "The build was missing, and then ran for this push or a later one."),
+    ("never_built", "The build is still missing, or was dismissed."),
     ("rescued", "surehook sent the lost webhook, and the build started."),
 ];
+/// The states that only a link selects.
+const UNLISTED: &[(&str, &str)] =
+    &[("seen", "The CI has reported a status."), ("missed", "The build is missing, or once was.")];
 /// The filters that stay when the state changes.
 const KEPT_FILTERS: [&str; 6] = ["endpoint", "repository", "ref", "commit", "since", "until"];
 
@@ -53,7 +57,7 @@ pub(super) fn render(params: &Params, selected: &str) -> Markup {
 }
 
 pub(super) fn explanation(selected: &str) -> &'static str {
-    let listed = TABS.iter().chain(MENU).find(|(state, _)| *state == selected);
+    let listed = TABS.iter().chain(MENU).chain(UNLISTED).find(|(state, _)| *state == selected);
     listed.map_or("Pushes and pull requests, filtered by their builds.", |&(_, meaning)| meaning)
 }
 

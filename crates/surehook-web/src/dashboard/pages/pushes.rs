@@ -41,10 +41,12 @@ pub(super) async fn list(visit: Visit) -> PageResult {
 /// The heading of the list, with the tabs that filter it by the result of a build. `state` is the applied filter.
 pub(super) fn screen(visit: &Visit, state: &str, actions: Markup) -> Screen {
     let params = visit.params();
+    // A repository token lists the builds of one repository at a time.
+    let has_tabs = visit.is_admin() || params.has("repository");
     Screen::new("Pushes")
         .section("pushes")
         .subtitle(push_tabs::explanation(state))
-        .actions(html! { @if visit.is_admin() { (push_tabs::render(params, state)) (actions) } })
+        .actions(html! { @if has_tabs { (push_tabs::render(params, state)) (actions) } })
 }
 
 pub(super) fn table(events: &[EventView]) -> Markup {

@@ -4,11 +4,11 @@ use jiff::Timestamp;
 use maud::{Markup, Render, html};
 use surehook_app::AppError;
 use surehook_app::deliveries::statistics::{self, Bucket, Statistics, StatisticsQuery, StatisticsRange};
-use surehook_app::wording::span_words;
+use surehook_app::endpoints::EndpointRecord;
 
-use super::Visit;
 use super::ui::chart::{Chart, Series, Shape};
 use super::ui::{self, Tone};
+use super::{Visit, build_figures};
 
 /// The deliveries that are undelivered now.
 pub(super) struct Backlog {
@@ -18,34 +18,54 @@ pub(super) struct Backlog {
 }
 
 pub(super) fn range_tabs(visit: &Visit) -> Markup {
-    visit.tabs("range", &[("1h", "1 hour"), ("", "24 hours"), ("7d", "7 days")])
+    visit.tabs("range", &[("1h", "1 hour"), ("", "24 hours"), ("7d", "7 days"), ("30d", "30 days")])
 }
 
-pub(super) async fn section(visit: &Visit, endpoint: Option<String>, backlog: Backlog) -> Result<Markup, AppError> {
+/// Shows builds, webhooks or both, depending on which there have been. With `only_alerts`, no webhook is meant to be sent.
+pub(super) async fn section(
+    visit: &Visit,
+    endpoint: Option<&EndpointRecord>,
+    backlog: Backlog,
+    only_alerts: bool,
+) -> Result<Markup, AppError> {
     let range = visit.params().typed("range")?.unwrap_or_default();
-    let statistics = statistics::show(visit.admin()?, StatisticsQuery { range, endpoint }).await?;
+    let query = StatisticsQuery { range, endpoint: endpoint.map(|endpoint| endpoint.endpoint_id.to_string()) };
+    let statistics = statistics::show(visit.admin()?, query).await?;
+
     let Statistics { builds, totals, .. } = &statistics;
-    let has_builds = builds.seen + builds.missed > 0;
-    let has_webhooks = totals.delivered + totals.failed_attempts + backlog.pending + backlog.dead_letters > 0;
+    let shows_builds = only_alerts || builds.seen + builds.missed > 0;
+    // A webhook is also pending for a moment before it is withheld.
+    let has_pending = backlog.pending > 0 && !only_alerts;
+    let has_webhooks = has_pending || totals.delivered + totals.failed_attempts + backlog.dead_letters > 0;
     Ok(html! {
-        @if has_builds { (build_figures(&statistics)) }
-        @if has_webhooks || !has_builds { (webhook_figures(&statistics, &backlog)) (charts(&statistics)) }
+        @if shows_builds { (build_figures::section(visit, &statistics, endpoint.map(|endpoint| endpoint.name.as_str()))) }
+        @if has_webhooks || !shows_builds {
+            (webhook_figures(&statistics, &backlog))
+            (start_of_records(&statistics))
+            (charts(&statistics))
+        }
     })
 }
 
-fn build_figures(Statistics { builds, build_start, .. }: &Statistics) -> Markup {
-    let span = |ms: i64| if ms < 60_000 { ui::duration(ms) } else { span_words(ms.unsigned_abs() / 1000) };
-    let latest_start = match build_start.p95_ms {
-        Some(ms) => format!("95% within {}", span(ms)),
-        None if builds.seen > 0 => "Before surehook saw the push".into(),
-        None => "No build has started".into(),
-    };
+pub(super) fn figure(name: &str, value: impl Render, detail: impl Render) -> Markup {
+    html! { div.card { dt { (name) } dd { strong { (value) } small { (detail) } } } }
+}
+
+/// The format of a chart's time axis.
+pub(super) fn time_format(range: StatisticsRange) -> &'static str {
+    match range {
+        StatisticsRange::Hour | StatisticsRange::Day => "clock",
+        StatisticsRange::Week | StatisticsRange::Month => "day",
+    }
+}
+
+/// Releases before 0.10.0 kept the statistics of webhooks for a week, so a month can be incomplete after an upgrade.
+fn start_of_records(Statistics { range, buckets, .. }: &Statistics) -> Markup {
+    let is_recorded = |bucket: &Bucket| bucket.backlog.is_some() || bucket.outcomes.p50_ms.is_some();
+    let first = buckets.iter().position(is_recorded).unwrap_or_default();
     html! {
-        dl.figures data-key="builds" {
-            (figure("Builds", &ui::number(builds.seen), "Reported by the CI"))
-            (figure("Rescued", &ui::number(builds.rescued), "Started by a resent webhook"))
-            (figure("Missed", &ui::number(builds.missed), "Not reported in time"))
-            (figure("Push to build start", &build_start.p50_ms.map_or("–".into(), span), latest_start))
+        @if *range == StatisticsRange::Month && first > 0 {
+            p.muted { "The figures about webhooks begin on " (ui::local_time(buckets[first].start, "day")) "." }
         }
     }
 }
@@ -60,16 +80,12 @@ fn webhook_figures(Statistics { totals, .. }: &Statistics, backlog: &Backlog) ->
     let slowest = totals.p95_ms.map_or("No responses yet".into(), |ms| format!("95% within {}", ui::duration(ms)));
     html! {
         dl.figures {
-            (figure("Delivered", &ui::number(totals.delivered), failures))
-            (figure("Pending", &ui::number(backlog.pending), oldest))
-            (figure("Dead letters", &ui::number(backlog.dead_letters), to_replay))
-            (figure("Median response", &totals.p50_ms.map_or("–".into(), ui::duration), slowest))
+            (figure("Delivered", ui::number(totals.delivered), failures))
+            (figure("Pending", ui::number(backlog.pending), oldest))
+            (figure("Dead letters", ui::number(backlog.dead_letters), to_replay))
+            (figure("Median response", totals.p50_ms.map_or("–".into(), ui::duration), slowest))
         }
     }
-}
-
-fn figure(name: &str, value: &str, detail: impl Render) -> Markup {
-    html! { div.card { dt { (name) } dd { strong { (value) } small { (detail) } } } }
 }
 
 fn charts(Statistics { range, buckets, .. }: &Statistics) -> Markup {
@@ -82,7 +98,7 @@ fn charts(Statistics { range, buckets, .. }: &Statistics) -> Markup {
         title: "Backlog",
         shape: Shape::Lines,
         starts: &buckets.iter().map(|bucket| bucket.start).collect::<Vec<_>>(),
-        time_format: if matches!(range, StatisticsRange::Week) { "day" } else { "clock" },
+        time_format: time_format(*range),
         value_format: ui::number,
         series: &[series("Pending deliveries", Tone::Busy, |bucket| bucket.backlog)],
     };

@@ -34,6 +34,7 @@ pub(super) fn list(endpoints: &[EndpointView], is_filtered: bool, mask: Mask, ou
             let record = &endpoint.record;
             let note = if endpoint.event_type_warning.is_some() { " (check event types)" } else { "" };
             let filtered = if endpoint.filter_options.is_empty() { "" } else { " (filtered)" };
+            let no_success = if endpoint.only_alerts() { "-" } else { "never" };
             let mut row = vec![
                 ("NAME", record.name.clone()),
                 ("HEALTH", health::summary(endpoint.health, &endpoint.problems) + note),
@@ -42,7 +43,7 @@ pub(super) fn list(endpoints: &[EndpointView], is_filtered: bool, mask: Mask, ou
                 ("RECEIVES", cell(&endpoint.scope(), 120) + filtered),
                 ("FORMAT", record.format.clone()),
                 ("URL", if record.url.is_empty() { "-".into() } else { cell(&record.url, 60) }),
-                ("LAST SUCCESS", when_or(record.last_success_at, endpoint.as_of, "never")),
+                ("LAST SUCCESS", when_or(record.last_success_at, endpoint.as_of, no_success)),
                 ("LAST ERROR", cell(endpoint.last_error.as_deref().unwrap_or("-"), 80)),
             ];
             if has_owners {
@@ -149,7 +150,34 @@ fn describe(detail: &EndpointDetail, mask: Mask) -> String {
         rows.retain(|(_, value)| !value.is_empty());
         properties(&rows)
     });
-    sections.join("\n\n")
+    let [status, settings] = sections;
+    let parts = [Some(status), losses(detail), Some(settings)];
+    Vec::from_iter(parts.into_iter().flatten()).join("\n\n")
+}
+
+/// The table of the repositories that have lost builds. `None` if there are none.
+fn losses(detail: &EndpointDetail) -> Option<String> {
+    let rows = Vec::from_iter(detail.builds_by_repository.iter().filter(|row| row.counts.has_losses()));
+    if rows.is_empty() {
+        return None;
+    }
+    let table = tabulate(&rows, |row| {
+        vec![
+            ("REPOSITORY", cell(&row.repository, 60)),
+            ("SEEN", row.counts.seen.to_string()),
+            ("LATE", row.counts.late.to_string()),
+            ("NEVER BUILT", row.counts.never_built.to_string()),
+            ("RESCUED", row.counts.rescued.to_string()),
+        ]
+    });
+
+    let total = detail.builds.unwrap_or_default();
+    let shown: i64 = rows.iter().map(|row| row.counts.missed + row.counts.rescued).sum();
+    let omitted = if shown < total.missed + total.rescued { "The dashboard shows further repositories. " } else { "" };
+    let name = &detail.endpoint.record.name;
+    Some(format!(
+        "{table}\n{omitted}To list the builds, run: surehook build list --endpoint {name} --state never_built"
+    ))
 }
 
 /// All settings, including those that are not in use.
@@ -168,7 +196,7 @@ fn health_rows(endpoint: &EndpointView) -> Rows {
         ("health", health::summary(endpoint.health, &endpoint.problems)),
         ("reason", record.state_reason.clone().unwrap_or_default()),
         ("disabled at", record.disabled_at.map(|at| format!("{at:.0}")).unwrap_or_default()),
-        ("last success", when_or(record.last_success_at, now, "never")),
+        ("last success", when_or(record.last_success_at, now, if endpoint.only_alerts() { "" } else { "never" })),
         (
             "last error",
             last_error.map(|(error, at)| format!("{} ({})", cell(error, 500), when(at, now))).unwrap_or_default(),
@@ -182,7 +210,7 @@ fn backlog_rows(detail: &EndpointDetail) -> Rows {
     let now = endpoint.as_of;
     let oldest = backlog.oldest_pending_at.map(|at| format!(" (oldest queued {})", when(at, now))).unwrap_or_default();
     let mut rows = vec![
-        ("builds", builds.map(|counts| counts.to_string()).unwrap_or_default()),
+        ("builds", builds.map(|counts| format!("{counts} (within the retention period)")).unwrap_or_default()),
         ("reported contexts", reported_contexts.join(", ")),
         ("pending", format!("{}{oldest}", backlog.pending)),
         ("next retry", when_or(backlog.next_try_at, now, "")),

@@ -29,7 +29,7 @@ DECLARE
         'outbox_publish_transition', 'outbox_reserved_event_endpoints', 'outbox_settle_failures', 'outbox_track_failures',
         'outbox_group_keys', 'outbox_is_excluded', 'outbox_matches_type_glob', 'outbox_type_keys', 'outbox_unscoped_endpoints',
         'outbox_listed_endpoints', 'outbox_wait_for_lane', 'surehook_check_producer', 'surehook_push_commits', 'surehook_push_field',
-        'outbox_lane_subject', 'surehook_classify_missing_build',
+        'outbox_lane_subject', 'surehook_classify_missing_build', 'surehook_count_seen_build',
         'surehook_track_waiting_push', 'surehook_find_failure_of_build', 'surehook_mark_builds_of_failure',
         'surehook_record_alert_monitor', 'surehook_reject_forged_event', 'surehook_skip_further_build_alert'];
     signature regprocedure;

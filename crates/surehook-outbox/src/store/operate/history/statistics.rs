@@ -24,16 +24,21 @@ pub struct Series {
     /// The length of a bucket, in seconds.
     pub bucket_s: i32,
     buckets: i32,
+    /// The length of the stored buckets that are added up.
+    stored_bucket_s: i32,
 }
 
 impl Series {
     /// The last hour, by minute.
-    pub const HOUR: Self = Self { bucket_s: 60, buckets: 60 };
+    pub const HOUR: Self = Self { bucket_s: 60, buckets: 60, stored_bucket_s: 60 };
     /// The last day, by half hour.
-    pub const DAY: Self = Self { bucket_s: 1_800, buckets: 48 };
+    pub const DAY: Self = Self { bucket_s: 1_800, buckets: 48, stored_bucket_s: 1_800 };
     /// The last week, by three hours.
-    pub const WEEK: Self = Self { bucket_s: 10_800, buckets: 56 };
-    const ALL: [Self; 3] = [Self::HOUR, Self::DAY, Self::WEEK];
+    pub const WEEK: Self = Self { bucket_s: 10_800, buckets: 56, stored_bucket_s: 10_800 };
+    /// The last 30 days, by day in UTC.
+    pub const MONTH: Self = Self { bucket_s: 86_400, buckets: 30, ..Self::WEEK };
+    /// The series that are rolled up. The week's buckets are kept for 30 days, and also serve the month.
+    const STORED: [Self; 3] = [Self::HOUR, Self::DAY, Self { buckets: 30 * 8, ..Self::WEEK }];
 }
 
 /// The activity in one period.
@@ -54,7 +59,7 @@ pub struct Bucket {
     pub durations_ms: BTreeMap<i64, i64>,
 }
 
-/// The start of the attempts that are not rolled up, within the longest series.
+/// The start of the attempts that are not rolled up, within the last week.
 const COUNTED_UNTIL: &str =
     "greatest((SELECT counted_until FROM outbox_statistics_progress WHERE singleton), now() - interval '168 hours')";
 /// The `endpoint_id` of the rows that hold totals.
@@ -83,8 +88,8 @@ pub async fn read(
         LENGTH = "$1::integer * interval '1 second'",
         TOTAL
     );
-    let rows = fetch_planned(Plan::Indexed, database, &READ_SERIES, &[&series.bucket_s, &series.buckets, &endpoint_id])
-        .await?;
+    let params: Params<'_> = &[&series.bucket_s, &series.buckets, &endpoint_id, &series.stored_bucket_s];
+    let rows = fetch_planned(Plan::Indexed, database, &READ_SERIES, params).await?;
     rows.iter().map(bucket_from_row).collect()
 }
 
@@ -132,8 +137,8 @@ pub async fn roll_up(database: &Database) -> Result<bool, DatabaseError> {
     if transaction.run(&ADVANCE_CURSOR, &[&from, &until]).await? == 0 {
         return Ok(false);
     }
-    let lengths = Series::ALL.map(|series| series.bucket_s);
-    let counts = Series::ALL.map(|series| series.buckets);
+    let lengths = Series::STORED.map(|series| series.bucket_s);
+    let counts = Series::STORED.map(|series| series.buckets);
     let params: Params<'_> = &[&lengths.as_slice(), &counts.as_slice(), &from, &until];
     statement!(
         ADD_ATTEMPTS = include_str!("sql/statistics_add_attempts.sql"),

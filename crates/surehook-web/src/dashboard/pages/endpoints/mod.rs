@@ -6,11 +6,13 @@ mod event_types;
 mod fields;
 mod form;
 
+use jiff::Timestamp;
 use maud::{Markup, Render as _, html};
 use surehook_app::deliveries::{DeliveryQuery, DeliveryStatus, explain};
 use surehook_app::diagnosis::Action;
 use surehook_app::endpoints::{self, EndpointDetail, EndpointView};
 use surehook_app::health::{HealthProblem, HealthState, summary};
+use surehook_app::pushes::build_list::BuildQuery;
 use surehook_app::views::mask::Mask;
 use surehook_app::wording::{count, span_words};
 use surehook_app::{AppError, PageRequest};
@@ -18,9 +20,9 @@ use surehook_core::model::alerts::problem::Kind;
 
 use super::statistics::{self, Backlog};
 use super::ui::{self, Field, Tone};
-use super::{PageResult, Routes, Screen, Visit, action, deliveries, diagnosis, health, links, page};
+use super::{PageResult, Routes, Screen, Visit, action, builds, deliveries, diagnosis, health, links, page};
 
-const DELIVERIES_SHOWN: u32 = 10;
+const LATEST_SHOWN: u32 = 10;
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -42,6 +44,10 @@ pub(super) fn routes() -> Routes {
 
 pub(super) fn dead_letters_link(name: &str) -> Markup {
     html! { a.button href=(links::with_query("dead-letters", [("endpoint", name)])) { "Review dead letters" } }
+}
+
+pub(super) fn last_success(at: Option<Timestamp>, only_alerts: bool) -> Markup {
+    ui::time_or(at, if only_alerts { "Only alerts" } else { "Never" })
 }
 
 async fn list(visit: Visit) -> PageResult {
@@ -77,60 +83,78 @@ async fn list(visit: Visit) -> PageResult {
 }
 
 async fn show(visit: Visit) -> PageResult {
-    let EndpointDetail { endpoint, now, builds, excused_updates, warnings, .. } =
+    let EndpointDetail { endpoint, now, excused_updates, warnings, .. } =
         endpoints::show(visit.admin()?, visit.params().text("id")).await?;
     let endpoint = endpoint.masked(Mask::Hide);
-    let id = endpoint.record.endpoint_id.to_string();
     let backlog =
         Backlog { pending: now.pending, oldest_pending_at: now.oldest_pending_at, dead_letters: now.dead_letters };
-    let charts = statistics::section(&visit, Some(id.clone()), backlog).await?;
-    let query = DeliveryQuery { endpoint: Some(id.clone()), ..DeliveryQuery::default() };
-    let latest = visit.caller().deliveries(query.clone(), PageRequest::first(DELIVERIES_SHOWN)).await?.items;
-    let delay = delay(&visit, &endpoint, query).await?;
+    let charts = statistics::section(&visit, Some(&endpoint.record), backlog, endpoint.only_alerts()).await?;
+    let delay = delay(&visit, &endpoint).await?;
     let is_removed = endpoint.health == HealthState::Removed;
+    let latest = if endpoint.only_alerts() && !is_removed {
+        latest_pushes(&visit, &endpoint).await?
+    } else {
+        latest_deliveries(&visit, &endpoint).await?
+    };
+    // An endpoint that only alerts can still have a URL, for redeliveries.
+    let signs_webhooks = !is_removed && !endpoint.record.url.is_empty();
+
     let screen = Screen::new(&endpoint.record.name)
         .parent("endpoints", "Endpoints")
         .subtitle(html! { (health::badge(endpoint.health, &endpoint.problems)) code { (fields::url(&endpoint)) } })
         .actions(html! { @if !is_removed { (controls(&visit, &endpoint)) } });
-    let all =
-        links::with_query("deliveries", [("endpoint", if is_removed { &id } else { &endpoint.record.name }.as_str())]);
     Ok(screen.show_live(html! {
         (delay)
         (problems(&endpoint))
         (ui::warnings(&ui::spelled(&warnings)))
-        @if let Some(counts) = builds {
-            @let list = |state| links::with_query("builds", [("state", state), ("endpoint", endpoint.record.name.as_str())]);
-            (ui::card("Builds", html! {
-                p {
-                    a href=(list("")) { (counts.seen) " seen" } ", "
-                    a href=(list("rescued")) { (counts.rescued) " rescued" } ", "
-                    a href=(list("missed")) { (counts.missed) " missed" }
-                }
-                small { "Within the retention period. A build is rescued if it starts after surehook sends its lost webhook." }
-            }))
-        }
-        @if !excused_updates.is_empty() { (super::builds::excused(&visit, &endpoint.record.name, &excused_updates)) }
+        @if !excused_updates.is_empty() { (builds::excused(&visit, &endpoint.record.name, &excused_updates)) }
         div.row { (statistics::range_tabs(&visit)) }
         (charts)
-        @if latest.is_empty() {
-            (ui::empty("No deliveries yet", html! { p { "Send a test, or push a commit." } }))
-        } @else {
-            (ui::card("Latest deliveries", deliveries::table(&latest)))
-            p { a href=(all) { "All deliveries" } }
-        }
-        div.split {
+        (latest)
+        div.split[signs_webhooks] {
             (ui::card("Settings", settings(&endpoint)))
-            @if !is_removed { (ui::card("Signing secret", rotation(&visit, &endpoint))) }
+            @if signs_webhooks { (ui::card("Signing secret", rotation(&visit, &endpoint))) }
         }
     }))
 }
 
+async fn latest_pushes(visit: &Visit, endpoint: &EndpointView) -> Result<Markup, AppError> {
+    let name = endpoint.record.name.as_str();
+    let query = BuildQuery { endpoint: Some(name.to_owned()), ..BuildQuery::default() };
+    let latest = visit.caller().builds(query, PageRequest::first(LATEST_SHOWN)).await?.items;
+    if latest.is_empty() {
+        return Ok(ui::empty(
+            "No pushes yet",
+            html! { p { "Push a commit. It appears here with the result of its build." } },
+        ));
+    }
+    Ok(html! {
+        (ui::card("Latest pushes", builds::table(visit, &latest).await?))
+        p { a href=(links::with_query("builds", [("endpoint", name)])) { "All pushes" } }
+    })
+}
+
+async fn latest_deliveries(visit: &Visit, endpoint: &EndpointView) -> Result<Markup, AppError> {
+    let id = endpoint.record.endpoint_id.to_string();
+    let query = DeliveryQuery { endpoint: Some(id.clone()), ..DeliveryQuery::default() };
+    let latest = visit.caller().deliveries(query, PageRequest::first(LATEST_SHOWN)).await?.items;
+    if latest.is_empty() {
+        return Ok(ui::empty("No deliveries yet", html! { p { "Send a test, or push a commit." } }));
+    }
+    let filter = if endpoint.health == HealthState::Removed { &id } else { &endpoint.record.name };
+    Ok(html! {
+        (ui::card("Latest deliveries", deliveries::table(&latest)))
+        p { a href=(links::with_query("deliveries", [("endpoint", filter.as_str())])) { "All deliveries" } }
+    })
+}
+
 /// Diagnoses the delivery at the front of a stalled queue.
-async fn delay(visit: &Visit, endpoint: &EndpointView, query: DeliveryQuery) -> Result<Markup, AppError> {
+async fn delay(visit: &Visit, endpoint: &EndpointView) -> Result<Markup, AppError> {
     if !matches!(endpoint.health, HealthState::Blocked | HealthState::Failing | HealthState::Delayed) {
         return Ok(html! {});
     }
-    let query = DeliveryQuery { status: Some(DeliveryStatus::Pending), ..query };
+    let id = endpoint.record.endpoint_id.to_string();
+    let query = DeliveryQuery { endpoint: Some(id), status: Some(DeliveryStatus::Pending), ..DeliveryQuery::default() };
     let Some(newest) = visit.caller().deliveries(query, PageRequest::first(1)).await?.items.pop() else {
         return Ok(html! {});
     };
@@ -198,7 +222,7 @@ fn row(endpoint: &EndpointView) -> Markup {
             td { (record.format) }
             td { (ui::number(endpoint.pending)) }
             td { (ui::number(endpoint.dead_letters)) }
-            td { (ui::time_or(record.last_success_at, "Never")) }
+            td { (last_success(record.last_success_at, endpoint.only_alerts())) }
         }
     }
 }
@@ -230,6 +254,7 @@ fn controls(visit: &Visit, endpoint: &EndpointView) -> Markup {
 fn settings(endpoint: &EndpointView) -> Markup {
     let EndpointView { record, filter, .. } = endpoint;
     let chips = |items: &[String]| html! { @for item in items { code.chip { (item) } " " } };
+    let about_requests = |value: Markup| html! { @if !record.url.is_empty() { (value) } };
     ui::facts([
         ("Owner", chips(record.options.owner.as_slice())),
         ("Alerts", html! { @if record.options.owner.is_some() { "Off, because it has an owner" } }),
@@ -265,10 +290,10 @@ fn settings(endpoint: &EndpointView) -> Markup {
             "Client certificate",
             html! { @if let Some(found) = &record.options.client_certificate { (found.to_string()) } },
         ),
-        ("Order", html! { @if record.options.ordered { "Per repository" } @else { "Any" } }),
-        ("Timeout", ui::duration(record.options.current_timeout_ms.into()).render()),
-        ("Retry period", span_words(record.options.max_age_s.unsigned_abs().into()).render()),
-        ("Rejection limit", record.options.max_attempts.render()),
+        ("Order", about_requests(if record.options.ordered { "Per repository" } else { "Any" }.render())),
+        ("Timeout", about_requests(ui::duration(record.options.current_timeout_ms.into()).render())),
+        ("Retry period", about_requests(span_words(record.options.max_age_s.unsigned_abs().into()).render())),
+        ("Rejection limit", about_requests(record.options.max_attempts.render())),
     ])
 }
 

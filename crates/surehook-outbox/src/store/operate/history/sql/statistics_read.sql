@@ -3,6 +3,7 @@
 -- $1  The length of a bucket, in seconds.
 -- $2  The number of buckets.
 -- $3  The endpoint, or NULL for all.
+-- $4  The length of the stored buckets, of which $1 is a multiple.
 --
 -- {LENGTH}          $1 as an interval.
 -- {FIRST}           The start of the oldest bucket.
@@ -10,7 +11,7 @@
 -- {TOTAL}           The `endpoint_id` of the rows that hold the totals of all endpoints.
 --
 -- Returns one row for each bucket, oldest first. `keys` and `counts` are parallel arrays, in which a key can occur
--- twice.
+-- several times.
 SELECT start, max(backlog) AS backlog,
        array_agg(key) FILTER (WHERE n > 0) AS keys, array_agg(n) FILTER (WHERE n > 0) AS counts
   FROM (
@@ -18,12 +19,13 @@ SELECT start, max(backlog) AS backlog,
     SELECT generate_series({FIRST}, now(), {LENGTH}) AS start, NULL::bigint AS backlog, NULL AS key, NULL::bigint AS n
     UNION ALL
     -- An endpoint without a backlog has no sample of its own, so the total shows whether one was taken.
-    SELECT starts_at, 0, NULL, NULL FROM outbox_statistics
-     WHERE bucket_s = $1 AND endpoint_id = {TOTAL} AND backlog IS NOT NULL
+    SELECT date_bin({LENGTH}, starts_at, 'epoch'), 0, NULL, NULL FROM outbox_statistics
+     WHERE bucket_s = $4 AND endpoint_id = {TOTAL} AND backlog IS NOT NULL
     UNION ALL
     -- The stored samples and counts.
-    SELECT starts_at, backlog, key, value::bigint FROM outbox_statistics LEFT JOIN jsonb_each(counts) ON true
-     WHERE bucket_s = $1 AND endpoint_id = coalesce($3::uuid, {TOTAL})
+    SELECT date_bin({LENGTH}, starts_at, 'epoch'), backlog, key, value::bigint
+      FROM outbox_statistics LEFT JOIN jsonb_each(counts) ON true
+     WHERE bucket_s = $4 AND endpoint_id = coalesce($3::uuid, {TOTAL})
     UNION ALL
     -- The attempts since the last roll-up.
     SELECT date_bin({LENGTH}, minute, 'epoch'), NULL, key, sum(n)::bigint FROM ({ATTEMPT_COUNTS}) AS recent
