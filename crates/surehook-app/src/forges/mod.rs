@@ -1,7 +1,7 @@
 //! Forge connections, which follow every repository of an organization with one credential and one inbound hook.
 //!
 //! - This file saves connections, from `requests` and `credential`. `views`, `steps`, `access`, `budget` and
-//!   `app_setup` describe them.
+//!   `app_setup` describe them. `git_probe` checks that Git can fetch from a new one.
 //! - `listing` reads a connection's repositories, `coverage` selects them, and `reconcile` registers them by the
 //!   forge's ids and creation times. Their first poll clones them, like any mirror whose files are missing.
 //! - `relay` verifies the forge's webhooks. `push_hooks` stores one about a ref update and makes a poll due; any other
@@ -17,6 +17,7 @@ mod budget;
 pub mod comparison;
 mod coverage;
 mod credential;
+mod git_probe;
 pub mod listing;
 mod push_hooks;
 mod reconcile;
@@ -103,6 +104,7 @@ pub async fn add(app: &App, request: AddForge) -> Result<WithWarnings<SavedForge
     let visibility = app.audited("forge.add", name, details, insert).await?;
     let mut saved = saved(app, id, name, true, Some(hook_secret)).await?;
     saved.warnings.extend(visibility);
+    saved.warnings.extend(Box::pin(git_probe::warning(app, id)).await);
     saved.warnings.extend(exposure(&settings));
     Ok(saved)
 }
@@ -343,7 +345,7 @@ async fn space_warning(app: &App, forge: &ForgeView) -> Option<Warning> {
     }
 
     let text = format!(
-        "the repositories need about {}, but the disk can spare {}, so those that do not fit will wait; free some \
+        "the repositories may need {}, but the disk can spare {}, so those that do not fit will wait; free some \
          space, or leave them out: surehook forge set {} --exclude GLOB",
         size_words(needed),
         size_words(spare),
