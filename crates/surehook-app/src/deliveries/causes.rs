@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::dead_letters::DeadLetterQuery;
-use crate::diagnosis::cause::CauseKind;
+use crate::diagnosis::cause::message_and_fix;
 use crate::time::TimeSpec;
 use crate::{App, AppError};
 
@@ -37,7 +37,7 @@ pub async fn list(app: &App) -> Result<Vec<CauseGroup>, AppError> {
 }
 
 fn group(count: CauseCount) -> CauseGroup {
-    let kind = CauseKind::parse(&count.cause).unwrap_or(CauseKind::Other);
+    let (message, fix) = message_and_fix(&count.cause);
     CauseGroup {
         filter: DeadLetterQuery {
             state: Some(DeadLetterState::Dead),
@@ -49,8 +49,8 @@ fn group(count: CauseCount) -> CauseGroup {
         endpoint_id: count.endpoint_id,
         endpoint_name: count.endpoint_name,
         cause: count.cause,
-        message: kind.message().into(),
-        fix: kind.fix().into(),
+        message: message.into(),
+        fix: fix.into(),
         letters: count.letters,
         newest_at: count.newest_at,
         sample_delivery_id: count.newest_id,

@@ -14,7 +14,7 @@ use super::dead_letters;
 use super::replay::describe_newer;
 use crate::diagnosis::Action;
 use crate::diagnosis::attempts::has_withheld;
-use crate::diagnosis::cause::{Cause, CauseKind};
+use crate::diagnosis::cause::{Cause, CauseKind, SIGNATURE_FIX, may_reject_signature};
 use crate::diagnosis::waiting::Waiting;
 use crate::wording::{count, when};
 use crate::{App, AppError, endpoints};
@@ -57,6 +57,14 @@ impl Diagnosis {
             {
                 let endpoint = endpoints::find(app, &facts.delivery.endpoint_name).await?;
                 self.notes.extend(endpoints::accept_redirect_advice(&endpoint, status));
+            }
+        }
+        if self.cause.as_ref().is_some_and(|cause| cause.status_code == Some(403)) {
+            let response = facts.attempts.last().and_then(|attempt| attempt.response_body.as_deref());
+            if response.is_some_and(may_reject_signature) {
+                self.notes.push(format!("The receiver itself may have rejected the signature. {SIGNATURE_FIX}"));
+            } else {
+                self.actions.retain(|action| !matches!(action, Action::SetSecret { .. }));
             }
         }
         // The redirect's target has neither the URL's credentials nor its template, so adopting it would drop them.

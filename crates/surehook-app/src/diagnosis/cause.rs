@@ -10,6 +10,13 @@ use utoipa::ToSchema;
 use super::Action;
 use crate::views::mask::{HIDDEN, Mask};
 
+/// The fix for a signature that the receiver rejects.
+pub(crate) const SIGNATURE_FIX: &str = "Check that the receiver has the same secret, that it verifies the raw body \
+    instead of re-encoded JSON, and that it gets any credentials it requires.";
+/// The fix for 403, which often does not come from the receiver.
+pub(crate) const FORBIDDEN_FIX: &str = "Read the response. If a firewall, bot protection, an IP allow list or a CSRF \
+    check sent it, make an exception for the endpoint's URL.";
+
 /// The reason why an attempt failed.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Cause {
@@ -47,12 +54,29 @@ pub(crate) enum CauseKind {
     Other,
 }
 
+/// Explains a value of `outbox_dlq.cause`.
+pub(crate) fn message_and_fix(cause: &str) -> (&'static str, &'static str) {
+    if Code::parse(cause) == Code::Http(403) {
+        return ("The receiver, or a firewall in front of it, refused the request.", FORBIDDEN_FIX);
+    }
+    let kind = CauseKind::parse(cause).unwrap_or(CauseKind::Other);
+    (kind.message(), kind.fix())
+}
+
+/// Whether a 403 with this body may reject the signature or credentials. A firewall's page can name "your browser's
+/// signature", so no markup counts.
+pub(crate) fn may_reject_signature(body: &str) -> bool {
+    let text = body.trim().to_lowercase();
+    let has_word = ["signature", "secret", "hmac", "credential"].iter().any(|word| text.contains(word));
+    text.is_empty() || (has_word && !text.starts_with('<'))
+}
+
 impl Cause {
     pub(crate) fn new(Failure { cause, code, status_code, error, location }: Failure) -> Self {
         let kind = CauseKind::parse(&cause).unwrap_or(CauseKind::Other);
         let (message, fix) = match code.as_deref().map(Code::parse) {
             Some(Code::Proxy) => ("The outbound proxy refused the connection, or is unavailable.", PROXY_FIX),
-            _ => (kind.message(), kind.fix()),
+            _ => message_and_fix(&cause),
         };
         Self { kind, message: message.into(), fix: fix.into(), error, status_code, location }
     }
@@ -114,7 +138,7 @@ impl CauseKind {
         }
     }
 
-    pub(crate) fn message(self) -> &'static str {
+    fn message(self) -> &'static str {
         match self {
             Self::Unreachable => "The connection to the receiver failed.",
             Self::Dns => "The receiver's host name could not be resolved.",
@@ -136,7 +160,7 @@ impl CauseKind {
         }
     }
 
-    pub(crate) fn fix(self) -> &'static str {
+    fn fix(self) -> &'static str {
         match self {
             Self::Unreachable => "Check that the receiver is running, and that the URL has the right host and port.",
             Self::Dns => "Check the host name in the URL, and DNS on the machines that run workers.",
@@ -146,15 +170,16 @@ impl CauseKind {
             Self::Redirect => {
                 "If the receiver has moved, change the URL. A redirect to a sign-in page means missing credentials."
             }
-            Self::Unauthorized => {
-                "Check that the endpoint and the receiver have the same secret, and check any other credentials."
-            }
+            Self::Unauthorized => SIGNATURE_FIX,
             Self::WrongUrl => "Check the path in the endpoint's URL.",
             Self::Conflict => "If this receiver uses 409 only for duplicates, treat 409 as delivered.",
             Self::Gone => "Change the endpoint's URL and resume it, or remove the endpoint.",
             Self::Unavailable => "Check the receiver, its rate limit, and any proxy in front of it.",
             Self::ServerError => "Check the receiver's log.",
-            Self::Rejected => "Read the response, and check that the receiver expects the endpoint's payload format.",
+            Self::Rejected => {
+                "Read the response. Check that the receiver expects the endpoint's payload format, and that it verifies \
+                 the raw body."
+            }
             Self::NotSent | Self::Other => "Read the error, and check the endpoint's settings.",
         }
     }

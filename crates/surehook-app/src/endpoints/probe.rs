@@ -19,10 +19,12 @@ use surehook_outbox::model::routing::{Decision, Webhook};
 use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::lanes::claim::target_of;
 use surehook_outbox::store::operate::database_time;
+use surehook_store::endpoints::scopes::takes_pushes;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::{accept_redirect_advice, find, paused_notice, standard_form_advice};
+use crate::diagnosis::cause::{FORBIDDEN_FIX, SIGNATURE_FIX, may_reject_signature};
 use crate::views::mask::Mask;
 use crate::{App, AppError};
 
@@ -31,6 +33,9 @@ const SEARCHED_MAX: i64 = 1_000;
 
 /// A report has only the start of a larger body, which can only be a forge's webhook.
 const REPORTED_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+const GENERAL_FIX: &str = "Check the URL, secret and format, and that the receiver verifies the raw body.";
+const SAMPLE_CAVEAT: &str = "The template was rendered for a sample push, which this endpoint does not get. To test a real event, use --latest.";
 
 /// The content of a test.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
@@ -193,6 +198,9 @@ fn mask_ping(body: &str, mask: Mask) -> String {
 }
 
 fn caveat(endpoint: &StoredEndpoint, subject: TestSubject) -> Option<String> {
+    if has_unrelated_sample(endpoint, subject) {
+        return Some(SAMPLE_CAVEAT.into());
+    }
     if !is_for_alerts(endpoint) || !matches!(subject, TestSubject::Ping) {
         return None;
     }
@@ -203,6 +211,14 @@ fn caveat(endpoint: &StoredEndpoint, subject: TestSubject) -> Option<String> {
         Format::Slack | Format::Forge(_) => return None,
     };
     Some(format!("{effect} {}", real_alert_advice()))
+}
+
+/// Only the application knows the fields of its events, so there is no sample of them.
+fn has_unrelated_sample(endpoint: &StoredEndpoint, subject: TestSubject) -> bool {
+    matches!(subject, TestSubject::Ping)
+        && Format::parse(&endpoint.format) == Some(Format::Template)
+        && !is_for_alerts(endpoint)
+        && !takes_pushes(endpoint.settings.event_types.as_deref())
 }
 
 fn real_alert_advice() -> String {
@@ -216,12 +232,19 @@ fn hint(endpoint: &StoredEndpoint, subject: TestSubject, failed: &TestAttempt) -
         let reason = "a test cannot repeat an alert to PagerDuty, where it would open or resolve a real incident";
         return format!("Nothing was sent: {reason}. {}", real_alert_advice());
     }
+    if failed.request.is_none() && has_unrelated_sample(endpoint, subject) {
+        return format!("Nothing was sent. {SAMPLE_CAVEAT}");
+    }
     if failed.request.is_none() {
         return format!("Nothing was sent. Correct the settings in: surehook endpoint show {name}");
     }
     if is_pagerduty && failed.response.is_some() {
         return "Check the URL, and that the secret is the routing key of an Events API v2 integration.".into();
     }
+    if failed.response.as_ref().is_some_and(|found| found.status_code == 403 && !may_reject_signature(&found.body)) {
+        return FORBIDDEN_FIX.into();
+    }
+
     let status = failed.response.as_ref().map(|response| response.status_code);
     let hint = hint_for_status(endpoint, subject, status);
     // A receiver that does not catch its library's exception responds with 500.
@@ -243,9 +266,10 @@ fn hint_for_status(endpoint: &StoredEndpoint, subject: TestSubject, status: Opti
                 None => hint.into(),
             }
         }
-        (Some(401 | 403), _) => "Check that the receiver has the same secret, and any credentials it requires.".into(),
-        (_, TestSubject::Ping) => "Check the URL, secret and format. Some receivers reject pings: try --latest.".into(),
-        _ => "Check the URL, secret and format against the response.".into(),
+        (Some(401), _) => SIGNATURE_FIX.into(),
+        (Some(403), _) => format!("{SIGNATURE_FIX} A firewall in front of the receiver can also respond with 403."),
+        (_, TestSubject::Ping) => format!("{GENERAL_FIX} Some receivers reject pings: try --latest."),
+        _ => GENERAL_FIX.into(),
     }
 }
 

@@ -13,7 +13,7 @@ use surehook_outbox::internal::endpoints::MULTIPLE;
 use uuid::Uuid;
 
 use crate::deliveries::{AttemptView, DeliveryView};
-use crate::diagnosis::cause::CauseKind;
+use crate::diagnosis::cause::message_and_fix;
 use crate::endpoints::{BacklogView, EndpointDetail, EndpointRecord, EndpointView, OptionsView, TemplateView};
 use crate::views::mask::{HIDDEN, Mask};
 
@@ -144,5 +144,6 @@ fn is_exclusion(scope: &str) -> bool {
 }
 
 fn sentence(cause: &str) -> String {
-    CauseKind::parse(cause).unwrap_or(CauseKind::Other).message().to_owned()
+    let (message, _) = message_and_fix(cause);
+    message.to_owned()
 }

@@ -2,5 +2,6 @@
 
 mod backfills;
 mod many;
+mod probes;
 mod routing;
 mod stored_routing;

@@ -8,6 +8,7 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use jiff::SignedDuration;
 use serde_json::{Value, json};
 use surehook_app::alerts::doctor;
+use surehook_app::endpoints::probe;
 use surehook_app::forges::{self, recovery};
 use surehook_core::config::file::RetentionConfig;
 use surehook_test_app::{ForgeSite, SECRET, TestApp, TestListener, TestResponse, view};
@@ -252,9 +253,9 @@ async fn the_headers_of_github_enterprise_reach_the_github_format_with_each_even
         ("gitea", 1, [None; 2]),
         ("hosted", 1, [None; 2]),
     ] {
-        let requests = site.received(name);
-        assert_eq!(requests.len(), count, "{name}");
-        for request in requests {
+        assert_eq!(site.received(name).len(), count, "{name}");
+        probe::send(&test.app, name, probe::TestSubject::Ping).await.unwrap();
+        for request in site.received(name) {
             let headers = ["host", "version"].map(|part| request.header(&format!("x-github-enterprise-{part}")));
             assert_eq!(headers, expected, "{name}: {}", request.text());
         }
