@@ -90,6 +90,7 @@
 --  73. crates/surehook-outbox/migrations/m0161_expired_history.sql
 --  74. crates/surehook-outbox/migrations/m0176_partition_owners.sql
 --  75. crates/surehook-outbox/migrations/m0177_kept_events.sql
+--  76. crates/surehook-outbox/migrations/m0184_alert_follow_ups.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -3063,8 +3064,9 @@ AS $function$
 $function$;
 
 -- Whether an endpoint's event types include this one. push and the ref events of the forge formats are aliases of
--- RepositoryPushed. NAME selects surehook.relay.FORMAT.NAME, in that format only. In the native format, surehook.alert
--- also selects surehook.endpoint.* events. No glob selects surehook.* events, and only * selects RepositoryPushed.
+-- RepositoryPushed. NAME selects surehook.relay.FORMAT.NAME, in that format only. surehook.alert also selects
+-- surehook.endpoint.* events in the native format, and surehook.alert.follow_up in the slack format. No glob selects
+-- surehook.* events, and only * selects RepositoryPushed.
 CREATE OR REPLACE FUNCTION outbox_subscribes_to(event_types text[], format text, event_type text)
  RETURNS boolean
  LANGUAGE sql
@@ -3073,6 +3075,7 @@ AS $function$
     SELECT CASE WHEN $1 IS NULL THEN NOT starts_with($3, 'surehook.')
                 WHEN starts_with($3, 'surehook.relay.') THEN (split_part($3, '.', 3) = $2 AND split_part($3, '.', 4) = ANY ($1)) IS TRUE
                 WHEN $3 = ANY ($1) THEN true
+                WHEN $3 = 'surehook.alert.follow_up' THEN ($2 = 'slack' AND 'surehook.alert' = ANY ($1)) IS TRUE
                 WHEN starts_with($3, 'surehook.') THEN (starts_with($3, 'surehook.endpoint.') AND $2 = 'native' AND 'surehook.alert' = ANY ($1)) IS TRUE
                 WHEN '*' = ANY ($1) THEN true
                 WHEN $3 <> 'RepositoryPushed' THEN array_to_string($1, '') ~ '[*?[{]' AND outbox_matches_type_glob($1, $3)
@@ -3203,7 +3206,7 @@ BEGIN
         keys := keys || '{>push,>tag_push,>create,>delete}'::text[];
     ELSIF starts_with($1, 'surehook.relay.') THEN
         keys := keys || ('>' || left(split_part($1, '.', 4), 64));
-    ELSIF starts_with($1, 'surehook.endpoint.') THEN
+    ELSIF starts_with($1, 'surehook.endpoint.') OR $1 = 'surehook.alert.follow_up' THEN
         keys := keys || '>surehook.alert'::text;
     END IF;
     -- Without OFFSET, the planner could read all endpoints through an index of their scopes.
@@ -3403,6 +3406,8 @@ END $function$;
 --  70. crates/surehook-store/migrations/m0173_page_deliveries.sql
 --  71. crates/surehook-store/migrations/m0180_run_facts.sql
 --  72. crates/surehook-store/migrations/m0181_build_records.sql
+--  73. crates/surehook-store/migrations/m0182_build_counts.sql
+--  74. crates/surehook-store/migrations/m0183_alert_facts.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -3482,8 +3487,11 @@ CREATE TABLE alert_pages (
     resolved_at timestamp with time zone,
     -- The delivery that its first steps name, if any.
     delivery_id uuid,
+    -- The builds that its message and its follow-ups have named, each as it was last reported.
+    builds jsonb NOT NULL DEFAULT '{}'::jsonb,
     CONSTRAINT alert_pages_pkey PRIMARY KEY (page_id),
     CONSTRAINT alert_pages_alert_id_fkey FOREIGN KEY (alert_id) REFERENCES alerts(alert_id) ON DELETE CASCADE,
+    CONSTRAINT alert_pages_builds_check CHECK (jsonb_typeof(builds) = 'object'::text),
     CONSTRAINT alert_pages_check CHECK (resolved_at >= opened_at),
     CONSTRAINT alert_pages_named_check CHECK (jsonb_typeof(named) = 'array'::text),
     CONSTRAINT alert_pages_number_check CHECK (number > 0)
@@ -3522,6 +3530,8 @@ CREATE TABLE alerts (
     is_tentative boolean NOT NULL DEFAULT false,
     -- A release up to 0.4.0 opened it, so retention does not delete it.
     is_permanent boolean NOT NULL DEFAULT false,
+    -- What is wrong and where, in one line. If it is NULL, the title follows from the kind and the name.
+    title text,
     CONSTRAINT alerts_pkey PRIMARY KEY (alert_id),
     CONSTRAINT alerts_check CHECK (resolved_at >= opened_at),
     CONSTRAINT alerts_kind_check CHECK (kind ~ '^[a-z][a-z_]*$'::text),
@@ -3812,6 +3822,10 @@ CREATE TABLE expected_builds (
     may_have_failed boolean NOT NULL DEFAULT false,
     -- Whether its last survey was postponed only to add it to build_records, and has no precedent left to find.
     awaits_recording boolean NOT NULL DEFAULT false,
+    -- The status that decided the state, for messages. It may have expired.
+    deciding_status_id bigint,
+    -- Whether its pull request could not be merged at the last read after its deadline.
+    has_conflict boolean NOT NULL DEFAULT false,
     -- default_branch, tags or other. Set by a trigger when the build becomes missing.
     ref_class text,
     -- For a missing build: when the last build of its repository and endpoint began that has worked, and has expired
@@ -3824,6 +3838,9 @@ CREATE TABLE expected_builds (
         'finished'::text, 'missing'::text, 'dismissed'::text]))
 );
 CREATE INDEX expected_builds_by_time ON expected_builds (delivered_at);
+CREATE INDEX expected_builds_counted_losses ON expected_builds (delivered_at) INCLUDE (endpoint_id, repository_id,
+    state, started_at, was_missed, rescued_at, is_sent) WHERE was_missed OR state = 'missing'::text
+    OR rescued_at IS NOT NULL;
 CREATE INDEX expected_builds_dismissed_by_commit ON expected_builds (commit_sha) WHERE state = 'dismissed'::text;
 CREATE INDEX expected_builds_durations ON expected_builds (repository_id, endpoint_id, progressed_at)
     WHERE state = 'finished'::text AND progressed_at IS NOT NULL;
@@ -3856,6 +3873,13 @@ CREATE INDEX expected_builds_unsent_rescues ON expected_builds (rescued_at) WHER
 CREATE INDEX expected_builds_unsurveyed ON expected_builds (endpoint_id, survey_due_at) WHERE survey_due_at IS NOT NULL;
 CREATE TRIGGER expected_builds_classify BEFORE INSERT OR UPDATE OF state ON expected_builds FOR EACH ROW
     WHEN (new.state = 'missing'::text AND new.ref_class IS NULL) EXECUTE FUNCTION surehook_classify_missing_build();
+CREATE TRIGGER expected_builds_count_deleted AFTER DELETE ON expected_builds FOR EACH ROW
+    WHEN (old.started_at IS NOT NULL) EXECUTE FUNCTION surehook_count_seen_build();
+CREATE TRIGGER expected_builds_count_inserted AFTER INSERT ON expected_builds FOR EACH ROW
+    WHEN (new.started_at IS NOT NULL) EXECUTE FUNCTION surehook_count_seen_build();
+CREATE TRIGGER expected_builds_count_updated AFTER UPDATE OF started_at, delivered_at ON expected_builds FOR EACH ROW
+    WHEN ((old.started_at IS NULL) <> (new.started_at IS NULL) OR old.delivered_at <> new.delivered_at)
+    EXECUTE FUNCTION surehook_count_seen_build();
 CREATE TRIGGER expected_builds_find_failure BEFORE INSERT OR UPDATE OF state, decided_by ON expected_builds
     FOR EACH ROW WHEN (NOT new.may_have_failed) EXECUTE FUNCTION surehook_find_failure_of_build();
 
@@ -4953,6 +4977,20 @@ CREATE TABLE repository_refs (
 );
 CREATE INDEX repository_refs_hold ON repository_refs (repository_id) WHERE hold IS NOT NULL;
 
+-- Internal. The number of rows of expected_builds that have started. Triggers keep it exact, so it expires with them.
+CREATE TABLE seen_build_counts (
+    -- The day of their delivered_at, in UTC.
+    day date NOT NULL,
+    -- The endpoint.
+    endpoint_id uuid NOT NULL,
+    -- The repository.
+    repository_id uuid NOT NULL,
+    -- Their number. The row is deleted with the last of them.
+    builds bigint NOT NULL,
+    CONSTRAINT seen_build_counts_pkey PRIMARY KEY (day, endpoint_id, repository_id),
+    CONSTRAINT seen_build_counts_builds_check CHECK (builds >= 0)
+);
+
 -- The latest self-check of each server and worker, for display. A row expires after three minutes.
 CREATE TABLE self_checks (
     -- The process.
@@ -5209,6 +5247,33 @@ CREATE TABLE watches (
     CONSTRAINT watches_url_check CHECK (url <> ''::text),
     CONSTRAINT watches_write_error_check CHECK (write_error <> ''::text)
 );
+
+-- Internal. Applies a change of expected_builds to seen_build_counts.
+CREATE OR REPLACE FUNCTION surehook_count_seen_build()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET enable_seqscan TO 'off'
+AS $function$
+DECLARE
+    old_day date := OLD.delivered_at AT TIME ZONE 'UTC';
+    remaining bigint;
+BEGIN
+    IF OLD.started_at IS NOT NULL THEN
+        UPDATE seen_build_counts SET builds = builds - 1
+         WHERE day = old_day AND endpoint_id = OLD.endpoint_id AND repository_id = OLD.repository_id
+        RETURNING builds INTO remaining;
+    END IF;
+    IF remaining = 0 THEN
+        DELETE FROM seen_build_counts
+         WHERE day = old_day AND endpoint_id = OLD.endpoint_id AND repository_id = OLD.repository_id;
+    END IF;
+    IF NEW.started_at IS NOT NULL THEN
+        INSERT INTO seen_build_counts AS c (day, endpoint_id, repository_id, builds)
+        VALUES (NEW.delivered_at AT TIME ZONE 'UTC', NEW.endpoint_id, NEW.repository_id, 1)
+            ON CONFLICT (day, endpoint_id, repository_id) DO UPDATE SET builds = c.builds + 1;
+    END IF;
+    RETURN NULL;
+END $function$;
 
 -- Internal. Sets may_have_failed from the statuses that are already stored.
 CREATE OR REPLACE FUNCTION surehook_find_failure_of_build()
