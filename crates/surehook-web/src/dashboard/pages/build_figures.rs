@@ -25,7 +25,7 @@ struct Column {
 
 const COLUMNS: [Column; 4] = [
     Column { title: "Builds seen", meaning: "Reported by the CI", state: "seen", value: |counts| counts.seen },
-    Column { title: "Late", meaning: "Built after the deadline", state: "late", value: |counts| counts.late },
+    Column { title: "Late", meaning: "After the deadline", state: "late", value: |counts| counts.late },
     Column {
         title: "Never built",
         meaning: "Missing or dismissed",
