@@ -80,14 +80,27 @@ impl<'a> MissingBuild<'a> {
     ) -> Result<MissDiagnosis, AppError> {
         let Self { build, deadline, .. } = *self;
         let reports = read_reports(database, &[&build.push], deadline).await?;
-        let precedent = self.precedent(database, &reports).await?;
-        let ci = self.ci_kind(database, precedent.as_ref()).await?;
+        let mut precedent = self.precedent(database, &reports).await?;
+
+        let usual_context = precedent.as_mut().and_then(|earlier| earlier.context.as_mut());
+        let report = self.ci_report(database, usual_context.as_deref().map(String::as_str)).await?;
+        let ci = report.as_ref().map(Report::ci_kind).or(usual_context.as_deref().map(|name| CiKind::named_in(name)));
+        // A stored precedent has its context in lowercase.
+        if let Some((context, report)) = usual_context.zip(report).filter(|(usual, report)| has_context(report, usual))
+        {
+            *context = report.status.context;
+        }
+
+        let mut notes = Box::pin(self.notes(database, precedent.is_some(), is_for_admin)).await?;
+        if let Some(other) = reports.coverage(&build.push).assumed_for {
+            notes.push(format!("The commit's build names no ref, so it is assumed to be that of {other}"));
+        }
 
         Ok(MissDiagnosis {
             cause: self.cause(database, &reports, ci).await?,
             webhook: self.webhook_outcome(database, is_for_admin).await?,
             ci: ci.unwrap_or(CiKind::External),
-            notes: Box::pin(self.notes(database, precedent.is_some(), is_for_admin)).await?,
+            notes,
             precedent,
             is_outdated: forge_statuses::later_commits(database, &build.push)
                 .await?
@@ -173,17 +186,14 @@ impl<'a> MissingBuild<'a> {
         Ok(earlier)
     }
 
-    /// The kind of the CI server that has built the precedent, or else of the latest one that has reported.
-    async fn ci_kind(&self, database: &Database, precedent: Option<&EarlierBuild>) -> Result<Option<CiKind>, AppError> {
+    /// A recent status of the CI server that has built the precedent, or else of any CI server.
+    async fn ci_report(&self, database: &Database, usual_context: Option<&str>) -> Result<Option<Report>, AppError> {
         let glob = ContextGlob::parse(&self.deadline.context).ok();
         let mut latest = facts::latest_statuses(database, self.build.push.repository_id).await?;
         latest.retain(|report| glob.as_ref().is_some_and(|glob| glob.matches(&report.status.context)));
 
-        let context = precedent.and_then(|earlier| earlier.context.as_deref());
-        let is_usual =
-            |report: &&Report| context.is_some_and(|usual| report.status.context.eq_ignore_ascii_case(usual));
-        let usual = latest.iter().find(is_usual).or_else(|| latest.iter().find(|report| report.is_recognized()));
-        Ok(usual.map(Report::ci_kind).or_else(|| context.map(CiKind::named_in)))
+        let is_usual = |report: &&Report| usual_context.is_some_and(|usual| has_context(report, usual));
+        Ok(latest.iter().find(is_usual).or_else(|| latest.iter().find(|report| report.is_recognized())).cloned())
     }
 
     async fn webhook_outcome(&self, database: &Database, quotes_body: bool) -> Result<WebhookOutcome, AppError> {
@@ -232,6 +242,10 @@ impl<'a> MissingBuild<'a> {
         }
         Ok(notes)
     }
+}
+
+fn has_context(report: &Report, context: &str) -> bool {
+    report.status.context.eq_ignore_ascii_case(context)
 }
 
 /// `contexts` were reported for the commit. Any that match `glob` belong to another push or pull request.
