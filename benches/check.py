@@ -6,11 +6,13 @@ repositories, 150 are active, 300 are archived and the others are dormant. One t
 
 - Of the active ones, a tenth have no CI, and a fifth have open pull requests. Of every 30, one has each of these: a lost
   build of main, of a pull request, and of code beneath a change of README.md; and a change of README.md alone.
+- Two each have a build that is pending for three days, an outage of seven weeks, and a disabled workflow whose runs are
+  deleted. In one, the second workflow has stopped. A tenth are healthy with 60 commits, and build them with Actions.
 - No other repository has a build of its head. A tenth of the dormant ones have an abandoned pull request.
 - After the report, a dormant repository gets a push that is never built, and every minute an active one gets a built push.
 
 The counts include the server's requests. Prints two Markdown tables, and fails unless the report names exactly the lost
-heads within two minutes and 1,200 requests, only the unbuilt push is missing, the server uses at most 150 MB, and a fifth
+heads within two minutes and 1,400 requests, only the unbuilt push is missing, the server uses at most 150 MB, and a fifth
 of the limit is left.
 """
 
@@ -32,39 +34,48 @@ from push import ENVIRONMENT, Servers, header, row, run
 LATENCY_MS = 300
 SLOW_CLONE_S = 600
 DAY_S = 86_400
+OUTAGE_DAYS = 49
+HEAD_AGE_DAYS = 3
 PUSH_EVERY_S = 60
 SECONDS_MAX = 120
-REQUESTS_MAX = 1200
+REQUESTS_MAX = 1400
 MEMORY_MB_MAX = 150
+# The numbers of the repositories with a pending build, an outage, a disabled workflow and a stopped one.
+OLD_LOSSES = (5, 35, 7, 37, 8, 38, 12)
 # It gets the push that is never built.
 WOKEN = "acme/dormant-001"
 
 
 @dataclass
 class Organization:
-    """Every repository is a copy of one history: ten commits of code on main, and three branches on top of it."""
+    """Every repository is a copy of one history: ten commits of code on main, and four branches on top of it."""
 
     mock: Mock
     template: Path
     commits: dict[str, str] = field(default_factory=dict)
+    # The commits of the branch `long`, newest first. It adds one a day to main.
+    history: list[str] = field(default_factory=list)
     # As the report names them.
     lost: list[str] = field(default_factory=list)
     healthy: list[str] = field(default_factory=list)
 
     def create_template(self) -> None:
         changes = [("main", "app.py")] * 10 + [("readme", "README.md"), ("built", "a.py"), ("lost", "b.py")]
+        changes += [("long", "app.py")] * (OUTAGE_DAYS + 1)
         stream = ""
         for number, (branch, path) in enumerate(changes):
-            stream += f"commit refs/heads/{branch}\ncommitter Ada <ada@example.org> {1_700_000_000 + number} +0000\n"
+            committed_s = int(time.time()) - (len(changes) - 1 - number + HEAD_AGE_DAYS) * DAY_S
+            stream += f"commit refs/heads/{branch}\ncommitter Ada <ada@example.org> {committed_s} +0000\n"
             stream += f"data <<END\nEdit {path}\nEND\n"
-            if branch != "main":
+            if number > 0 and branch != changes[number - 1][0]:
                 stream += "from refs/heads/main\n"
             stream += f"M 644 inline {path}\ndata <<END\n{number}\nEND\n"
 
         run("git", "init", "--bare", "--template=", "--initial-branch=main", self.template)
         run("git", "-C", self.template, "-c", "fastimport.unpackLimit=0", "fast-import", stdin=stream)
-        for name in ("main~", "main", "readme", "built", "lost"):
+        for name in ("main~", "main", "readme", "built", "lost", "long"):
             self.commits[name] = run("git", "-C", self.template, "rev-parse", name)
+        self.history = run("git", "-C", self.template, "rev-list", "long").split()
 
     def add(self, name: str, age_days: int, built: str | None, head: str = "main") -> None:
         self.mock("create", name)
@@ -74,6 +85,31 @@ class Organization:
         (path / "refs/heads/main").write_text(self.commits[head])
         if built:
             self.mock("status", name, self.commits[built], "ci/test", "success")
+
+    def add_runs(self, name: str, workflow: str, depths: range, outcome: str = "passed") -> None:
+        """Each run is as old as its commit."""
+        for depth in reversed(depths):
+            self.mock("clock-behind", str((depth + HEAD_AGE_DAYS) * DAY_S))
+            self.mock("run", name, self.history[depth], workflow, "push", "main", outcome)
+        self.mock("clock-behind", "0")
+
+    def add_old_loss(self, name: str, kind: int) -> None:
+        self.add(name, HEAD_AGE_DAYS, built=None, head="long")
+        match kind:
+            case 5:
+                self.add_runs(name, "Test", range(3, len(self.history)))
+                self.add_runs(name, "Test", range(3), outcome="queued")
+                self.lost.append(f"{name}, main")
+            case 7:
+                self.add_runs(name, "Test", range(OUTAGE_DAYS, len(self.history)))
+                self.lost.append(f"{name}, main")
+            case 8:
+                self.mock("workflow", name, "Test", "disabled_inactivity")
+                self.lost.append(f"{name}, Test")
+            case _:
+                self.add_runs(name, "Test", range(10, len(self.history)))
+                self.add_runs(name, "Lint", range(len(self.history)))
+                self.lost.append(f"{name}, Test")
 
     def add_active(self, number: int) -> None:
         name = f"acme/app-{number:03}"
@@ -89,6 +125,11 @@ class Organization:
                 self.lost.append(f"{name}, main")
             case 4:
                 self.add(name, age_days, built="main", head="readme")
+            case kind if number in OLD_LOSSES:
+                self.add_old_loss(name, kind)
+            case 9 | 19 | 29:
+                self.add(name, HEAD_AGE_DAYS, built=None, head="long")
+                self.add_runs(name, "Test", range(len(self.history)))
             case _:
                 self.add(name, age_days, built="main")
                 self.healthy.append(name)
@@ -128,13 +169,10 @@ def read_report(mock: Mock, server: Servers) -> str:
     command += ["--kind=github", f"--url={mock.access['url']}", "--org=acme", f"--token-file={server.root}/token"]
 
     report = ""
-    start = time.monotonic()
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=ENVIRONMENT) as process:
         assert process.stdout
         for line in process.stdout:
             report += line
-            if line.startswith("Following"):
-                print(f"the check starts after {time.monotonic() - start:.0f} s", file=sys.stderr)
             if line.startswith("matching contexts"):
                 process.terminate()
                 return report
@@ -149,7 +187,8 @@ def measure_report(organization: Organization, server: Servers) -> list[str]:
     requests = organization.mock("counts")["api"]
     print(report[report.index("Checked") :], file=sys.stderr)
 
-    named = set(re.findall(r"^(?:no build|too recent to tell) +([^,]+, [^,]+),", report, re.MULTILINE))
+    labels = "no build|no result|stopped workflow|too recent to tell"
+    named = set(re.findall(rf"^(?:{labels}) +([^,]+, [^,]+),", report, re.MULTILINE))
     lost = set(organization.lost)
     header("Lost heads named", "Other heads named", "Time to the report", "API requests")
     row(f"{len(named & lost)} of {len(lost)}", len(named - lost), f"{seconds:.0f} s", f"{requests:,}")

@@ -1,4 +1,4 @@
-"""On a real Gitea with 15 repositories, the quick start's command names the unbuilt heads."""
+"""On a real Gitea, the quick start's command names the unbuilt heads and older losses."""
 
 import os
 import re
@@ -10,7 +10,8 @@ import pytest
 from harness import gitea
 from harness.directories import migrated_data_directory
 from harness.history import Clone
-from harness.processes import run
+from harness.processes import run, wait_for
+from harness.team import TOKEN_SCOPES, Account
 from test_organization_readme import documented_command
 
 pytestmark = pytest.mark.follow_gitea
@@ -97,3 +98,59 @@ def test_one_command_names_the_unbuilt_heads(tmp_path, monkeypatch):
             assert re.findall(r'(?:no build|too recent to tell)  .* ago: "(.*?)".* (http.*)', report) == expected
             assert re.findall(r"no CI +(.*)", report) == [", ".join(WITHOUT_CI)]
             assert "--expect-status" not in report, "the alert ignores the preview"
+
+
+def create_old_losses(forge: gitea.Gitea, clone: Clone) -> None:
+    """Everything is three days old, except for two pushes of old commits."""
+    forge.post("orgs", {"username": "acme"})
+    built = commit(clone, "Built", "Jenkinsfile")
+    lost = commit(clone, "Lost", "file")
+    clone.commit_many(120)
+    outage = clone.git("rev-parse", "main")
+    clone.git("checkout", "--force", "--detach", built)
+    clone.git("rm", "Jenkinsfile")
+    removed = [commit(clone, "Without CI", "file") for _ in range(9)][-1]
+
+    heads = {"busy": lost, "pushed": built, "stuck": lost, "outage": outage, "removed": removed}
+    for name, head in heads.items():
+        forge.post("orgs/acme/repos", {"name": name, "private": True, "default_branch": "main"})
+        push_and_wait(forge, clone, f"acme/{name}", head, "main")
+        report_success(forge, f"acme/{name}", built, "ci/test")
+    forge.post(f"repos/acme/stuck/statuses/{lost}", {"state": "pending", "context": "ci/test"})
+
+    with closing(sqlite3.connect(forge.repositories.with_name("gitea.db"), timeout=30)) as database, database:
+        for table in ("action", "commit_status"):
+            database.execute(f"UPDATE {table} SET created_unix = created_unix - 73 * 3600")
+        for table in ("repository", "commit_status"):
+            database.execute(f"UPDATE {table} SET updated_unix = updated_unix - 73 * 3600")
+
+    push_and_wait(forge, clone, "acme/busy", removed, "other")
+    push_and_wait(forge, clone, "acme/pushed", lost, "main")
+
+
+def push_and_wait(forge: gitea.Gitea, clone: Clone, name: str, sha: str, branch: str) -> None:
+    push(forge, clone, name, f"{sha}:refs/heads/{branch}")
+    wait_for("Gitea to list the push", lambda: sha in str(forge.request("GET", f"repos/{name}/activities/feeds")))
+
+
+def test_the_findings_come_first_and_include_old_losses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with gitea.start(tmp_path / "gitea.log") as forge, migrated_data_directory() as data:
+        create_old_losses(forge, Clone(tmp_path / "clone"))
+        monkeypatch.chdir(tmp_path)
+        reader = Account(forge, "reader")
+        settings = {"name": "readers", "permission": "read", "includes_all_repositories": True}
+        team = forge.post("orgs/acme/teams", {**settings, "units": ["repo.code", "repo.pulls"]})
+        forge.request("PUT", f"teams/{team['id']}/members/{reader.name}")
+        Path("token.txt").write_text(reader.create_token("surehook", TOKEN_SCOPES))
+        forge_add = documented_command("docs/quick-starts/forge.md", "forge add", f"http://127.0.0.1:{forge.port}")
+
+        report = run([os.environ["SUREHOOK_BINARY"], "--data", data, *forge_add])
+        print(report)
+        assert report.startswith("Checked ") and "Secret:" in report
+        assert re.findall(r"^(no build|no result|too recent to tell|no CI) +acme/(\w+)", report, re.MULTILINE) == [
+            ("no build", "busy"),
+            ("no build", "outage"),
+            ("no result", "stuck"),
+            ("too recent to tell", "pushed"),
+        ]
+        assert re.search(r"acme/outage, .*; last build 3 days ago", report)

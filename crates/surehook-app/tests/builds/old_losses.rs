@@ -77,7 +77,7 @@ async fn a_build_that_is_pending_for_days_is_named() {
         let report = first_check(&site).await;
         let [line] = &lines(&report, "no result")[..] else { panic!("{report}") };
         assert!(line.starts_with("acme/stuck, main, "), "{line}");
-        assert!(line.ends_with(" is pending; the last build reported 3 days ago"), "{line}");
+        assert!(line.ends_with(" is pending; last status 3 days ago"), "{line}");
         assert!(summary(&report).ends_with("1 build has no result."), "{report}");
 
         let without_deadline = check(&site, "patient", json!({ "expect_status": "*" })).await;
@@ -104,7 +104,7 @@ async fn a_long_outage_is_named_with_its_last_build_unless_the_ci_was_removed() 
 
         let report = first_check(&site).await;
         assert_eq!(named(&report), ["outage"], "{report}");
-        assert!(lines(&report, "no build")[0].ends_with("; the last build reported 49 days ago"), "{report}");
+        assert!(lines(&report, "no build")[0].ends_with("; last build 49 days ago"), "{report}");
         assert_eq!(lines(&report, "no CI"), ["acme/without"]);
     }
 }

@@ -44,13 +44,13 @@ impl BuildCheck {
     pub fn rows(&self) -> Vec<(&'static str, Vec<ReportLine>)> {
         let findings = &self.findings;
         let line = |all: &[String]| if all.is_empty() { Vec::new() } else { vec![ReportLine::from(names(all))] };
-        let heads = |all: &[UnbuiltHead]| Vec::from_iter(all.iter().map(|head| self.describe_head(head)));
+        let heads = |all: &[UnbuiltHead], last| Vec::from_iter(all.iter().map(|head| self.describe_head(head, last)));
         let workflows = findings.idle_workflows.iter().map(|workflow| self.describe_workflow(workflow));
         let mut rows = vec![
-            ("no build", heads(&findings.unbuilt)),
-            ("no result", heads(&findings.unfinished)),
+            ("no build", heads(&findings.unbuilt, "last build")),
+            ("no result", heads(&findings.unfinished, "last status")),
             ("stopped workflow", workflows.collect()),
-            ("too recent to tell", heads(&findings.too_recent)),
+            ("too recent to tell", heads(&findings.too_recent, "last build")),
             ("matching contexts", line(&findings.matching_contexts)),
             ("other contexts", line(&findings.other_contexts)),
             ("only other contexts", line(&findings.with_other_ci)),
@@ -132,7 +132,8 @@ impl BuildCheck {
         }
     }
 
-    fn describe_head(&self, head: &UnbuiltHead) -> ReportLine {
+    /// `last` says what its `last_build_at` is the time of.
+    fn describe_head(&self, head: &UnbuiltHead, last: &str) -> ReportLine {
         let UnbuiltHead { repository, branch, commit, title, .. } = head;
         let place = head.pull_request.map_or_else(|| branch.clone(), |number| format!("pull request {number}"));
         let mut text = format!("{repository}, {place}, {commit:.7}");
@@ -148,7 +149,7 @@ impl BuildCheck {
             text += &format!("; {reason}");
         }
         if let Some(age) = self.age_of(head.last_build_at) {
-            text += &format!("; the last build reported {age} ago");
+            text += &format!("; {last} {age} ago");
         }
         ReportLine { text, url: head.url.clone() }
     }

@@ -65,7 +65,9 @@ impl Sampler<'_> {
     /// Reads the last build. Returns whether the CI was removed long ago, or the head's results may be deleted.
     async fn read_end_of_builds(&mut self) -> Result<bool, ReadError> {
         let Some(built) = self.last_build() else {
-            return self.may_have_deleted_results(self.heads[0].changed_at).await;
+            // Any result of a parent is older than the head's would be, also one that the glob does not match.
+            let has_older_result = self.heads[1..].iter().any(|parent| parent.was_built_by(Timestamp::MAX));
+            return Ok(!has_older_result && self.may_have_deleted_results(self.heads[0].changed_at).await?);
         };
         let glob = &self.run.glob;
         let last_build = self.read_last_run(built, &|_, commit| Some(commit.is_built(glob))).await?;
