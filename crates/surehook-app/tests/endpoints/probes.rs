@@ -7,7 +7,9 @@ use surehook_test_app::{TestApp, view};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
 /// What a faulty receiver does to a body before it verifies the signature.
-const MISTAKES: [(&str, fn(&str) -> String); 4] = [
+type Mistake = fn(&str) -> String;
+
+const MISTAKES: [(&str, Mistake); 4] = [
     ("encodes it again", |body| serde_json::from_str::<Value>(body).unwrap().to_string()),
     ("indents it", |body| format!("{:#}", serde_json::from_str::<Value>(body).unwrap())),
     ("reads it as Latin-1", |body| body.bytes().map(char::from).collect()),
