@@ -58,7 +58,9 @@ async fn a_late_commit_is_neither_missed_nor_counted_twice() {
     let oracle = "SELECT ARRAY[count(*) FILTER (WHERE outcome = 'success'), count(*) FILTER (WHERE outcome IN ('strike', 'busy')),
                                count(*) FILTER (WHERE ends = 'failed'), count(*) FILTER (WHERE duration_ms = 60000)]
                     FROM outbox_attempts JOIN outbox_lanes USING (lane_id)
-                   WHERE date_bin($2::integer * interval '1 second', created_at, 'epoch') = $1 AND endpoint_id = coalesce($3, endpoint_id)";
+                   WHERE date_bin($2::integer * interval '1 second', created_at, 'epoch') = $1 AND endpoint_id = coalesce($3, endpoint_id)
+                     -- The first roll-up starts a week ago.
+                     AND created_at > now() - interval '168 hours'";
     let ci = app.sql.query_one("SELECT md5('ci')::uuid", &[]).await.unwrap().get(0);
     // First with the new attempts read directly, then with them rolled up.
     for _ in 0..2 {
@@ -77,4 +79,14 @@ async fn a_late_commit_is_neither_missed_nor_counted_twice() {
         }
         tokio::try_join!(statistics::roll_up(&database), statistics::roll_up(&database)).unwrap();
     }
+
+    // Once counted, attempts stay for the month.
+    let delivered = async || {
+        let buckets = statistics::read(&database, Series::MONTH, None).await.unwrap();
+        buckets.iter().map(|bucket| bucket.delivered).sum::<i64>()
+    };
+    let before = delivered().await;
+    app.execute("UPDATE outbox_statistics SET starts_at = starts_at - interval '480 hours'").await;
+    statistics::roll_up(&database).await.unwrap();
+    assert!(before > 0 && delivered().await == before);
 }
