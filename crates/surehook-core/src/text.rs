@@ -94,6 +94,30 @@ pub fn shortened(text: &str, bytes_max: usize) -> (&str, bool) {
     (&text[..text.floor_char_boundary(bytes_max)], text.len() > bytes_max)
 }
 
+/// Whether this is a C0, C1 or bidirectional control, or a Unicode line or paragraph separator.
+pub fn is_control(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Writes controls other than tabs and line ends as `\uXXXX`. That is JSON's notation, so JSON keeps its value.
+pub fn escape_controls(text: &str) -> String {
+    escape_controls_unless(text, |_| false)
+}
+
+/// Like [`escape_controls`], but keeps a control if `keep` accepts the text that it begins.
+pub(crate) fn escape_controls_unless(text: &str, keep: impl Fn(&str) -> bool) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for (at, c) in text.char_indices() {
+        if !is_control(c) || matches!(c, '\n' | '\t') || text[at..].starts_with("\r\n") || keep(&text[at..]) {
+            escaped.push(c);
+        } else {
+            escaped.push_str(&format!("\\u{:04x}", u32::from(c)));
+        }
+    }
+    escaped
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -19,7 +19,7 @@ $function$;
 COMMENT ON FUNCTION outbox_subscribes_to IS 'Whether an endpoint''s event types include this one. push and the ref events of the forge formats are aliases of RepositoryPushed. NAME selects surehook.relay.FORMAT.NAME, in that format only. surehook.alert also selects surehook.endpoint.* events in the native format, and surehook.alert.follow_up in the slack format. No glob selects surehook.* events, and only * selects RepositoryPushed.';
 
 CREATE OR REPLACE FUNCTION outbox_unscoped_endpoints(event_type text)
- RETURNS TABLE(endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
+ RETURNS TABLE (endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
  LANGUAGE plpgsql
  STABLE ROWS 1
  SET plan_cache_mode TO 'force_generic_plan'

@@ -108,6 +108,8 @@ impl Channel {
         }
         let mut message = page.message.clone();
         message.alert.resolved_at = (!page.is_open).then_some(now);
+        // A stored page also has the builds whose end a follow-up has reported.
+        message.builds.listed.retain(|build| build.result.is_missing());
         let aggregate_id = message.alert.aggregate_id();
         let bodies = message::render(&message, origin);
         let Some(AlertEndpoint { target, subscription, .. }) = &self.endpoint else {

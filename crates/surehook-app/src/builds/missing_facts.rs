@@ -177,10 +177,8 @@ impl<'a> MissingBuild<'a> {
         let mut earlier = missing::earlier_build(database, self.build).await?;
         if let Some(precedents) = &reports.precedents {
             let class = reports.update(&self.build.push).class;
-            let known = earlier.get_or_insert_with(|| EarlierBuild {
-                context: None,
-                is_of_same_ref: matches!(class, UpdateClass::DefaultBranch(_)),
-            });
+            let is_of_same_ref = matches!(class, UpdateClass::DefaultBranch(_));
+            let known = earlier.get_or_insert(EarlierBuild { context: None, is_of_same_ref });
             known.context = known.context.take().or_else(|| precedents.context_for(&class).map(String::from));
         }
         Ok(earlier)

@@ -1,6 +1,6 @@
 //! The markup of Slack's `text`, as Slack, Mattermost and Discord read it.
 
-use crate::telemetry::terminal;
+use crate::text::escape_controls;
 
 /// It is invisible, and ends a mention or a link for a chat's parser.
 const BREAK: char = '\u{200b}';
@@ -10,7 +10,7 @@ const GROUP_MENTIONS: [&str; 2] = ["everyone", "here"];
 /// Keeps a text from mentioning anybody or disguising a link, and control characters from reordering or hiding the text
 /// around them.
 pub fn escape(text: &str) -> String {
-    let text = terminal::escape(text);
+    let text = escape_controls(text);
     let mut escaped = String::with_capacity(text.len());
     for (position, character) in text.char_indices() {
         let rest = &text[position + character.len_utf8()..];

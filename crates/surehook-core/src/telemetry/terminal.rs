@@ -2,35 +2,15 @@
 
 use std::io::{self, Write};
 
-/// Whether this is a C0, C1 or bidirectional control, or a Unicode line or paragraph separator.
-pub fn is_control(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
-/// Writes controls other than tabs and line ends as `\uXXXX`. That is JSON's notation, so JSON keeps its value.
-pub fn escape(text: &str) -> String {
-    escape_unless(text, |_| false)
-}
+use crate::text::escape_controls_unless;
+pub use crate::text::{escape_controls as escape, is_control};
 
 /// Like [`escape`], but keeps the sequences that set colors.
 pub fn escape_keeping_colors(text: &str) -> String {
-    escape_unless(text, |rest| {
+    escape_controls_unless(text, |rest| {
         let is_parameter = |c: char| c.is_ascii_digit() || c == ';';
         rest.strip_prefix("\x1b[").is_some_and(|rest| rest.trim_start_matches(is_parameter).starts_with('m'))
     })
-}
-
-fn escape_unless(text: &str, keep: impl Fn(&str) -> bool) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for (at, c) in text.char_indices() {
-        if !is_control(c) || matches!(c, '\n' | '\t') || text[at..].starts_with("\r\n") || keep(&text[at..]) {
-            escaped.push(c);
-        } else {
-            escaped.push_str(&format!("\\u{:04x}", u32::from(c)));
-        }
-    }
-    escaped
 }
 
 /// Applies [`escape_keeping_colors`] to log lines. Each write must hold whole characters.

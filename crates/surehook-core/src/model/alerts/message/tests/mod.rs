@@ -73,6 +73,7 @@ fn sample_pages() -> Vec<PageMessage> {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "a developer asks for the file to be written")]
 fn the_snapshots_show_the_opening_and_closing_message_of_every_kind() {
     let pages = sample_pages();
     let alerting = Kind::ALL.iter().filter(|kind| kind.severity().is_some()).map(|kind| kind.name());
