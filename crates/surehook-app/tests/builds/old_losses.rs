@@ -215,9 +215,9 @@ async fn bystanders_and_runs_that_executed_nothing_are_no_builds() {
 }
 
 #[tokio::test]
-async fn a_stopped_workflow_is_named_unless_it_was_removed_or_is_filtered() {
+async fn a_stopped_workflow_is_named_unless_it_is_removed_filtered_or_late() {
     let site = new_site(Dialect::Gitea).await;
-    for name in ["acme/stopped", "acme/removed", "acme/filtered", "acme/healthy"] {
+    for name in ["acme/stopped", "acme/removed", "acme/filtered", "acme/late", "acme/healthy"] {
         create_empty(&site, name);
         earlier(&site, DAY * 9, || commits(&site, name, 22, &["ci/lint", "ci/test"]));
     }
@@ -226,6 +226,9 @@ async fn a_stopped_workflow_is_named_unless_it_was_removed_or_is_filtered() {
     commits(&site, "acme/removed", 3, &["ci/lint"]);
     for _ in 0..4 {
         commit(&site, "acme/filtered", "main", "Edit README.md", &["ci/lint"]);
+    }
+    for _ in 0..3 {
+        site.mock.add_status("acme/late", &site.mock.commit("acme/late", "main"), "ci/lint", "success");
     }
     commits(&site, "acme/healthy", 25, &["ci/lint", "ci/test"]);
 

@@ -65,7 +65,13 @@ impl Sampler<'_> {
     async fn read_stop(&mut self, id: &str, older: usize) -> Result<(), ReadError> {
         let test = |known: &UsualBuilds, commit: &SampledHead| known.has_workflow(commit, id);
         let last_run = self.read_last_run(older, &test).await?;
-        if self.read_retirement(last_run).await? {
+
+        // A slow workflow may still report on a recent commit.
+        let due_until = self.run.clock.as_of - self.run.within;
+        let is_miss =
+            |commit: &&SampledHead| commit.changed_at <= due_until && test(&self.known, commit) == Some(false);
+        let misses = self.heads[..last_run].iter().filter(is_miss).count();
+        if misses < MISSES_TO_STOP || self.read_retirement(last_run).await? {
             return Ok(());
         }
 
