@@ -1,7 +1,10 @@
 //! Counts builds by what became of them, over time and by repository. Each figure has a list in [`super::list`].
 
+use std::collections::HashMap;
+
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use surehook_outbox::internal::endpoints::build_deadlines;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{fetch_planned, statement};
 use surehook_outbox::store::postgres::session::Params;
@@ -41,10 +44,9 @@ pub struct RepositoryBuilds {
     pub repository: String,
     /// It was deleted or detached, so another repository may have its name.
     pub is_deleted: bool,
-    /// The endpoint's name.
-    pub endpoint: String,
-    /// False if the endpoint was removed or no longer expects builds. The list of builds then omits these.
-    pub is_listed: bool,
+    pub endpoint_id: Uuid,
+    /// Its name. Null if it was removed or no longer expects builds. The list of builds then omits these.
+    pub endpoint: Option<String>,
     #[serde(flatten)]
     pub counts: BuildCounts,
 }
@@ -94,6 +96,9 @@ pub async fn read(
     let first_whole_day = period_starts.iter().rev().take_while(|start| start.as_nanosecond() % DAY_NS == 0).last();
     let params: Params<'_> = &[&period_starts, &first_whole_day, &endpoint_id, &i64::from(repositories_max)];
     let rows = fetch_planned(Plan::Custom, database, &COUNT_BUILDS, params).await?;
+    let deadlines = build_deadlines(database).await?;
+    let names: HashMap<Uuid, String> =
+        deadlines.into_iter().map(|deadline| (deadline.endpoint_id, deadline.name)).collect();
 
     let mut by_period = vec![BuildCounts::default(); period_starts.len()];
     let mut by_repository = Vec::new();
@@ -101,9 +106,13 @@ pub async fn read(
         let counts = read_counts(row)?;
         match row.try_get::<_, Option<i32>>("period")? {
             Some(number) => by_period[number.unsigned_abs() as usize - 1] = counts,
-            None => by_repository.push(
-                read_row!(row => RepositoryBuilds { repository_id, repository, is_deleted, endpoint, is_listed; counts }),
-            ),
+            None => {
+                let endpoint_id: Uuid = row.try_get("endpoint_id")?;
+                let endpoint = names.get(&endpoint_id).cloned();
+                by_repository.push(read_row!(row => RepositoryBuilds {
+                    repository_id, repository, is_deleted; endpoint_id, endpoint, counts
+                }));
+            }
         }
     }
 

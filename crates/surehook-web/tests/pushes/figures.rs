@@ -72,7 +72,10 @@ async fn each_figure_counts_the_rows_of_its_list() {
         ("30d", ["web ci 2 0 3 0", "web scan 2 0 3 0", "app ci 6 2 0 1"], 7),
     ] {
         let figures = read_statistics(&test, json!({ "range": range })).await;
-        assert_eq!(rows(&figures), expected, "{range}");
+        // The order of two endpoints with equal figures depends on their ids.
+        let mut found_rows = rows(&figures);
+        found_rows[..2].sort();
+        assert_eq!(found_rows, expected, "{range}");
         for name in ["seen", "on_time", "missed", "late", "never_built", "rescued"] {
             let sum = |list: &str| {
                 figures[list].as_array().unwrap().iter().map(|part| part[name].as_i64()).sum::<Option<i64>>()
@@ -102,7 +105,7 @@ async fn each_figure_counts_the_rows_of_its_list() {
     // The list omits the builds of an endpoint that expects none.
     test.execute("UPDATE endpoints SET expect_status = NULL WHERE name = 'scan'").await;
     let page = browser.page("/-/endpoints/scan?range=30d").await;
-    assert!(links(&page).is_empty() && page.contains("scan, which no longer expects builds"), "{page}");
+    assert!(links(&page).is_empty() && page.contains("Its endpoint no longer expects builds"), "{page}");
 }
 
 #[tokio::test]

@@ -35,9 +35,8 @@ WITH parts AS (
      WHERE $3::uuid IS NULL OR endpoint_id = $3
      GROUP BY GROUPING SETS (width_bucket(at, $1), (endpoint_id, repository_id))
 )
-SELECT period, repository_id, r.name AS repository, r.state IN ('deleted', 'detached') AS is_deleted,
-       e.name AS endpoint, e.expect_status IS NOT NULL AND e.state <> 'removed' AS is_listed,
+SELECT period, endpoint_id, repository_id, r.name AS repository, r.state IN ('deleted', 'detached') AS is_deleted,
        seen, on_time, missed, late, never_built, rescued
-  FROM sums LEFT JOIN repositories AS r USING (repository_id) LEFT JOIN endpoints AS e USING (endpoint_id)
- ORDER BY period, never_built DESC, late DESC, rescued DESC, seen DESC, r.name, e.name
+  FROM sums LEFT JOIN repositories AS r USING (repository_id)
+ ORDER BY period, never_built DESC, late DESC, rescued DESC, seen DESC, r.name, endpoint_id
  LIMIT (SELECT count(period) FROM sums) + $4

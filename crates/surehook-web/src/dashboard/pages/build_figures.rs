@@ -52,7 +52,7 @@ pub(super) fn section(visit: &Visit, statistics: &Statistics, endpoint: Option<&
 
 fn totals(statistics: &Statistics, endpoint: Option<&str>) -> Markup {
     let Statistics { range, builds, build_start, builds_by_repository, .. } = statistics;
-    let is_listed = builds_by_repository.iter().all(|row| row.is_listed);
+    let is_listed = builds_by_repository.iter().all(|row| row.endpoint.is_some());
     let filters = [("endpoint", endpoint.unwrap_or_default())];
 
     let span = |ms: i64| if ms < 60_000 { ui::duration(ms) } else { span_words(ms.unsigned_abs() / 1000) };
@@ -111,18 +111,18 @@ fn table(visit: &Visit, Statistics { range, builds_by_repository: rows, .. }: &S
 
 fn table_row(row: &RepositoryBuilds, range: StatisticsRange, names_endpoint: bool) -> Markup {
     let repository = if row.is_deleted { row.repository_id.to_string() } else { row.repository.clone() };
-    let filters = [("repository", repository.as_str()), ("endpoint", row.endpoint.as_str())];
+    let filters = row.endpoint.as_deref().map(|endpoint| [("repository", repository.as_str()), ("endpoint", endpoint)]);
+    let filters = filters.as_ref().map(|filters| filters.as_slice());
     html! {
         tr.counts {
             td {
                 bdi { (row.repository) } @if row.is_deleted { span.muted { " (deleted)" } }
-                @if !row.is_listed {
-                    small { (row.endpoint) ", which no longer expects builds" }
-                } @else if names_endpoint {
-                    small { (row.endpoint) }
+                @match &row.endpoint {
+                    Some(name) => { @if names_endpoint { small { (name) } } }
+                    None => { small { "Its endpoint no longer expects builds" } }
                 }
             }
-            @for column in &COLUMNS { td { (column.render(&row.counts, range, row.is_listed.then_some(&filters))) } }
+            @for column in &COLUMNS { td { (column.render(&row.counts, range, filters)) } }
         }
     }
 }
