@@ -112,7 +112,7 @@ fn table(visit: &Visit, Statistics { range, builds_by_repository: rows, .. }: &S
 fn table_row(row: &RepositoryBuilds, range: StatisticsRange, names_endpoint: bool) -> Markup {
     let repository = if row.is_deleted { row.repository_id.to_string() } else { row.repository.clone() };
     let filters = row.endpoint.as_deref().map(|endpoint| [("repository", repository.as_str()), ("endpoint", endpoint)]);
-    let filters = filters.as_ref().map(|filters| filters.as_slice());
+    let filters = filters.as_ref().map(<[(&str, &str); 2]>::as_slice);
     html! {
         tr.counts {
             td {
