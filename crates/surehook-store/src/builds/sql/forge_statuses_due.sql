@@ -49,8 +49,8 @@ SELECT {BUILD_COLUMNS}, r.name AS repository,
        ELSE b.forge_tried_at + least(
             greatest({INTERVAL}, t.age / 6),
             -- A late build is read sooner, unless its last read has failed. The lookup is in a JSON object, because
-            -- `late` has no index.
-            CASE WHEN b.forge_problem IS NULL
+            -- `late` has no index. Without a late build, `late` is not computed.
+            CASE WHEN (b.was_missed OR b.state = 'missing') AND b.forge_problem IS NULL
                  THEN ((SELECT waits FROM late) ->> concat(b.event_id, b.endpoint_id))::integer * interval '1 second'
             END) END
  -- Urgent reads come first, because a slow forge lets a run make only a few. The order is otherwise random, so that no
