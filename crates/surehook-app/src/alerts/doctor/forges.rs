@@ -87,7 +87,8 @@ fn listing(forge: &ForgeView, failure_persists: bool) -> Option<Problem> {
         details += &format!(", and then run: surehook forge set {name} --org NAME");
     }
     if kind == Kind::ForgeRejected && forge.app_id.is_some() {
-        details += &format!("; replace a revoked key with: surehook forge set {} --app-key-file FILE", forge.name);
+        let name = &forge.name;
+        details += &format!("; replace a revoked key with: surehook forge set {name} --app-key-file FILE");
     }
     let failure = problem(kind, forge, &details).with_cause(forge.last_error_cause);
     Some(Problem { is_tentative: !failure_persists, ..failure })
