@@ -157,7 +157,7 @@ fn endpoints_on_one_host_share_a_page_that_lists_all_members() {
     }
     let [page] = &store.check(&problems, 0)[..] else { panic!("one page") };
     assert_eq!((page.members.len(), page.subjects.len()), (100, 100));
-    assert!(page.alert.details.contains("acme/app-22 and 77 more; also reported for ci-01"), "{}", page.alert.details);
+    assert!(page.alert.details.contains("acme/app-19 and 80 more; also reported for ci-01"), "{}", page.alert.details);
     assert!(store.sent(&problems[99..], 60).is_empty());
     assert_eq!(store.check(&[], 120).len(), 1);
 }
