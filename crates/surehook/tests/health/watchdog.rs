@@ -45,7 +45,7 @@ async fn a_read_only_database_is_reported_once_in_every_format() {
     let ops = Receiver::accepting().await;
     let formats: [(&str, &[&str], [&str; 2]); 4] = [
         ("native", &[], ["\"state\":\"open\"", "\"state\":\"resolved\""]),
-        ("slack", &[], ["`, critical", "Resolved: "]),
+        ("slack", &[], ["`database_unwritable`, critical", "Resolved: "]),
         ("pagerduty", &["--secret", "0123456789abcdef0123456789abcdef"], ["\"trigger\"", "\"resolve\""]),
         ("template", &["--template", r#"{"is": "{{ state }} {{ kind }}"}"#], ["open d", "resolved d"]),
     ];
@@ -82,7 +82,9 @@ async fn a_read_only_database_is_reported_once_in_every_format() {
         let bodies = Vec::from_iter(requests.iter().filter(|request| request.path[1..] == *format).map(Request::text));
         assert_eq!(bodies.len(), 2, "{format}: {bodies:?}");
         for (body, state) in bodies.iter().zip(expected) {
-            assert!(body.contains("database_unwritable") && body.contains(state), "{format}: {body}");
+            // A chat's resolve has only the title.
+            let problem = if format == "slack" { "read-only" } else { "database_unwritable" };
+            assert!(body.contains(problem) && body.contains(state), "{format}: {body}");
         }
     }
     assert_eq!(world.count("SELECT count(*) FROM alerts").await, 0, "its effects open no second incident");
