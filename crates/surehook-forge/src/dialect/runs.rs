@@ -4,7 +4,11 @@ use serde_json::Value;
 
 /// One page of a repository's newest runs.
 #[derive(Debug, Default)]
-pub struct LatestRuns(pub(crate) Vec<LatestRun>);
+pub struct LatestRuns {
+    pub(crate) runs: Vec<LatestRun>,
+    /// The forge has listed them, and stores no run of any commit.
+    pub(crate) has_none: bool,
+}
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct LatestRun {
@@ -27,6 +31,6 @@ impl LatestRuns {
     }
 
     pub(crate) fn of_commit(&self, sha: &str) -> impl Iterator<Item = &LatestRun> {
-        self.0.iter().filter(move |run| run.sha == sha)
+        self.runs.iter().filter(move |run| run.sha == sha)
     }
 }

@@ -49,6 +49,11 @@ pub(super) async fn add(
         Err(reason) => unreadable = Some(reason),
     }
 
+    // A job shows that the first run has started since the latest ones were read.
+    if latest.has_none && statuses.iter().all(|status| status.creator.as_deref() != Some(ACTIONS)) {
+        return Ok(CommitResults { statuses, unreadable, is_partial });
+    }
+
     let mut runs = match Box::pin(workflow_runs(client, full_name, sha)).await {
         // The suites and their times then tell the check runs apart.
         Err(ForgeError::NotFound(_)) => Vec::new(),
@@ -86,7 +91,8 @@ pub(super) async fn latest(client: &Client, full_name: &str) -> Result<LatestRun
     // The last parameter only shortens each run.
     let route = format!("/repos/{full_name}/actions/runs?per_page={}&exclude_pull_requests=true", PAGING.size);
     let runs = if_visible(client.api.first_page(&route, "workflow_runs", latest_run).await)?;
-    Ok(LatestRuns(runs.unwrap_or_default()))
+    let has_none = runs.as_ref().is_some_and(Vec::is_empty);
+    Ok(LatestRuns { runs: runs.unwrap_or_default(), has_none })
 }
 
 fn latest_run(fields: &Value) -> Option<LatestRun> {

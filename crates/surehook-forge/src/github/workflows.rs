@@ -27,10 +27,10 @@ pub(super) async fn may_have_deleted_results(
 ) -> Result<bool, ForgeError> {
     let age = client.clock().map_or(SignedDuration::MAX, |now| now.duration_since(built_at));
     let is_older = |fields: &Value| time(&fields["created_at"]).is_some_and(|created_at| created_at <= built_at);
-    if age < RETENTION_MIN || latest.0.iter().any(|run| is_older(&run.fields)) {
+    if age < RETENTION_MIN || latest.runs.iter().any(|run| is_older(&run.fields)) {
         return Ok(false);
     }
-    if latest.0.is_empty() {
+    if latest.runs.is_empty() {
         return Ok(age > DEFAULT_RETENTION);
     }
 

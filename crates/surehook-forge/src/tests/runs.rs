@@ -190,6 +190,22 @@ async fn the_latest_runs_complete_a_list_that_lags() {
 }
 
 #[tokio::test]
+async fn a_repository_without_runs_needs_no_request_for_those_of_a_commit() {
+    let site = Site::start(Dialect::Github).await;
+    let none = site.client.latest_runs(APP).await.unwrap();
+    let requests = async |latest: &LatestRuns| {
+        let before = site.forge.counts().api;
+        site.client.results(site.id, APP, SHA, true, latest).await.unwrap();
+        site.forge.counts().api - before
+    };
+    assert_eq!(requests(&none).await + 1, requests(&LatestRuns::default()).await);
+
+    site.forge.add_run(APP, SHA, PUSH, Passed);
+    let first_run = site.client.results(site.id, APP, SHA, true, &none).await.unwrap().statuses;
+    assert_eq!(first_run, site.statuses(SHA).await);
+}
+
+#[tokio::test]
 async fn a_build_in_a_fork_belongs_to_the_merge_request_and_the_commit_that_it_names() {
     let site = Site::with_fork().await;
     let build = async || site.client.fork_build(site.id, 1).await.unwrap();

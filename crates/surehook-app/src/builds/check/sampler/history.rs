@@ -21,6 +21,12 @@ pub(super) type RunTest<'t> = &'t (dyn Fn(&UsualBuilds, &SampledHead) -> Option<
 impl Sampler<'_> {
     /// Reads ever older commits, until they show what is usual.
     pub(super) async fn search_build(&mut self) -> Result<(), ReadError> {
+        // In a repository without any run, this saves a request for each older commit.
+        self.read_statuses(0).await?;
+        if !is_conclusive(&self.heads, &self.run.glob) {
+            Box::pin(self.read_latest_runs()).await?;
+        }
+
         for older_lists in 0..=OLDER_LISTS_MAX {
             if older_lists > 0 && !self.list_older_commits().await? {
                 break;
@@ -30,7 +36,6 @@ impl Sampler<'_> {
             }
 
             // The probes can all have hit commits within pushes, or ones whose runs are deleted.
-            Box::pin(self.read_latest_runs()).await?;
             let has_run = |head: &SampledHead| self.latest_runs().is_some_and(|runs| runs.has_push_of(&head.commit));
             let with_runs = (0..self.heads.len()).filter(|depth| has_run(&self.heads[*depth]));
             if self.read_until_conclusive(with_runs.take(COMMITS_WITH_RUNS_MAX).collect()).await? {
