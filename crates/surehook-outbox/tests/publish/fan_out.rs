@@ -143,7 +143,7 @@ async fn publishing_needs_no_partition_and_the_worker_creates_them() {
 }
 
 #[tokio::test]
-async fn the_statement_for_a_single_event_leaves_every_other_case_unchanged() {
+async fn the_function_for_older_workers_leaves_every_other_case_unchanged() {
     let (outbox, _receiver) = outbox_with_receiver().await;
     let single = "SELECT count(f.last_id) FROM (SELECT endpoint_id, updated_at FROM endpoints ORDER BY created_at LIMIT 1) AS e,
                          outbox_fan_out_single(0, gen_random_uuid(), ARRAY[e.endpoint_id], ARRAY[e.updated_at], '{1000}') AS f";

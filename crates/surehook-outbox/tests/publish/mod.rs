@@ -7,6 +7,7 @@ mod dropped;
 mod fan_out;
 mod producers;
 mod sharing;
+mod short_path;
 mod wake_up;
 
 use surehook_testkit::postgres::Client;

@@ -26,20 +26,17 @@ const ENQUEUE: &str = "
     SELECT count(outbox_enqueue('order.paid', key, '{}', idempotency_key => key))
       FROM (SELECT 'shop/' || md5('new ' || nextval('order_numbers')) AS key FROM generate_series(1, 6)) AS orders";
 
-/// Takes the newest event, as if the worker's floor had reached it.
-const FAN_OUT_SINGLE: &str = "
-    SELECT f.last_id IS NOT NULL
+/// Takes the newest `$2` events and claims their lanes, as if the worker's floor had reached them.
+const FAN_OUT_SHORT: &str = "
+    SELECT count(f.lane_id)::integer
       FROM endpoints AS e,
-           outbox_fan_out_single(pg_sequence_last_value('outbox_staged_events_staged_id_seq'), $1,
+           outbox_fan_out_staged((SELECT staged_id FROM outbox_staged_events ORDER BY staged_id DESC OFFSET $2::integer - 1 LIMIT 1),
+                                 1000000000, NULL, NULL, 400, 1000, $1, 5,
                                  ARRAY[e.endpoint_id], ARRAY[e.updated_at], '{3600000}') AS f
      WHERE e.name = 'orders'";
-/// Takes `$2` events, and claims their lanes if they are at most five.
-const FAN_OUT: &str = "
-    SELECT max(f.events)
-      FROM endpoints AS e,
-           outbox_fan_out_staged(0, 1000000000, NULL, NULL, $2, 1000, $1, 5,
-                                 ARRAY[e.endpoint_id], ARRAY[e.updated_at], '{3600000}') AS f
-     WHERE e.name = 'orders'";
+/// Takes `$2` events of the backlog.
+const FAN_OUT: &str =
+    "SELECT events FROM outbox_fan_out_staged(0, 1000000000, NULL, NULL, $2, 1000, $1, 0, NULL, NULL, NULL)";
 
 /// One connection of a producer, and one with the planner settings of a worker.
 pub(super) struct EventPath {
@@ -70,11 +67,13 @@ impl EventPath {
         producer.end_step("enqueue").await;
 
         let mut worker = Meter::start(test, &self.worker, 1).await;
-        let single = self.worker.session().await.unwrap().query_one(FAN_OUT_SINGLE, &[&WORKER]).await.unwrap();
-        assert!(single.get::<_, bool>(0));
-        worker.end_step("fan-out of the only event").await;
-        for (name, events) in [("fan-out of one event", 1), ("fan-out with claims", 5), ("fan-out of a batch", 16)] {
-            let batch = self.worker.session().await.unwrap().query_one(FAN_OUT, &[&WORKER, &events]).await.unwrap();
+        for (name, sql, events) in [
+            ("fan-out of the only event", FAN_OUT_SHORT, 1),
+            ("fan-out with claims", FAN_OUT_SHORT, 5),
+            ("fan-out of one event", FAN_OUT, 1),
+            ("fan-out of a batch", FAN_OUT, 16),
+        ] {
+            let batch = self.worker.session().await.unwrap().query_one(sql, &[&WORKER, &events]).await.unwrap();
             assert_eq!(batch.get::<_, i32>(0), events, "{name}");
             worker.end_step(name).await;
         }

@@ -105,6 +105,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0176_partition_owners",
     "m0177_kept_events",
     "m0184_alert_follow_ups",
+    "m0185_short_fan_out",
 ];
 
 /// From this migration on, `functions.sql` applies.

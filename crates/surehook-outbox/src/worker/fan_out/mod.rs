@@ -2,14 +2,14 @@
 //!
 //! While it keeps up it waits for notifications. Under load it polls, so that producers do not pay for NOTIFY.
 //!
-//! Every source of events uses the same SQL steps: `outbox_match_events`, `outbox_extend_lanes`, which locks lanes in
-//! id order and reserves their numbers, `outbox_insert_events` and `outbox_insert_deliveries`. There are two shortcuts:
+//! `outbox_fan_out_staged` has two paths, which write the same rows. Both select endpoints with
+//! `outbox_subscribed_endpoints`.
 //!
-//! - For one published event on an idle lane, `outbox_append_claimed` replaces the last three. Under a light load, the
-//!   worker first tries `outbox_fan_out_single`, which handles only that case.
-//! - For a batch that claims no lanes, `outbox_move_staged` inserts the events straight from the staged rows.
-//!
-//! In a backlog, `outbox_share_batch` divides each batch among scopes and aggregates.
+//! - The short path, `outbox_fan_out_short`, takes all staged events if they are at most 400, and claims their idle
+//!   lanes for this worker. Its five statements cost little to start.
+//! - The general path takes backlogs, batches beside a deferred key, and those that the short path has rolled back.
+//!   `outbox_share_batch` divides a backlog among scopes and aggregates, and `outbox_move_staged` then runs the steps
+//!   of `outbox_enqueue`. It claims nothing.
 
 mod deferred;
 mod pacing;
@@ -55,7 +55,6 @@ pub(super) async fn run(shared: Arc<Shared>, link: WorkerLink) {
         pacing: Pacing::default(),
         last_event_at: now,
         busy_batches: 0,
-        claimed_each_event: true,
     };
 
     // A soft stop lets the current batch finish, because it may claim lanes.
@@ -77,8 +76,6 @@ struct FanOut<'a> {
     pacing: Pacing,
     last_event_at: Instant,
     busy_batches: u32,
-    /// Whether each event of the last batch had one lane, which the batch claimed.
-    claimed_each_event: bool,
 }
 
 impl FanOut<'_> {
@@ -210,7 +207,7 @@ impl FanOut<'_> {
         Ok(())
     }
 
-    async fn batch(&mut self) -> Result<Batch, DatabaseError> {
+    async fn batch(&self) -> Result<Batch, DatabaseError> {
         let shared = self.shared;
         let session;
         let via = if let Some(connection) = &self.connection {
@@ -226,8 +223,7 @@ impl FanOut<'_> {
 
         let _claiming = shared.orphans.claiming.lock().await;
         let claimed_at = Instant::now();
-        let expects_single = self.claimed_each_event && self.role() == Role::Listening;
-        let selection = Selection::Except { keys: &skipped, floor: &self.floor, expects_single };
+        let selection = Selection::Except { keys: &skipped, floor: &self.floor };
         let result = staged::fan_out(via, selection, LOCK_TIMEOUT, offer).await;
         if result.is_err() && open.is_some() {
             shared.orphans.scan_all();
@@ -236,7 +232,6 @@ impl FanOut<'_> {
 
         if batch.events > 0 {
             point("fan_out.committed");
-            self.claimed_each_event = !batch.has_unclaimed && i32::try_from(batch.claimed.len()) == Ok(batch.events);
         }
 
         if let Some(open) = open {

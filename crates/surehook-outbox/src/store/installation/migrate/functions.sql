@@ -18,7 +18,7 @@ DECLARE
         'outbox_append_claimed', 'outbox_choose_staged', 'outbox_deduplicate_events', 'outbox_extend_lanes', 'outbox_fit_staged',
         'outbox_insert_deliveries', 'outbox_insert_events', 'outbox_match_events', 'outbox_move_staged',
         'outbox_payload_json', 'outbox_reset_for_tests',
-        'outbox_has_few_endpoints', 'outbox_limit_batch', 'outbox_fan_out_single',
+        'outbox_has_few_endpoints', 'outbox_limit_batch', 'outbox_fan_out_single', 'outbox_fan_out_short', 'outbox_count_unmatched',
         'outbox_share_batch', 'outbox_store_idempotency_keys', 'outbox_take_turns', 'outbox_warn_of_reused_key',
         'outbox_database_identity', 'outbox_delivery_id', 'outbox_enqueue_and_claim', 'outbox_ensure_partitions',
         'outbox_fan_out', 'outbox_fan_out_staged', 'outbox_forget_lane_keys', 'outbox_make_lanes', 'outbox_record_events',

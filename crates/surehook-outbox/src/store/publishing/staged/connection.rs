@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio_postgres::{AsyncMessage, Client, Row, Statement as Prepared};
 use tokio_util::sync::CancellationToken;
 
-use super::{FAN_OUT, FAN_OUT_SINGLE};
+use super::FAN_OUT;
 use crate::crash::{self, point};
 use crate::store::postgres::session::Params;
 use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
@@ -32,7 +32,6 @@ pub(crate) enum Role {
 pub(crate) struct Connection {
     client: Client,
     fan_out: Prepared,
-    fan_out_single: Prepared,
     try_lock: Prepared,
     role: Role,
     notified: Arc<Notify>,
@@ -78,7 +77,6 @@ impl Connection {
         );
         Ok(Self {
             fan_out: client.prepare(FAN_OUT.text()).await?,
-            fan_out_single: client.prepare(FAN_OUT_SINGLE.text()).await?,
             try_lock: client.prepare(TRY_LOCK.text()).await?,
             client,
             role: Role::Standby,
@@ -148,24 +146,16 @@ impl Connection {
         Ok(self.client.query_one(statement.text(), params).await?)
     }
 
-    pub(super) async fn fan_out(&self, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
-        self.run_prepared(&self.fan_out, params).await
-    }
-
-    pub(super) async fn fan_out_single(&self, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
-        self.run_prepared(&self.fan_out_single, params).await
-    }
-
     #[expect(clippy::disallowed_methods, reason = "this connection prepares its own statements")]
-    async fn run_prepared(&self, statement: &Prepared, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
+    pub(super) async fn fan_out(&self, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
         if !crash::is_watched() {
-            return Ok(self.client.query(statement, params).await?);
+            return Ok(self.client.query(&self.fan_out, params).await?);
         }
 
         // Tests stop the process between the statement and its commit. After an error, COMMIT rolls back.
         statement!(BEGIN = "BEGIN");
         self.client.run_batch(&BEGIN).await?;
-        let rows = self.client.query(statement, params).await;
+        let rows = self.client.query(&self.fan_out, params).await;
         if rows.iter().flatten().any(|row| row.get::<_, i32>("events") > 0) {
             point("fan_out.written");
         }

@@ -43,18 +43,6 @@ statement!(
                                  $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
 );
 
-// Returns the same columns, or no row if the staged events need `FAN_OUT`.
-statement!(
-    FAN_OUT_SINGLE = "
-    SELECT 'done' AS outcome, 1 AS events, last_id, false AS has_unclaimed, false AS needs_router,
-           lane_id, endpoint_id, epoch, last_seq - 1 AS done_seq, last_seq, others,
-           delivery_id, event_id, event_type, aggregate_id, aggregate_name, payload, created_at,
-           pg_postmaster_start_time() AS server
-      FROM outbox_fan_out_single(CASE WHEN pg_postmaster_start_time() = $6::timestamptz THEN $1::bigint ELSE 0 END,
-                                 $2, $3, $4, $5)
-     WHERE last_id IS NOT NULL"
-);
-
 /// Events per batch. The SQL function also limits bytes and deliveries.
 pub(crate) const BATCH_EVENTS_MAX: i32 = 2_000;
 /// Ordering keys per batch of a backlog, as in `outbox_share_batch`.
@@ -79,13 +67,13 @@ impl Via<'_> {
 /// Which staged events a batch may take, by ordering key.
 #[derive(Clone, Copy)]
 pub(crate) enum Selection<'a> {
-    /// The keys are sorted. With `expects_single`, the cheaper statement for one event and endpoint is tried first.
-    Except { keys: &'a [String], floor: &'a Floor, expects_single: bool },
+    /// The keys are sorted.
+    Except { keys: &'a [String], floor: &'a Floor },
     /// The keys share the batch equally. Events after `until_id` are left.
     Only { keys: &'a [String], until_id: i64, events_max: i32 },
 }
 
-/// Lets a small batch claim idle lanes for the calling worker.
+/// Lets a batch on the short path claim idle lanes for the calling worker.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Offer<'a> {
     pub(crate) worker: Uuid,
@@ -146,24 +134,13 @@ pub(crate) async fn fan_out(
         Selection::Only { keys, until_id, events_max } => (Some(keys), None, until_id, events_max),
     };
     let (from_id, server) = match selection {
-        Selection::Except { keys, floor, .. } => (floor.id(keys), floor.server()),
+        Selection::Except { keys, floor } => (floor.id(keys), floor.server()),
         Selection::Only { .. } => (0, None),
     };
 
     let endpoints = column(offer.targets, |(target, _)| target.endpoint_id);
     let versions = column(offer.targets, |(_, version)| *version);
     let leases_ms = column(offer.targets, |(target, _)| milliseconds(lease(target.timeout, 1)));
-
-    if let Via::Dedicated(connection) = via
-        && let Selection::Except { keys: [], expects_single: true, .. } = selection
-        && offer.lanes_max > 0
-    {
-        let rows =
-            connection.fan_out_single(&[&from_id, &offer.worker, &endpoints, &versions, &leases_ms, &server]).await?;
-        if !rows.is_empty() {
-            return read_batch(&rows, offer);
-        }
-    }
 
     let params: Params<'_> = &[
         &from_id,
