@@ -55,7 +55,7 @@ pub(crate) struct Options {
     /// Events per second [default: depends on the scenario]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) per_second: Option<u32>,
-    /// Duration of the measurement [default: depends on the scenario]
+    /// Duration of the measurement, or in `held` of those before and after the transaction [default: depends on the scenario]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) seconds: Option<u32>,
     /// Duration of the open transaction in `held`, or of the outage.
