@@ -12,7 +12,7 @@
 //! 1. Add a row to `endpoint_options` in the outbox's `model/settings.rs`: type, default, validation, and whether a
 //!    change retries waiting deliveries. The SQL, the API, the OpenAPI document and manifests follow from it.
 //! 2. Add a row with its key, flag and label to core's `model/message/setting.rs`, for error messages.
-//! 3. Add the flag, and its row in `endpoint show`, to `cli/endpoint/options.rs`.
+//! 3. Add the flag, and its row in `endpoint show`, to `cli/commands/set_up/endpoint/options.rs`.
 //! 4. Add the form's field to `dashboard/pages/endpoints/fields.rs`. Like the flag's file, it does not compile until it
 //!    names the option.
 //! 5. Act on it. A worker reads `target.settings()`, and the product `endpoint.settings`. Released structs, such as

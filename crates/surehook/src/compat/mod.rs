@@ -6,6 +6,7 @@ pub mod alerting;
 pub mod capture;
 pub mod config;
 pub mod git;
+pub(crate) mod in_cli;
 pub mod payload;
 pub mod postgres;
 pub mod receiver;

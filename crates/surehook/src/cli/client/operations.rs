@@ -69,7 +69,7 @@ macro_rules! operations {
             = $use_case:path, $method:ident[$($segment:expr),+] $(.$part:ident($value:expr))*;
     )*) => {
         impl Client<'_> {$(
-            pub(in crate::cli) async fn $name(self, $($argument: $type),*) -> Result<$view, AppError> {
+            pub(crate) async fn $name(self, $($argument: $type),*) -> Result<$view, AppError> {
                 match self {
                     Self::Local(app) => $use_case(app, $($argument),*).await,
                     Self::Remote(remote) => {
@@ -262,14 +262,14 @@ operations! {
 
 impl Client<'_> {
     /// The database's time.
-    pub(in crate::cli) async fn now(self) -> Result<Timestamp, AppError> {
+    pub(crate) async fn now(self) -> Result<Timestamp, AppError> {
         match self {
             Self::Local(app) => time::now(app).await,
             Self::Remote(remote) => Ok(remote.call::<Identity>(Call::new(Method::GET, &[&"me"])).await?.as_of),
         }
     }
 
-    pub(in crate::cli) async fn resolve_id(self, kind: ids::Kind, prefix: &str) -> Result<Uuid, AppError> {
+    pub(crate) async fn resolve_id(self, kind: ids::Kind, prefix: &str) -> Result<Uuid, AppError> {
         match self {
             Self::Local(app) => ids::resolve(app, kind, prefix).await,
             Self::Remote(remote) => {
@@ -279,7 +279,7 @@ impl Client<'_> {
     }
 
     /// Lets the first fetches of a connection make progress. A local command runs some itself if there is no server.
-    pub(in crate::cli) async fn advance_forge(self, name: &str) -> Result<ForgeView, AppError> {
+    pub(crate) async fn advance_forge(self, name: &str) -> Result<ForgeView, AppError> {
         if let Self::Local(app) = self {
             return forges::advance(app, name).await;
         }
@@ -288,7 +288,7 @@ impl Client<'_> {
     }
 
     /// Lets a job make progress. A local command runs a step itself, because there may be no worker.
-    pub(in crate::cli) async fn advance_job(self, id: Uuid) -> Result<JobView, AppError> {
+    pub(crate) async fn advance_job(self, id: Uuid) -> Result<JobView, AppError> {
         if let Self::Local(app) = self {
             return jobs::advance(app, id).await;
         }

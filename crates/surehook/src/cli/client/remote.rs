@@ -24,8 +24,9 @@ use surehook_web::api::{PREFIX, Problem, REVEAL_HEADER};
 use tokio::sync::OnceCell;
 use url::Url;
 
-use crate::cli::values::read_secret_file;
-use crate::cli::{CliError, inline_values};
+use crate::cli::arguments::inline_values;
+use crate::cli::arguments::values::read_secret_file;
+use crate::cli::output::CliError;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Long, because the server may be waiting for running pushes or for the receiver of a test.
@@ -37,7 +38,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 /// The file may be a pipe, which can be read only once.
 static TOKEN: OnceCell<SecretString> = OnceCell::const_new();
 
-pub(in crate::cli) struct Remote {
+pub(crate) struct Remote {
     base_url: String,
     authorization: Option<HeaderValue>,
     http: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
@@ -85,7 +86,7 @@ impl Remote {
     }
 
     /// Whether a surehook server has this base URL. Sends no credential.
-    pub(in crate::cli) async fn is_server(url: &str) -> Result<bool, CliError> {
+    pub(crate) async fn is_server(url: &str) -> Result<bool, CliError> {
         let remote = Self::anonymous(parse_base_url(url)?);
         let exchanged = tokio::time::timeout(PROBE_TIMEOUT, remote.exchange(Call::new(Method::GET, &[&"me"]))).await;
         let (status, body) = exchanged.map_err(|_| AppError::unavailable(format!("No response from {url}.")))??;
@@ -96,7 +97,7 @@ impl Remote {
     }
 
     /// Sets the token for this process's server, in place of `SUREHOOK_TOKEN` and `--server-token-file`.
-    pub(in crate::cli) fn use_token(token: SecretString) {
+    pub(crate) fn use_token(token: SecretString) {
         TOKEN.set(token).ok();
     }
 

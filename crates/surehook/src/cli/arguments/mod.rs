@@ -1,0 +1,9 @@
+//! The values and options that several commands take, the help, and the hints for mistakes.
+
+pub(super) mod aliases;
+pub(super) mod filter;
+pub(super) mod help;
+pub(super) mod hints;
+pub(super) mod inline_values;
+pub(super) mod revisions;
+pub(super) mod values;

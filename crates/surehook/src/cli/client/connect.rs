@@ -1,0 +1,323 @@
+//! Connects to the database that the global options select, and migrates it.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use surehook_app::installation::migrations::{self, AppliedMigrations};
+use surehook_app::installation::{self, encryption};
+use surehook_app::{App, AppError};
+use surehook_core::config::file::DatabaseConfig;
+use surehook_core::config::validate::is_inline_secret;
+use surehook_core::manual;
+use surehook_core::model::alerts::problem::Cause;
+use surehook_outbox::error_chain;
+use surehook_outbox::store::{ConnectionSettings, MasterKeys};
+use surehook_outbox::{Database, Pooler, Sessions};
+use surehook_store::postgres::{Embedded, Role};
+
+use super::installation::IfMissing;
+use crate::cli::globals::Globals;
+use crate::cli::output::{CliError, warn};
+
+/// A command's database connection.
+#[derive(Debug)]
+pub struct Connected {
+    /// The pool.
+    pub database: Database,
+    /// The connection string.
+    pub url: String,
+    pub(crate) migrated: AppliedMigrations,
+    /// About the old processes that were running while this one migrated the database.
+    upgrade_warnings: Vec<String>,
+    embedded: Option<Embedded>,
+    _service_lock: Option<std::fs::File>,
+}
+
+/// The pool size of a short command.
+const SESSIONS_MAX: usize = 3;
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Connects to the selected database and applies pending migrations. Fails if its master key is missing.
+///
+/// Uses the options as given. Only [`run`](crate::cli::run) completes them from the configuration file.
+pub async fn connect(globals: &Globals) -> Result<Connected, CliError> {
+    let connected = open_command(globals, Role::Surehook, IfMissing::Warn).await?;
+    let checked = encryption::require_key(&connected.database).await;
+    connected.close_on_error(checked).await
+}
+
+/// Like [`connect`], but needs no master key, and fails without creating anything where there is no installation.
+pub(crate) async fn connect_existing(globals: &Globals) -> Result<Connected, CliError> {
+    open_command(globals, Role::Surehook, IfMissing::Fail).await
+}
+
+/// Like [`connect`], for the receiver's tables. On the embedded server they are in the database `surehook_receive`.
+pub async fn connect_receive(globals: &Globals) -> Result<Connected, CliError> {
+    connect_with(globals, Role::Receive, &DatabaseConfig::default(), SESSIONS_MAX).await
+}
+
+/// Connects a process that runs a worker.
+pub(crate) async fn connect_service(globals: &Globals, config: &DatabaseConfig) -> Result<Connected, CliError> {
+    let connected = open_service(globals, config, IfMissing::Create).await?;
+    let activated = encryption::activate(&connected.database).await;
+    connected.close_on_error(activated).await
+}
+
+/// Like [`connect_service`], but the caller activates the master key.
+pub(crate) async fn open_service(
+    globals: &Globals,
+    config: &DatabaseConfig,
+    if_missing: IfMissing,
+) -> Result<Connected, CliError> {
+    let connected =
+        open(globals, Role::Surehook, config, Sessions::with_worker(config.sessions_max), if_missing).await?;
+    for warning in &connected.upgrade_warnings {
+        tracing::warn!("{warning}");
+    }
+    let checked = installation::require_connections(&connected.database).await;
+    connected.close_on_error(checked).await
+}
+
+/// Why no connection to an external database can be opened, for the alert about a failed start.
+pub(crate) async fn connection_failure(globals: &Globals, config: &DatabaseConfig) -> Cause {
+    if globals.database_url.is_none() {
+        return Cause::Unspecified;
+    }
+    let Ok(connected) = open_pool(globals, Role::Surehook, config, SESSIONS_MAX.into()).await else {
+        return Cause::Unspecified;
+    };
+    let cause = match tokio::time::timeout(DIAGNOSIS_TIMEOUT, connected.database.session()).await {
+        Ok(Ok(_)) => Cause::Unspecified,
+        Ok(Err(error)) => Cause::of_error(&error),
+        Err(_) => Cause::Timeout,
+    };
+    connected.close().await;
+    cause
+}
+
+/// Connects a short command, which prints its warnings instead of logging them.
+async fn open_command(globals: &Globals, role: Role, if_missing: IfMissing) -> Result<Connected, CliError> {
+    let connected = open(globals, role, &DatabaseConfig::default(), SESSIONS_MAX.into(), if_missing).await?;
+    for warning in &connected.upgrade_warnings {
+        warn(warning);
+    }
+    Ok(connected)
+}
+
+/// The connection pooler. The command line and the environment override the configuration file.
+fn pooler(globals: &Globals, config: &DatabaseConfig) -> Pooler {
+    globals.pooler.unwrap_or(config.pooler).into()
+}
+
+/// Connects with the given pool size, creating the installation if needed.
+pub(crate) async fn connect_with(
+    globals: &Globals,
+    role: Role,
+    config: &DatabaseConfig,
+    sessions_max: impl Into<Sessions>,
+) -> Result<Connected, CliError> {
+    open(globals, role, config, sessions_max.into(), IfMissing::Create).await
+}
+
+/// Connects for the sake of the migrations alone.
+pub(crate) async fn connect_to_migrate(globals: &Globals, role: Role) -> Result<Connected, CliError> {
+    open_command(globals, role, IfMissing::Create).await
+}
+
+/// Connects without creating or changing any table.
+pub(crate) async fn connect_unmigrated(globals: &Globals, role: Role) -> Result<Connected, CliError> {
+    open_pool(globals, role, &DatabaseConfig::default(), SESSIONS_MAX.into()).await
+}
+
+async fn open(
+    globals: &Globals,
+    role: Role,
+    config: &DatabaseConfig,
+    sessions: Sessions,
+    if_missing: IfMissing,
+) -> Result<Connected, CliError> {
+    super::require_local(globals)?;
+    let data = data_dir(globals);
+    let data = std::path::absolute(&data).unwrap_or(data);
+    let is_embedded = globals.database_url.is_none();
+    let is_new_cluster = is_embedded && surehook_store::postgres::is_absent(&data, role);
+    // A warning waits until the cluster is open, because a service may be creating it.
+    let warns = if_missing == IfMissing::Warn;
+    if is_new_cluster && !warns {
+        if_missing.report(&data.display())?;
+    }
+    let is_server = if_missing == IfMissing::CreateForDataDirectory;
+    let is_service = is_embedded && (is_server || if_missing == IfMissing::Create);
+    let service_lock = is_service.then(|| surehook_store::postgres::lock_for_service(&data, role)).flatten();
+    let connected = open_pool(globals, role, config, sessions).await?;
+    let database = &connected.database;
+    let migrate = async {
+        let is_new = migrations::is_uninstalled(database, role).await?;
+        if is_new && if_missing == IfMissing::Fail && (!is_embedded || globals.schema.is_some()) {
+            if_missing.report(database.settings())?;
+        }
+        // An empty database stays empty, so that a backup can be restored into it.
+        if is_server && is_new {
+            installation::require_unused_directory(database, &data).await?;
+        }
+        let started = Instant::now();
+        let migrated = migrations::apply_and_report_waits(database, role, log_or_print).await?;
+        let mut upgrade_warnings = Vec::new();
+        if migrated.applied > 0 && !is_new {
+            upgrade_warnings = migrations::rolling_upgrade_warnings(database, role, started.elapsed()).await;
+        }
+        if is_server {
+            installation::require_own_database(database, &data).await?;
+        }
+        if is_new && !is_embedded {
+            if_missing.report(database.settings())?;
+        }
+        // An earlier command with the same mistyped --data has left an empty cluster.
+        let is_unused =
+            is_embedded && !is_new_cluster && role == Role::Surehook && migrations::is_unused(database).await?;
+        if (is_unused || (is_new_cluster && warns)) && !(warns && surehook_store::postgres::has_service(&data)) {
+            if_missing.report(&data.display())?;
+        }
+        if is_new && database.settings().master_keys().is_some() {
+            encryption::activate(database).await?;
+        }
+        Ok::<_, CliError>((migrated, upgrade_warnings))
+    };
+    match migrate.await {
+        Ok((migrated, upgrade_warnings)) => {
+            Ok(Connected { migrated, upgrade_warnings, _service_lock: service_lock, ..connected })
+        }
+        Err(error) => {
+            connected.close().await;
+            Err(error)
+        }
+    }
+}
+
+/// Only services have a log.
+fn log_or_print(warning: &str) {
+    if tracing::dispatcher::has_been_set() {
+        tracing::warn!("{warning}");
+    } else {
+        warn(warning);
+    }
+}
+
+/// Creates the pool, and starts the embedded server unless there is a `--database-url`.
+async fn open_pool(
+    globals: &Globals,
+    role: Role,
+    config: &DatabaseConfig,
+    sessions: Sessions,
+) -> Result<Connected, CliError> {
+    let key_file = globals.master_key_file.as_deref().filter(|_| role == Role::Surehook);
+    let keys = key_file.map(read_master_keys).transpose()?;
+    let (mut settings, url, pooler, embedded) = match &globals.database_url {
+        Some(url) => (ConnectionSettings::with_environment(url)?, url.clone(), pooler(globals, config), None),
+        None => {
+            let embedded = surehook_store::postgres::open(&data_dir(globals), role).await.map_err(|error| {
+                CliError::new(
+                    format!("Cannot use the embedded PostgreSQL server: {}.", error_chain(&error)),
+                    "Fix that, or use an external server with --database-url.",
+                )
+            })?;
+            // PG* variables are meant for other servers, and `parse` ignores them.
+            (ConnectionSettings::parse(embedded.url())?, embedded.url().to_owned(), Pooler::None, Some(embedded))
+        }
+    };
+    if let Some(schema) = &globals.schema {
+        settings = settings.in_schema(schema.clone());
+    }
+    if let Some(keys) = keys {
+        settings = settings.with_master_keys(keys);
+    }
+    let database = Database::connect_with(pooler, settings, "surehook", sessions)?;
+    if embedded.is_some() {
+        surehook_outbox::internal::skip_pooler_check(&database);
+    }
+    Ok(Connected {
+        database,
+        url,
+        migrated: AppliedMigrations::default(),
+        upgrade_warnings: Vec::new(),
+        embedded,
+        _service_lock: None,
+    })
+}
+
+pub(crate) fn read_master_keys(path: &Path) -> Result<MasterKeys, CliError> {
+    MasterKeys::read(path).map_err(|error| {
+        let name = path.to_string_lossy();
+        // A key in place of the path must not reach the log.
+        let name = if is_inline_secret(&name) { "(the setting must be a path, not the key)" } else { &*name };
+        CliError::new(
+            format!("Cannot read the master key file {name}: {error}."),
+            format!(
+                "Check master_key_file, SUREHOOK_MASTER_KEY_FILE or --master-key-file. See {}.",
+                manual::page("docs/guides/encryption.md")
+            ),
+        )
+    })
+}
+
+/// A failure is only logged, because the next command adopts the server.
+async fn stop(embedded: &Embedded) {
+    if let Err(error) = embedded.stop().await {
+        tracing::warn!(error = &error as &dyn std::error::Error, "cannot stop PostgreSQL");
+    }
+}
+
+/// The data directory.
+pub(crate) fn data_dir(globals: &Globals) -> PathBuf {
+    globals.data.clone().unwrap_or_else(surehook_core::config::default_data_dir)
+}
+
+impl Connected {
+    /// A separate pool for the same database.
+    pub(crate) fn another(&self, sessions_max: usize) -> Result<Database, CliError> {
+        Ok(Database::connect_with(self.database.pooler(), self.database.settings().clone(), "surehook", sessions_max)?)
+    }
+
+    async fn close_on_error(self, result: Result<(), AppError>) -> Result<Self, CliError> {
+        let Err(error) = result else { return Ok(self) };
+        self.close().await;
+        Err(error.into())
+    }
+
+    /// Closes the pool, and stops the embedded server unless another process uses it.
+    pub async fn close(self) {
+        self.database.close().await;
+        if let Some(embedded) = &self.embedded {
+            stop(embedded).await;
+        }
+    }
+}
+
+/// Runs use cases against the database that the options name.
+pub(crate) async fn with_app<T>(
+    globals: &Globals,
+    work: impl AsyncFnOnce(&App) -> Result<T, CliError>,
+) -> Result<T, CliError> {
+    run_and_close(connect(globals).await?, async |database| {
+        work(&App::new(database.clone()).with_data_directory(data_dir(globals))).await
+    })
+    .await
+}
+
+/// Runs use cases against the receiver's database.
+pub(crate) async fn with_receiver_app<T>(
+    globals: &Globals,
+    work: impl AsyncFnOnce(&App) -> Result<T, CliError>,
+) -> Result<T, CliError> {
+    let connected = open_command(globals, Role::Receive, IfMissing::Warn).await?;
+    run_and_close(connected, async |database| work(&App::new(database.clone())).await).await
+}
+
+async fn run_and_close<T>(
+    connected: Connected,
+    work: impl AsyncFnOnce(&Database) -> Result<T, CliError>,
+) -> Result<T, CliError> {
+    let result = work(&connected.database).await;
+    connected.close().await;
+    result
+}

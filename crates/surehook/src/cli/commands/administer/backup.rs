@@ -1,0 +1,122 @@
+//! `surehook backup` and `surehook restore`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use surehook_app::App;
+use surehook_app::installation;
+use surehook_app::installation::backup::{self, BackupRequest, Restore};
+use surehook_app::wording::count;
+use surehook_git::owner::Owner;
+use surehook_store::postgres::{Role, data_directory};
+
+use crate::cli::client::connect::{connect_existing, connect_unmigrated, data_dir};
+use crate::cli::globals::Globals;
+use crate::cli::output::{CliError, Out};
+
+/// Options of `backup`.
+#[derive(Clone, Debug, Args)]
+pub struct BackupArgs {
+    /// Backup directory
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    /// Accept a backup that lacks some hosted repositories, such as those of other servers
+    #[arg(long)]
+    partial: bool,
+}
+
+/// Options of `restore`.
+#[derive(Clone, Debug, Args)]
+pub struct RestoreArgs {
+    /// Backup directory
+    #[arg(value_name = "DIR", required_unless_present_any = ["resume", "paused"])]
+    directory: Option<PathBuf>,
+    /// Accept a backup that lacks some hosted repositories, such as those of other servers
+    #[arg(long, requires = "directory")]
+    partial: bool,
+    /// Contact no receiver, pager or forge, and leave watched repositories alone, until --resume. Without
+    /// DIR, pauses the copy of a database at --database-url
+    #[arg(long)]
+    paused: bool,
+    /// End the pause of an installation that was restored with --paused
+    #[arg(long, conflicts_with_all = ["directory", "partial", "paused"])]
+    resume: bool,
+}
+
+pub(crate) async fn backup(globals: &Globals, args: BackupArgs, out: Out) -> Result<(), CliError> {
+    let request = request(globals, &args)?;
+    let connected = connect_existing(globals).await?;
+    let app = App::new(connected.database.clone()).with_data_directory(data_dir(globals));
+    let created = backup::create(&app, request).await;
+    connected.close().await;
+    out.with_warnings(&created?, |manifest| {
+        let repositories = count(manifest.repositories, "repository", "repositories");
+        let key = manifest
+            .master_key_id
+            .as_ref()
+            .map(|id| format!("\nIts secrets need master key {id}, which it does not contain."))
+            .unwrap_or_default();
+        format!(
+            "Backed up the database and {repositories} ({} bytes) to {}.{key}",
+            manifest.bytes,
+            args.directory.display()
+        )
+    })
+}
+
+pub(crate) async fn restore(globals: &Globals, args: RestoreArgs, out: Out) -> Result<(), CliError> {
+    let Some(directory) = args.directory else {
+        return if args.resume { resume(globals, out).await } else { pause(globals, out).await };
+    };
+    let request = request(globals, &BackupArgs { directory, partial: args.partial })?;
+    let restore = Restore::prepare(request, &data_dir(globals), globals.schema.as_ref())?;
+    let connected = connect_unmigrated(globals, Role::Surehook).await?;
+    let restored = restore.run(&connected.database, args.paused).await;
+    connected.close().await;
+    let account = data_directory::account_of(&data_dir(globals)).unwrap_or_else(Owner::of_process).name();
+    out.with_warnings(&restored?, |manifest| {
+        let repositories = count(manifest.repositories, "repository", "repositories");
+        let pause = if args.paused { "\nIt is paused, and sends nothing until you run: surehook restore --resume" } else { "" };
+        format!(
+            "Restored the database and {repositories} from the backup of {:.0}.\nThe data belongs to {account}. As that account, start the server with: surehook serve{pause}",
+            manifest.database_time
+        )
+    })
+}
+
+async fn pause(globals: &Globals, out: Out) -> Result<(), CliError> {
+    if globals.database_url.is_none() {
+        return Err(CliError::new(
+            "There is neither a backup to restore nor a copy to pause.",
+            "Name the backup's directory, or the copy of the database with --database-url.",
+        ));
+    }
+    let connected = connect_existing(globals).await?;
+    let database = connected.database.settings().to_string();
+    let paused = installation::pause(&App::new(connected.database.clone())).await;
+    connected.close().await;
+    out.one(&paused?, || format!("Paused {database}. It sends nothing until you run: surehook restore --resume"))
+}
+
+async fn resume(globals: &Globals, out: Out) -> Result<(), CliError> {
+    let connected = connect_existing(globals).await?;
+    let resumed = installation::resume(&App::new(connected.database.clone())).await;
+    connected.close().await;
+    let resumed = resumed?;
+    out.one(&resumed, || {
+        let text = if resumed.was_paused {
+            "Resumed the installation. Its running servers and workers start to send within seconds."
+        } else {
+            "The installation is not paused. Any server or worker that stopped sending when its database was replaced resumes."
+        };
+        text.to_owned()
+    })
+}
+
+/// Rejects a pooler before anything is connected or created.
+fn request(globals: &Globals, args: &BackupArgs) -> Result<BackupRequest, CliError> {
+    if let (Some(_), Some(pooler)) = (&globals.database_url, globals.pooler) {
+        backup::require_direct_connection(pooler.into())?;
+    }
+    Ok(BackupRequest { directory: args.directory.clone(), partial: args.partial })
+}

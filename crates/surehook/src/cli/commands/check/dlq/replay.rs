@@ -1,0 +1,119 @@
+//! `surehook dlq replay`: replays one dead letter directly, or many through a job.
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+
+use clap::Args;
+use serde::Serialize;
+use surehook_app::deliveries::replay::{BulkReplay, ReplayOptions, ReplayPreview};
+use surehook_app::jobs::{DEFAULT_RATE, JobView};
+use uuid::Uuid;
+
+use super::ChosenArgs;
+use crate::cli::client::Client;
+use crate::cli::commands::history::job::{detached_text, follow};
+use crate::cli::output::{CliError, Out, count, table, trimmed};
+
+/// Options of `dlq replay`.
+#[derive(Debug, Args)]
+pub struct ReplayArgs {
+    /// The dead letters to replay.
+    #[command(flatten)]
+    chosen: ChosenArgs,
+    /// Replay even if it is outdated by a newer event of its ref or pull request, or an earlier replay was delivered
+    #[arg(long, alias = "anyway")]
+    force: bool,
+    /// Use a new delivery id, so that a receiver that drops duplicates builds again
+    #[arg(long)]
+    new_id: bool,
+    /// Count what would be replayed and skipped, without changing anything
+    #[arg(long, conflicts_with = "delivery_id")]
+    dry_run: bool,
+    /// Maximum dead letters per second
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_RATE, value_parser = clap::value_parser!(i32).range(1..=100_000), conflicts_with = "delivery_id")]
+    rate: i32,
+    /// Return immediately and leave the job to the workers
+    #[arg(long, conflicts_with_all = ["delivery_id", "dry_run"])]
+    detach: bool,
+}
+
+/// The JSON output for a finished job.
+#[derive(Serialize)]
+struct Finished<'a> {
+    #[serde(flatten)]
+    job: &'a JobView,
+    replayed: i64,
+}
+
+pub(super) async fn run(client: Client<'_>, args: ReplayArgs, out: Out) -> Result<ExitCode, CliError> {
+    let options = ReplayOptions { force: args.force, new_id: args.new_id };
+    if let Some(id) = args.chosen.delivery_id {
+        let queued = client.replay(id, options).await?;
+        out.one(&queued, || queued_text(id, queued.delivery_id, queued.ahead))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let request = BulkReplay { filter: args.chosen.into_query(), options, rate: Some(args.rate) };
+    if args.dry_run {
+        let preview = client.preview_replay(request).await?;
+        out.one(&preview, || preview_text(&preview))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let started = client.start_replay(request).await?;
+    if args.detach {
+        out.one(&started, || detached_text(&started))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let job = follow(client, &started.job, out).await?;
+    out.one(&Finished { job: &job, replayed: job.items_done }, || finished_text(&job))?;
+    Ok(if job.items_skipped() == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Confirms a replay or redelivery.
+pub(crate) fn queued_text(original: Uuid, queued: Uuid, ahead: i64) -> String {
+    let position = match ahead {
+        0 => String::new(),
+        _ => format!(", behind {}", count(ahead, "pending delivery", "pending deliveries")),
+    };
+    let id = if queued == original {
+        "It has the same id, so a receiver that already processed it may ignore it or respond with 409 (see --new-id)."
+            .into()
+    } else {
+        format!("Its new id is {queued}.")
+    };
+    format!("Queued delivery {original} again{position}.\n{id}\nFollow it with: surehook delivery explain {queued}")
+}
+
+fn finished_text(job: &JobView) -> String {
+    let mut lines = vec![format!("Queued {} for delivery.", count(job.items_done, "dead letter", "dead letters"))];
+    lines.extend(skipped_lines("Skipped", &job.skipped));
+    if job.items_skipped() > 0 {
+        lines.push("List the remaining dead letters with: surehook dlq list --state dead-letter".into());
+    }
+    lines.join("\n")
+}
+
+fn preview_text(preview: &ReplayPreview) -> String {
+    if preview.letters == 0 {
+        return "No dead letters found.".into();
+    }
+    let mut table = table(&["ENDPOINT", "REASON", "DEAD LETTERS"]);
+    for group in &preview.counts {
+        table.add_row([group.endpoint_name.clone(), group.reason.to_string(), group.letters.to_string()]);
+    }
+    let matching = count(preview.letters, "dead letter", "dead letters");
+    let mut lines = vec![format!("Would replay {} of {matching}.", preview.replayable)];
+    lines.extend(skipped_lines("Would skip", &preview.skipped));
+    format!("{}\n\n{}\nNothing was changed.", trimmed(&table), lines.join("\n"))
+}
+
+fn skipped_lines(verb: &str, skipped: &BTreeMap<String, i64>) -> impl Iterator<Item = String> {
+    skipped.iter().map(move |(reason, letters)| {
+        let reason = match reason.as_str() {
+            "outdated" => {
+                "outdated by a newer event of the same ref or pull request (--force replays these too)".into()
+            }
+            other => other.replace('_', " "),
+        };
+        format!("{verb} {letters}: {reason}.")
+    })
+}

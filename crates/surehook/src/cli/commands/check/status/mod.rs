@@ -1,0 +1,209 @@
+//! `surehook status`: shows where a commit's webhooks and builds are, and waits for them.
+
+mod locate;
+
+use std::collections::HashMap;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use surehook_app::pushes::progress::{CommitProgress, CommitQuery, EndpointProgress, ProgressResult, PushProgress};
+use surehook_app::{App, AppError, ErrorKind};
+use surehook_core::model::state::StateWord as _;
+
+use self::locate::Origin;
+use crate::cli::arguments::revisions::resolve_revision;
+use crate::cli::arguments::values::parse_ms;
+use crate::cli::client::connect::connect_existing;
+use crate::cli::client::{Client, with_client};
+use crate::cli::globals::Globals;
+use crate::cli::output::explain::{LINE_CHARS_MAX, ref_cell, source_text};
+use crate::cli::output::{CliError, Out, cell, table, trimmed, warn, when};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long `--wait` waits for a push that is still running, or that a followed repository has yet to fetch.
+const PUSH_WAIT_MAX: Duration = Duration::from_secs(120);
+
+/// The options of `surehook status`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  \
+    surehook status\n  \
+    git push && surehook status --wait\n  \
+    surehook status 3f2a91c --repo team/app --server https://git.example.com\n\n\
+    The server, the repository and the token default to those that `git push` uses in the current directory.\n\
+    Exits with 1 if the commit has not been pushed. With --wait, exits with 0 only if every webhook was delivered \
+    and every build that has reported, or is required to (--expect-status), has passed.")]
+pub struct StatusArgs {
+    /// A commit id, or any revision of the current clone
+    #[arg(value_name = "COMMIT", default_value = "HEAD")]
+    revision: String,
+    /// The repository [default: that of the clone's remote]
+    #[arg(long, value_name = "REPO")]
+    repo: Option<String>,
+    /// Only the push to this branch, tag or full ref [default: every ref that has the commit]
+    #[arg(long = "ref", value_name = "NAME")]
+    ref_name: Option<String>,
+    /// Show progress until everything has succeeded or something has failed
+    #[arg(long)]
+    wait: bool,
+    /// Stop waiting after this long, and exit with 1
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_ms, requires = "wait")]
+    timeout: i32,
+    #[arg(skip)]
+    origin: Option<Origin>,
+}
+
+impl StatusArgs {
+    /// Completes the options from the current clone. Runs before the configuration is loaded, which a server makes needless.
+    pub(crate) async fn locate(&mut self, globals: &mut Globals) -> Result<(), CliError> {
+        let revision = &self.revision;
+        self.revision = resolve_revision(revision).await.ok_or_else(|| {
+            CliError::new(
+                format!("{revision} is not a commit in the current directory."),
+                "Run the command in a clone, or give at least 7 digits of a commit id.",
+            )
+        })?;
+        self.origin = locate::apply(globals).await?;
+        Ok(())
+    }
+}
+
+pub(crate) async fn run(globals: &Globals, args: StatusArgs, out: Out) -> Result<ExitCode, CliError> {
+    if globals.server.is_some() {
+        return with_client(globals, async |client| report(client, &args, out).await).await;
+    }
+    let connected = connect_existing(globals).await.map_err(|error| {
+        let advice = "If the clone's remote is not an HTTP URL of your surehook server, pass --server URL.";
+        CliError::new(error.problem, format!("{advice} {}", error.advice))
+    })?;
+    let result = report(Client::Local(&App::new(connected.database.clone())), &args, out).await;
+    connected.close().await;
+    result
+}
+
+async fn report(client: Client<'_>, args: &StatusArgs, out: Out) -> Result<ExitCode, CliError> {
+    let commit = args.revision.as_str();
+    let origin = args.origin.as_ref().filter(|_| args.repo.is_none());
+    let repository = args.repo.clone().or(origin.map(|origin| origin.name.clone()));
+    let mut query = CommitQuery { repository, ref_name: args.ref_name.clone() };
+    let mut progress = match client.commit_progress(commit, query.clone()).await {
+        Err(error) if error.kind == ErrorKind::NotFound && origin.is_some_and(|origin| !origin.is_certain) => {
+            query.repository = None;
+            client.commit_progress(commit, query.clone()).await?
+        }
+        progress => progress?,
+    };
+    if args.wait {
+        progress = wait(client, progress, &query, Duration::from_millis(args.timeout.unsigned_abs().into())).await?;
+    }
+    if out.is_json() || !progress.pushes.is_empty() {
+        let text = || progress.pushes.iter().map(|push| push_text(&progress, push)).collect::<Vec<_>>().join("\n\n");
+        out.verbatim(&progress, text)?;
+    }
+    if progress.statuses_may_be_outdated {
+        warn("The commit's statuses could not be read from the forge, so those shown may be outdated.");
+    }
+    let (problem, advice) = match progress.result {
+        ProgressResult::NotPushed if progress.predates_connection => (
+            "predates the repository's connection to surehook, so no push of it is recorded",
+            "To find the existing heads on a forge that have no build, run: surehook endpoint test ENDPOINT",
+        ),
+        ProgressResult::NotPushed => return Err(not_pushed(commit, &query)),
+        ProgressResult::NotSent if args.wait && has_unconfirmed_build(&progress) => ("has no build", ""),
+        ProgressResult::NotSent if args.wait => ("was sent to no endpoint", "No build will start."),
+        ProgressResult::Pending if args.wait => ("has no result yet", "Wait again, or raise --timeout."),
+        ProgressResult::Failure if args.wait => ("did not succeed at every endpoint", ""),
+        _ => return Ok(ExitCode::SUCCESS),
+    };
+    Err(CliError::new(format!("Commit {commit:.7} {problem}."), advice))
+}
+
+/// Prints each change to standard error. Outlasts a restart of the server.
+async fn wait(
+    client: Client<'_>,
+    mut progress: CommitProgress,
+    query: &CommitQuery,
+    timeout: Duration,
+) -> Result<CommitProgress, AppError> {
+    let started = Instant::now();
+    let mut shown = HashMap::new();
+    let mut is_unavailable = false;
+    if progress.predates_connection {
+        eprintln!("Commit {:.7} predates the connection to surehook. Waiting for a new push of it.", progress.commit);
+    } else if progress.result == ProgressResult::NotPushed {
+        eprintln!("Waiting for commit {:.7} to be pushed and captured.", progress.commit);
+    }
+    loop {
+        let limit = match progress.result {
+            ProgressResult::NotPushed => timeout.min(PUSH_WAIT_MAX),
+            ProgressResult::Pending => timeout,
+            ProgressResult::NotSent | ProgressResult::Success | ProgressResult::Failure => return Ok(progress),
+        };
+        for (push, line) in progress.pushes.iter().flat_map(|push| push.endpoints.iter().map(move |line| (push, line)))
+        {
+            let state = (line.state, line.status_code);
+            if shown.insert((push.event_id, line.endpoint_id), state) != Some(state) {
+                eprintln!("{}: {}", ref_cell(&push.push), cells(line).join("  ").trim_end());
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let Some(left) = limit.checked_sub(started.elapsed()) else { return Ok(progress) };
+        let polled = tokio::time::timeout(left, client.commit_progress(&progress.commit, query.clone())).await;
+        match polled {
+            Ok(Ok(current)) => {
+                progress = current;
+                is_unavailable = false;
+            }
+            Ok(Err(error)) if error.kind != ErrorKind::Unavailable => return Err(error),
+            Ok(Err(error)) if !std::mem::replace(&mut is_unavailable, true) => warn(&format!("{error} Still waiting.")),
+            _ => {}
+        }
+    }
+}
+
+fn push_text(progress: &CommitProgress, push: &PushProgress) -> String {
+    let mut text = source_text(&push.repository, &push.push);
+    if let Some(subject) = &push.push.subject {
+        text += &format!(" \"{}\"", cell(subject, 72));
+    }
+    text += &format!(", pushed {}", when(push.pushed_at, progress.as_of));
+    if let Some(outcome) = &push.outcome {
+        text += &format!(": {outcome}");
+    }
+    if push.push.commit.as_ref().is_some_and(|head| !head.starts_with(&progress.commit)) {
+        text += &format!("\nCommit {:.7} was part of this push. Builds are for its last commit.", progress.commit);
+    }
+    if push.endpoints.is_empty() {
+        return text + "\nNo endpoint subscribes to this repository.";
+    }
+    let mut table = table(&["ENDPOINT", "STATE", "DETAIL"]);
+    for line in &push.endpoints {
+        table.add_row(cells(line));
+    }
+    text += &format!("\n{}", trimmed(&table));
+    for line in &push.endpoints {
+        for note in &line.notes {
+            text += &format!("\n{}: {}", line.endpoint, cell(note, LINE_CHARS_MAX));
+        }
+    }
+    text
+}
+
+fn cells(line: &EndpointProgress) -> [String; 3] {
+    let detail = format!("{}  {}", line.detail, line.target_url.as_deref().unwrap_or_default());
+    [cell(&line.endpoint, 100), line.word().to_owned(), cell(&detail, LINE_CHARS_MAX)]
+}
+
+fn has_unconfirmed_build(progress: &CommitProgress) -> bool {
+    progress.pushes.iter().flat_map(|push| &push.endpoints).any(|line| line.is_unconfirmed)
+}
+
+fn not_pushed(commit: &str, query: &CommitQuery) -> CliError {
+    let target = [&query.repository, &query.ref_name].into_iter().flatten().map(String::as_str).collect::<Vec<_>>();
+    let target = if target.is_empty() { String::new() } else { format!(" to {}", target.join(", ")) };
+    CliError::new(
+        format!("No push of commit {commit:.7}{target} is recorded."),
+        "A push to a forge appears after the next poll; --wait waits for it. A pushed commit is also not found if it \
+         predates the repository's connection to surehook, if its push has expired, or if that had over 100 later commits.",
+    )
+}

@@ -1,0 +1,64 @@
+//! `surehook audit`: lists administrative actions.
+
+use clap::Subcommand;
+use jiff::Timestamp;
+use surehook_app::access::audit::{AuditEntry, AuditQuery};
+
+use crate::cli::arguments::values::{Since, parse_since};
+use crate::cli::client::with_client;
+use crate::cli::globals::Globals;
+use crate::cli::output::{CliError, Out, Row, cell, page_request, when};
+
+/// The audit log.
+#[derive(Debug, Subcommand)]
+pub enum AuditCommand {
+    /// List the changes made from the command line, the API and the dashboard, newest first
+    #[command(after_help = "Examples:\n  \
+        surehook audit list --since 7d\n  \
+        surehook audit list --action endpoint --target ci --json")]
+    List {
+        /// Only this action, such as endpoint.pause, or all actions of a noun, such as endpoint
+        #[arg(long)]
+        action: Option<String>,
+        /// Only actions on the record with this name or id
+        #[arg(long, value_name = "NAME")]
+        target: Option<String>,
+        /// Only since this time: a date, a timestamp, or an age such as 2h or 3d
+        #[arg(long, value_name = "TIME", value_parser = parse_since)]
+        since: Option<Since>,
+        /// Only before this time
+        #[arg(long, value_name = "TIME", value_parser = parse_since)]
+        until: Option<Since>,
+        /// Maximum number of rows
+        #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(i64).range(1..=10_000))]
+        limit: i64,
+        /// Continue a previous list from this cursor
+        #[arg(long)]
+        cursor: Option<String>,
+    },
+}
+
+pub(crate) async fn run(globals: &Globals, command: AuditCommand, out: Out) -> Result<(), CliError> {
+    let AuditCommand::List { action, target, since, until, limit, cursor } = command;
+    let query = AuditQuery { action, target, since: since.map(Into::into), until: until.map(Into::into) };
+    with_client(globals, async |client| {
+        let page = client.list_audit(query, page_request(limit, cursor)).await?;
+        let now = client.now().await?;
+        out.page(&page, "No actions found.", |entry| list_row(entry, now))
+    })
+    .await
+}
+
+fn list_row(entry: &AuditEntry, now: Timestamp) -> Row {
+    let details = entry.details.as_object().into_iter().flatten();
+    let details: Vec<String> = details.map(|(name, value)| format!("{name}={value}")).collect();
+    vec![
+        ("TIME", when(entry.occurred_at, now)),
+        ("ACTOR", cell(&entry.actor, 42)),
+        ("VIA", entry.channel.clone()),
+        ("ACTION", entry.action.clone()),
+        ("TARGET", cell(&entry.target, 40)),
+        ("OUTCOME", entry.outcome.clone()),
+        ("DETAILS", cell(&details.join(" "), 80)),
+    ]
+}

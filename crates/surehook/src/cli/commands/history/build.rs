@@ -1,0 +1,182 @@
+//! `surehook build`: lists the builds that endpoints expect, dismisses missing ones, and forgets what those taught.
+
+use clap::Subcommand;
+use clap::builder::PossibleValuesParser;
+use jiff::Timestamp;
+use surehook_app::builds::{DismissBuilds, ForgetExcuses};
+use surehook_app::lookup::ids::DIGITS_MIN;
+use surehook_app::pushes::build_list::{BuildFilter, BuildQuery, ExpectedBuildView};
+use surehook_app::wording::count;
+use uuid::Uuid;
+
+use crate::cli::arguments::values::{Since, parse_id, parse_since};
+use crate::cli::client::{Client, all_pages, with_client};
+use crate::cli::globals::Globals;
+use crate::cli::output::{CliError, Out, Row, cell, page_request, when, when_or};
+
+const NONE_FOUND: &str = "No builds found. Only endpoints with --expect-status have any.";
+
+/// Expected builds.
+#[derive(Debug, Subcommand)]
+pub enum BuildCommand {
+    /// List the pushes and pull requests of the endpoints with --expect-status, newest first
+    #[command(
+        after_help = "Examples:\n  surehook build list --state failed\n  surehook build list --state missing\n\n\
+        To see why a build is missing and how to start it, run: surehook delivery explain DELIVERY"
+    )]
+    List {
+        /// Only builds with this result or mark. Missed ones are or were missing, and are either late or never built. Seen ones got a status, finished ones have any result, and dismissed ones are no longer expected
+        #[arg(long, value_parser = PossibleValuesParser::new(BuildFilter::WORDS))]
+        state: Option<String>,
+        /// Only builds of this endpoint
+        #[arg(long, value_name = "NAME")]
+        endpoint: Option<String>,
+        /// Only builds of this repository
+        #[arg(long, value_name = "REPO")]
+        repo: Option<String>,
+        /// Only since this time: a date, a timestamp, or an age such as 2h or 3d
+        #[arg(long, value_name = "TIME", value_parser = parse_since)]
+        since: Option<Since>,
+        /// Only before this time
+        #[arg(long, value_name = "TIME", value_parser = parse_since)]
+        until: Option<Since>,
+        /// Maximum number of rows
+        #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(i64).range(1..=10_000))]
+        limit: i64,
+        /// Continue a previous list from this cursor
+        #[arg(long)]
+        cursor: Option<String>,
+    },
+    /// Stop waiting for missing builds, which resolves their alerts
+    #[command(after_help = "Examples:\n  \
+        surehook build dismiss --endpoint ci\n  \
+        surehook build dismiss 5b3a1f6e\n  \
+        surehook build dismiss 5b3a1f6e --remember\n  \
+        surehook build dismiss --endpoint ci --stopped --repo acme/app")]
+    Dismiss {
+        /// One missing build, by its delivery, event or commit as `build list` shows them
+        #[arg(value_name = "ID", conflicts_with = "event")]
+        build: Option<String>,
+        /// The endpoint whose builds are missing
+        #[arg(long, value_name = "NAME", required_unless_present = "build")]
+        endpoint: Option<String>,
+        /// Only the build of this push
+        #[arg(long, value_name = "ID", value_parser = parse_id)]
+        event: Option<Uuid>,
+        /// Also expect no builds of updates with the same kind of ref, committer and files. If the alert names a context that may be your CI, accept that instead. Needs one build, and an endpoint with --expect-builds usual
+        #[arg(long)]
+        remember: bool,
+        /// With --remember, accept no context as a CI, because it is that of a bot
+        #[arg(long, requires = "remember")]
+        similar: bool,
+        /// Accept the workflows that have stopped, instead of dismissing builds
+        #[arg(long, conflicts_with_all = ["build", "event", "remember"])]
+        stopped: bool,
+        /// Only the stopped workflows of this repository
+        #[arg(long, value_name = "REPO", requires = "stopped", conflicts_with_all = ["build", "event", "remember"])]
+        repo: Option<String>,
+    },
+    /// Expect builds again of the updates that `endpoint show` lists as not built
+    #[command(after_help = "Example:\n  surehook build forget --endpoint ci --repo acme/app")]
+    Forget {
+        /// The endpoint that lists them
+        #[arg(long, value_name = "NAME")]
+        endpoint: String,
+        /// Only those of this repository
+        #[arg(long, value_name = "REPO")]
+        repo: Option<String>,
+    },
+}
+
+pub(crate) async fn run(globals: &Globals, command: BuildCommand, out: Out) -> Result<(), CliError> {
+    with_client(globals, async |client| match command {
+        BuildCommand::List { state, endpoint, repo, since, until, limit, cursor } => {
+            let since = since.map(Into::into);
+            let until = until.map(Into::into);
+            let query = BuildQuery {
+                since,
+                until,
+                state: state.and_then(|state| state.parse().ok()),
+                endpoint,
+                repository: repo,
+                ..BuildQuery::default()
+            };
+            let mut page = client.list_builds(query.clone(), page_request(limit, cursor)).await?;
+            // The search for a rare result can take several requests.
+            while page.items.is_empty() && page.next_cursor.is_some() {
+                page = client.list_builds(query.clone(), page_request(limit, page.next_cursor)).await?;
+            }
+            let now = client.now().await?;
+            out.page(&page, NONE_FOUND, |build| list_row(build, now))
+        }
+        BuildCommand::Dismiss { build, endpoint, event, remember, similar, stopped, repo } => {
+            let (endpoint, event_id) = match build {
+                Some(id) => {
+                    let build = only_missing_build(client, &id, endpoint).await?;
+                    (build.endpoint_name, Some(build.event_id))
+                }
+                None => (endpoint.unwrap_or_default(), event),
+            };
+            let request = DismissBuilds { endpoint, event_id, remember, similar, stopped, repository: repo };
+            let result = client.dismiss_builds(request).await?;
+            out.one(&result, || match result.remaining {
+                0 => result.summary(),
+                remaining => format!("{} Still missing: {remaining}.", result.summary()),
+            })
+        }
+        BuildCommand::Forget { endpoint, repo } => {
+            let result = client.forget_excuses(ForgetExcuses { endpoint, repository: repo }).await?;
+            out.one(&result, || result.summary())
+        }
+    })
+    .await
+}
+
+/// Selects the missing build whose delivery, event or commit begins with `id`. Fails unless there is exactly one.
+async fn only_missing_build(
+    client: Client<'_>,
+    id: &str,
+    endpoint: Option<String>,
+) -> Result<ExpectedBuildView, CliError> {
+    let advice = "List them with: surehook build list --state missing";
+    if id.len() < DIGITS_MIN {
+        return Err(CliError::new(format!("Give at least {DIGITS_MIN} digits of a missing build's id."), advice));
+    }
+    let query = BuildQuery { state: Some(BuildFilter::Missing), endpoint, ..BuildQuery::default() };
+    let mut builds = all_pages(async |page| client.list_builds(query.clone(), page).await).await?;
+    let prefix = id.to_ascii_lowercase();
+    builds.retain(|build| {
+        let ids = [build.delivery_id.to_string(), build.event_id.to_string(), build.commit.clone()];
+        ids.iter().any(|known| known.starts_with(&prefix))
+    });
+    match builds.as_slice() {
+        [build] => Ok(build.clone()),
+        [] => Err(CliError::new(format!("No missing build has the delivery, event or commit {id}."), advice)),
+        several => Err(CliError::new(
+            format!("{id} matches {} missing builds, so none was dismissed.", several.len()),
+            format!("Give the id of one delivery. {advice}"),
+        )),
+    }
+}
+
+fn list_row(build: &ExpectedBuildView, now: Timestamp) -> Row {
+    let delivered = match (build.is_sent, build.rescued_at) {
+        (false, _) => "not sent".to_owned(),
+        (true, None) => when(build.delivered_at, now),
+        (true, Some(_)) => format!("{} (rescue)", when(build.delivered_at, now)),
+    };
+    let queue =
+        build.is_queued.then(|| format!("behind {}", count(build.builds_ahead, "earlier build", "earlier builds")));
+    vec![
+        ("DELIVERY", format!("{:.8}", build.delivery_id.to_string())),
+        ("EVENT", format!("{:.8}", build.event_id.to_string())),
+        ("ENDPOINT", build.endpoint_name.clone()),
+        ("REPOSITORY", cell(&build.repository, 40)),
+        ("REF", cell(&build.subject(), 40)),
+        ("COMMIT", format!("{:.8}", build.commit)),
+        ("RESULT", build.outcome.as_ref().map_or_else(|| build.result().to_string(), ToString::to_string)),
+        ("DELIVERED", delivered),
+        ("STARTED", when_or(build.started_at, now, "-")),
+        ("REASON", build.explanation().or(queue).unwrap_or_else(|| "-".into())),
+    ]
+}

@@ -1,0 +1,74 @@
+//! The options of `surehook endpoint add`.
+
+use clap::Args;
+use surehook_app::endpoints::{CreateEndpoint, EndpointPatch};
+use surehook_capture::payload::formats::Format;
+
+use super::{OptionArgs, SecretSource, read_secret};
+use crate::cli::arguments::values::{SecretArgs, Since, parse_since};
+use crate::cli::globals::Globals;
+use crate::cli::output::CliError;
+
+/// Options of `endpoint add`.
+#[derive(Debug, Args)]
+pub struct AddArgs {
+    /// A name of letters, digits, dots, underscores and hyphens
+    name: String,
+    /// Subscribe to a repository, a group (GROUP/*), a glob (team/svc-*) or all (*); a leading ! excludes. May be repeated
+    ///
+    /// [default with --owner: OWNER/*, without pushes]
+    #[arg(long, value_name = "REPO", required_unless_present_any = ["aggregate", "alerts", "owner"])]
+    repo: Vec<String>,
+    /// Subscribe to the events that your application publishes under this aggregate id, such as an order id
+    #[arg(long, value_name = "ID", conflicts_with = "repo")]
+    aggregate: Option<String>,
+    /// Subscribe to alerts, such as dead letters and overdue deliveries, instead of a repository
+    #[arg(long, conflicts_with_all = ["repo", "aggregate", "event_types"])]
+    alerts: bool,
+    /// The HTTP or HTTPS URL that webhooks are sent to. Its path and query may be a template. Optional with --format
+    /// pagerduty or --expect-status
+    #[arg(long, value_name = "URL", required_unless_present_any = ["alerts", "expect_status", "send"])]
+    url: Option<String>,
+    #[command(flatten)]
+    secret: SecretArgs,
+    /// The kind of request to send [default: native, or template if one is given]
+    ///
+    /// pagerduty is for --alerts, with the routing key as its secret
+    #[arg(long, value_name = "FORMAT", ignore_case = true, value_parser = Format::ALL.map(Format::as_str))]
+    format: Option<String>,
+    /// Allow a loopback or private address
+    #[arg(long)]
+    allow_private: bool,
+    /// Deliver a repository's events concurrently instead of in order
+    #[arg(long, help_heading = "Retries and order")]
+    unordered: bool,
+    /// Make timeouts and connection failures count towards --max-transient-failures even while the whole endpoint is
+    /// down
+    #[arg(long, alias = "count-every-silence", help_heading = "Retries and order")]
+    count_all_failures: bool,
+    /// First deliver past events since this time: an age such as 7d, or a timestamp
+    #[arg(long, value_name = "TIME", value_parser = parse_since, conflicts_with = "alerts")]
+    backfill: Option<Since>,
+    #[command(flatten)]
+    options: OptionArgs,
+}
+
+impl AddArgs {
+    pub(super) fn secret_source(&self, globals: &Globals) -> SecretSource {
+        SecretSource::of(&self.secret, globals.configuration.is_from_environment("secret"))
+    }
+
+    pub(super) async fn into_request(self) -> Result<CreateEndpoint, CliError> {
+        let settings = EndpointPatch {
+            url: self.url,
+            aggregate_id: self.aggregate,
+            secret: read_secret(self.secret).await?,
+            allow_private: Some(self.allow_private),
+            ordered: Some(!self.unordered),
+            count_every_silence: Some(self.count_all_failures),
+            ..self.options.into_patch()?.with_repositories(self.repo)
+        };
+        let backfill_since = self.backfill.map(Into::into);
+        Ok(CreateEndpoint { name: self.name, format: self.format, alerts: self.alerts, backfill_since, settings })
+    }
+}

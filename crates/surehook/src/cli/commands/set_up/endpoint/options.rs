@@ -1,0 +1,360 @@
+//! The options that `endpoint add` and `endpoint set` share, and their rows in `endpoint show`.
+
+use std::collections::BTreeSet;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use clap::builder::PossibleValue;
+use surehook_app::endpoints::{EndpointPatch, OptionsView};
+use surehook_capture::payload::formats::template::SOURCE_BYTES_MAX;
+use surehook_core::config::input::displayed_secret_path;
+use surehook_core::model::endpoints::filter::Pattern;
+use surehook_outbox::internal::endpoints::{IDENTITY_BYTES_MAX, SendMode};
+use surehook_outbox::model::endpoint::OnDead;
+use surehook_outbox::store::endpoints::options::CA_BYTES_MAX;
+
+use crate::cli::arguments::filter::RefFilterArgs;
+use crate::cli::arguments::inline_values;
+use crate::cli::arguments::values::{parse_header, parse_ms, parse_s};
+use crate::cli::output::{CliError, cell, span_words};
+
+/// Retry limits, request options, filters and templates.
+#[derive(Debug, Args)]
+pub(crate) struct OptionArgs {
+    /// The customer that the endpoint belongs to, as your application names them. Turns off its alerts, and cannot be changed or removed
+    #[arg(long, value_name = "OWNER")]
+    owner: Option<String>,
+    /// The timeout of one attempt [default: 10s, growing to 60s if the receiver is slow]
+    #[arg(long, value_name = "TIME", value_parser = parse_ms, help_heading = "Retries and order")]
+    timeout: Option<i32>,
+    /// The longest delay between attempts [default: 5m, or 10h with an owner]
+    #[arg(long, value_name = "TIME", value_parser = parse_ms, help_heading = "Retries and order")]
+    retry_max_delay: Option<i32>,
+    /// Rejected attempts after which a delivery becomes a dead letter [default: 5, or 11 with an owner]
+    #[arg(long, value_name = "N", help_heading = "Retries and order")]
+    max_attempts: Option<i32>,
+    /// Timeouts or connection failures after which a delivery becomes a dead letter. They count only while other
+    /// deliveries to the endpoint succeed [default: 20]
+    #[arg(long, alias = "max-unanswered", value_name = "N", help_heading = "Retries and order")]
+    max_transient_failures: Option<i32>,
+    /// How long a delivery is retried before it becomes a dead letter [default: 3d]
+    #[arg(long, value_name = "TIME", value_parser = parse_s, help_heading = "Retries and order")]
+    max_age: Option<i32>,
+    /// Disable the endpoint after it has failed for this long without a success; none for never [default: 5d with an owner, otherwise none]
+    #[arg(long, value_name = "TIME", value_parser = parse_deadline, help_heading = "Retries and order")]
+    disable_after: Option<i32>,
+    /// Maximum concurrent requests per worker [default: 256]
+    #[arg(long, value_name = "N", help_heading = "Requests and responses")]
+    in_flight_max: Option<i32>,
+    /// Maximum requests per second per worker; 0 for no limit [default: no limit]
+    #[arg(long, value_name = "N", help_heading = "Requests and responses")]
+    rate_max: Option<i32>,
+    /// After a dead letter, skip to the next delivery or block until an operator acts [default: skip]
+    #[arg(long, value_name = "MODE", value_parser = OnDead::WORDS.to_vec(), help_heading = "Retries and order")]
+    on_dead: Option<String>,
+    /// How a 409 response counts. auto accepts it if the delivery may be a duplicate [default: auto]
+    #[arg(long, value_name = "MODE", help_heading = "Requests and responses")]
+    #[arg(value_parser = ["auto".into(), "success".into(), PossibleValue::new("reject").alias("strike")])]
+    conflict: Option<String>,
+    /// How a 404 counts: auto retries it as an outage if the URL has worked, and reject never does [default: auto]
+    #[arg(long, value_name = "MODE", value_parser = ["auto", "reject"], help_heading = "Requests and responses")]
+    not_found: Option<String>,
+    /// A custom request header, "Name: value". May be repeated; replaces all existing headers, but "Name: ***" keeps one
+    #[arg(long = "header", value_name = "HEADER", value_parser = parse_header, help_heading = "Requests and responses")]
+    headers: Vec<(String, String)>,
+    /// Only events of this type or glob, such as 'order.*'. May be repeated
+    ///
+    /// For Git: push; also create and delete (github, gitea) or tag_push (gitlab); or one that a forge connection relays, such as pull_request. It replaces the list
+    #[arg(long = "event-type", value_name = "TYPE", help_heading = "Filters")]
+    event_types: Vec<String>,
+    /// Allow only these private addresses, such as 10.1.0.0/16, instead of --allow-private. Replaces the list; none clears it
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', help_heading = "Network and TLS")]
+    allow_range: Option<Vec<String>>,
+    /// Also trust the certificates in this PEM file. Its contents are stored, not its path
+    #[arg(long, value_name = "FILE", help_heading = "Network and TLS")]
+    ca_file: Option<PathBuf>,
+    /// Remove the certificates stored with --ca-file
+    #[arg(long, conflicts_with = "ca_file", help_heading = "Network and TLS")]
+    no_ca_file: bool,
+    /// Present the TLS client certificate in this PEM file, with any intermediates after it. Its contents are stored
+    #[arg(long, value_name = "FILE", help_heading = "Network and TLS")]
+    client_cert_file: Option<PathBuf>,
+    /// The certificate's PEM private key, without a passphrase [default: the key in --client-cert-file, or the stored one]
+    #[arg(long, value_name = "FILE", requires = "client_cert_file", help_heading = "Network and TLS")]
+    client_key_file: Option<PathBuf>,
+    /// Remove the client certificate and its key
+    #[arg(long, conflicts_with_all = ["client_cert_file", "client_key_file"], help_heading = "Network and TLS")]
+    no_client_cert: bool,
+    /// Statuses that count as delivered besides 2xx, such as 301,404 or 300-399 or 3xx. Replaces the list; none clears it
+    #[arg(long, value_name = "STATUS", value_delimiter = ',', value_parser = parse_statuses)]
+    #[arg(help_heading = "Requests and responses")]
+    accept_status: Vec<Statuses>,
+    /// Text before the digest in X-Signature: sha256= (as Flux expects) or none
+    #[arg(long, value_name = "PREFIX", num_args = 0..=1, default_missing_value = "sha256=")]
+    #[arg(help_heading = "Requests and responses")]
+    signature_prefix: Option<String>,
+    /// Undo --timeout: start at 10s and double it, up to 60s, when the receiver is slow
+    #[arg(long, conflicts_with = "timeout", help_heading = "Retries and order")]
+    adaptive_timeout: bool,
+    #[command(flatten)]
+    refs: RefFilterArgs,
+    /// Only pushes that change a file or directory that matches this glob; '!GLOB' excludes. May be repeated
+    #[arg(long = "path", value_name = "GLOB", value_parser = Pattern::path, help_heading = "Filters")]
+    paths: Vec<Pattern>,
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Filters")]
+    #[arg(help = "Skip pushes made with -o ci.skip, or whose head commit says [skip ci]")]
+    skip_ci: Option<bool>,
+    /// Skip the deletion of a branch, tag or other ref
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Filters")]
+    skip_deletions: Option<bool>,
+    /// Alert if a push gets no commit status whose context matches this glob; '*' for any, none to stop
+    #[arg(long, value_name = "CONTEXT", help_heading = "Builds")]
+    expect_status: Option<String>,
+    /// The updates that need that status; usual: only the kinds that a repository's CI is known to build [default: all]
+    ///
+    /// With usual, another update without a build is listed as unconfirmed. It opens no alert, and if-missing does not send it
+    #[arg(long, value_name = "WHICH", value_parser = ["all", "usual"], help_heading = "Builds")]
+    expect_builds: Option<String>,
+    /// When to send webhooks; if-missing and never need --expect-status [default: always, or never without a URL]
+    ///
+    /// With if-missing and never, the CI server keeps the forge's own webhook. never only alerts. if-missing sends a ref's newest push or pull request once if its build has not started by the deadline and nobody has moved on, and alerts after a second deadline. A CI server that reports late can then build twice
+    #[arg(long, value_name = "WHEN", value_parser = SendMode::WORDS.to_vec(), help_heading = "Builds")]
+    send: Option<String>,
+    /// The time allowed for the first status, from the delivery; a queue that moves postpones it [default: 5m]
+    #[arg(long, value_name = "TIME", value_parser = parse_deadline, help_heading = "Builds")]
+    expect_within: Option<i32>,
+    /// The time allowed for the build's result, from the delivery; a queue that moves postpones it [default: none]
+    #[arg(long, value_name = "TIME", value_parser = parse_deadline, help_heading = "Builds")]
+    expect_result_within: Option<i32>,
+    /// The delivered pull requests that need that status too; drafts never do [default: all]
+    #[arg(long, value_name = "WHICH", value_parser = ["all", "no-forks", "none"], help_heading = "Builds")]
+    expect_pull_requests: Option<String>,
+    /// Whether a branch and its tag need a build each, or one for their commit [default: ref]
+    #[arg(long, value_name = "UNIT", value_parser = ["ref", "commit"], help_heading = "Builds")]
+    expect_build_per: Option<String>,
+    /// A Jinja template for the request body, such as '{"commit": "{{ after }}"}'
+    #[arg(long, alias = "body-template", value_name = "TEXT", help_heading = "Templates")]
+    template: Option<String>,
+    /// Read the body template from this file
+    #[arg(long, value_name = "FILE", conflicts_with = "template", help_heading = "Templates")]
+    template_file: Option<PathBuf>,
+    /// The media type of the body, which also determines how values are escaped [default: application/json]
+    #[arg(long, value_name = "TYPE", help_heading = "Templates")]
+    content_type: Option<String>,
+    /// The text that `| safe` exempts from escaping; all includes event data [default: own-text]
+    #[arg(long, value_name = "WHICH", value_parser = ["own-text", "none", "all"], help_heading = "Templates")]
+    template_safe: Option<String>,
+}
+
+impl OptionArgs {
+    /// Reads the named files. Lists every field, so that a setting without a flag does not compile.
+    pub(crate) fn into_patch(self) -> Result<EndpointPatch, CliError> {
+        let globs = |given: Vec<Pattern>| non_empty(given.into_iter().map(String::from).collect());
+        let refs = self.refs.into_filter();
+        if let Some(template) = &self.template {
+            inline_values::TEMPLATE.check(template);
+        }
+        Ok(EndpointPatch {
+            owner: self.owner,
+            timeout_ms: self.timeout,
+            adaptive_timeout: self.adaptive_timeout,
+            retry_max_delay_ms: self.retry_max_delay,
+            max_attempts: self.max_attempts,
+            max_unanswered: self.max_transient_failures,
+            max_age_s: self.max_age,
+            disable_after_s: self.disable_after,
+            in_flight_max: self.in_flight_max,
+            rate_max_per_s: self.rate_max,
+            on_dead: self.on_dead,
+            conflict: self.conflict,
+            not_found: self.not_found,
+            headers: non_empty(self.headers).map(|headers| headers.into_iter().collect()),
+            event_types: non_empty(self.event_types),
+            allowed_ranges: self.allow_range.map(|ranges| if ranges == ["none"] { Vec::new() } else { ranges }),
+            ca_certificates: self.ca_file.as_deref().map(read_certificates).transpose()?,
+            clear_ca_certificates: self.no_ca_file,
+            client_certificate: self.client_cert_file.as_deref().map(read_identity).transpose()?,
+            client_key: self.client_key_file.as_deref().map(read_identity).transpose()?,
+            clear_client_certificate: self.no_client_cert,
+            accept_statuses: non_empty(self.accept_status).map(|all| all.into_iter().flat_map(|one| one.0).collect()),
+            signature_prefix: self.signature_prefix,
+            send: self.send,
+            expect_status: self.expect_status,
+            expect_within_s: self.expect_within,
+            expect_result_within_s: self.expect_result_within,
+            expect_pull_requests: self.expect_pull_requests,
+            expect_builds: self.expect_builds,
+            expect_build_per: self.expect_build_per,
+            branches: globs(refs.branches),
+            tags: globs(refs.tags),
+            refs: globs(refs.refs),
+            paths: globs(self.paths),
+            skip_ci: self.skip_ci,
+            skip_deletions: self.skip_deletions,
+            body_template: self.template_file.as_deref().map(read_template).transpose()?.or(self.template),
+            content_type: self.content_type,
+            template_safe: self.template_safe,
+            // `add` and `set` each have their own flags for the rest.
+            url: None,
+            replace_url: false,
+            repository: None,
+            repositories: None,
+            aggregate_id: None,
+            secret: None,
+            secret_next: None,
+            end_rotation: false,
+            allow_private: None,
+            ordered: None,
+            count_every_silence: None,
+            clear_filters: false,
+            clear_templates: false,
+            optional_repositories: BTreeSet::new(),
+            use_default_scope: false,
+        })
+    }
+}
+
+/// One row per option, named after its flag. The value is empty if the option is not in use.
+pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
+    let OptionsView {
+        owner,
+        ordered,
+        on_dead,
+        conflict,
+        not_found,
+        allow_private,
+        timeout_ms,
+        retry_max_delay_ms,
+        max_attempts,
+        max_unanswered,
+        count_every_silence,
+        max_age_s,
+        disable_after_s,
+        in_flight_max,
+        rate_max_per_s,
+        accept_statuses,
+        signature_prefix,
+        expect_status,
+        expect_within_s,
+        expect_result_within_s,
+        expect_pull_requests,
+        expect_builds,
+        expect_build_per,
+        send,
+        template_safe,
+        ca_subjects,
+        client_certificate,
+        allowed_ranges,
+        basic_auth,
+        adaptive_timeout,
+        current_timeout_ms,
+    } = options.clone();
+    let seconds = |seconds: i32| span_words(seconds.unsigned_abs().into());
+    let milliseconds = |ms: i32| if ms % 1_000 == 0 { seconds(ms / 1_000) } else { format!("{ms} ms") };
+    let yes_no = |value: bool| if value { "yes" } else { "no" }.to_owned();
+    let current_timeout = format!("currently {} s, at most 60 s", f64::from(current_timeout_ms) / 1000.0);
+    let expect_within = expect_status.as_ref().map(|_| expect_within_s.map_or("5 min".into(), seconds));
+    let expect_pull_requests = expect_status.as_ref().map(|_| expect_pull_requests);
+    let expect_builds = expect_status.as_ref().map(|_| expect_builds);
+    let expect_build_per = expect_status.as_ref().map(|_| expect_build_per);
+    let send = expect_status.as_ref().map(|_| send);
+    let alerts = if owner.is_some() { "off, because it has an owner" } else { "" };
+    let has_default_safe = template_safe == OptionsView::default().template_safe;
+    vec![
+        ("owner", cell(&owner.unwrap_or_default(), 255)),
+        ("alerts", alerts.into()),
+        ("ordered", yes_no(ordered)),
+        ("allow private", yes_no(allow_private)),
+        ("timeout", milliseconds(timeout_ms)),
+        ("retry max delay", milliseconds(retry_max_delay_ms)),
+        ("max attempts", max_attempts.to_string()),
+        ("max transient failures", max_unanswered.to_string()),
+        ("count all failures", yes_no(count_every_silence)),
+        ("max age", seconds(max_age_s)),
+        ("disable after", disable_after_s.map(seconds).unwrap_or_default()),
+        ("in-flight max", in_flight_max.to_string()),
+        ("rate max", rate_max_per_s.map_or("no limit".into(), |rate| format!("{rate} per second"))),
+        ("on dead", on_dead),
+        ("conflict (409)", conflict.replace("strike", "reject")),
+        ("not found (404)", not_found),
+        ("adaptive timeout", if adaptive_timeout { current_timeout } else { String::new() }),
+        ("allowed ranges", allowed_ranges.join(", ")),
+        ("accepted statuses", Vec::from_iter(accept_statuses.iter().map(i32::to_string)).join(", ")),
+        ("signature prefix", signature_prefix.unwrap_or_default()),
+        ("send", send.unwrap_or_default()),
+        ("expect status", expect_status.unwrap_or_default()),
+        ("expect builds", expect_builds.unwrap_or_default()),
+        ("expect within", expect_within.unwrap_or_default()),
+        ("expect result within", expect_result_within_s.map(seconds).unwrap_or_default()),
+        ("expect pull requests", expect_pull_requests.unwrap_or_default()),
+        ("expect build per", expect_build_per.unwrap_or_default()),
+        ("template safe", if has_default_safe { String::new() } else { template_safe }),
+        ("trusted certificates", cell(&ca_subjects.join("; "), 200)),
+        ("client certificate", client_certificate.map(|found| cell(&found.to_string(), 300)).unwrap_or_default()),
+        ("authentication", if basic_auth { "Basic, from the URL".into() } else { String::new() }),
+    ]
+}
+
+/// The rows whose values differ from those of a new endpoint.
+pub(super) fn changed_rows(options: &OptionsView) -> Vec<(&'static str, String)> {
+    // The deadlines of a build have rows only if some status is expected. No endpoint expects the empty one.
+    let defaults = rows(&OptionsView { expect_status: Some(String::new()), ..OptionsView::default() });
+    rows(options).into_iter().filter(|row| !defaults.contains(row)).collect()
+}
+
+fn non_empty<T>(items: Vec<T>) -> Option<Vec<T>> {
+    Some(items).filter(|items| !items.is_empty())
+}
+
+#[derive(Clone, Debug)]
+struct Statuses(Vec<u16>);
+
+fn parse_statuses(text: &str) -> Result<Statuses, String> {
+    let text = text.trim().to_ascii_lowercase();
+    if text == "none" {
+        return Ok(Statuses(Vec::new()));
+    }
+    let (first, last) = text.split_once('-').unwrap_or((&text, &text));
+    match (first.replace("xx", "00").parse(), last.replace("xx", "99").parse()) {
+        (Ok(first @ 200..=599), Ok(last @ 200..=599)) if first <= last => Ok(Statuses((first..=last).collect())),
+        _ => Err("expected a status from 200 to 599, a range such as 300-399 or 3xx, or none".into()),
+    }
+}
+
+/// `none` becomes 0, which removes the value.
+fn parse_deadline(text: &str) -> Result<i32, String> {
+    if text == "none" {
+        return Ok(0);
+    }
+    Some(parse_s(text)?).filter(|seconds| *seconds > 0).ok_or_else(|| "expected at least 1s, or none".into())
+}
+
+fn read_certificates(path: &Path) -> Result<String, CliError> {
+    let decode = |bytes: Vec<u8>| Ok(String::from_utf8_lossy(&bytes).into_owned());
+    read_file(path, CA_BYTES_MAX, decode, "Give --ca-file a PEM certificate file.")
+}
+
+fn read_identity(path: &Path) -> Result<String, CliError> {
+    let decode = |bytes: Vec<u8>| Ok(String::from_utf8_lossy(&bytes).into_owned());
+    read_file(path, IDENTITY_BYTES_MAX, decode, "Give --client-cert-file and --client-key-file PEM files.")
+}
+
+fn read_template(path: &Path) -> Result<String, CliError> {
+    let decode = |bytes: Vec<u8>| std::io::read_to_string(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes));
+    read_file(path, SOURCE_BYTES_MAX, decode, "Give --template-file a UTF-8 text file.")
+}
+
+/// Reads past the limit, so that validation rejects an oversized file instead of accepting a truncated one.
+fn read_file(
+    path: &Path,
+    bytes_max: usize,
+    decode: impl FnOnce(Vec<u8>) -> std::io::Result<String>,
+    hint: &str,
+) -> Result<String, CliError> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)
+        .and_then(|file| file.take(2 * bytes_max as u64).read_to_end(&mut bytes))
+        .and_then(|_| decode(bytes))
+        .map_err(|error| CliError::new(format!("Cannot read {}: {error}.", displayed_secret_path(path)), hint))
+}
