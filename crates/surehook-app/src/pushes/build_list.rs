@@ -17,6 +17,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::labels::parse_commit;
+use super::list::{ChangeView, labels};
 use super::progress::{self, OUTCOMES_MAX, PUSHES_MAX, PushOutcome, PushResult};
 use crate::builds::{offers_remembering, queues};
 use crate::lookup::filters;
@@ -160,6 +161,9 @@ row_view! {
         /// The result at this endpoint. Null if the event has expired, and after the first 100 items of a page.
         #[serde(default)]
         pub outcome: Option<PushOutcome> = None,
+        /// Its title and author. Null if the event has expired, and after the first 100 items of a page.
+        #[serde(default)]
+        pub change: Option<ChangeView> = None,
     }
 }
 
@@ -189,7 +193,7 @@ impl ExpectedBuildView {
         if let Some(outcome) = self.outcome.as_ref().filter(|outcome| outcome.covered_by.is_some()) {
             return Some(outcome.detail.clone());
         }
-        self.reason.clone().or_else(|| self.unsent_reason.as_ref().map(|reason| format!("not sent, because {reason}")))
+        self.reason.clone().or_else(|| self.unsent_reason.as_ref().map(|reason| format!("withheld, because {reason}")))
     }
 
     /// The branch, the pull request, or the full name of another ref.
@@ -226,7 +230,7 @@ pub async fn list(app: &App, query: BuildQuery, page: PageRequest) -> Result<Pag
     read_page(app, &deadlines, &selection, &page).await
 }
 
-/// Like [`list()`], with the builds' outcomes.
+/// Like [`list()`], with the builds' outcomes and changes.
 pub async fn list_with_outcomes(
     app: &App,
     query: BuildQuery,
@@ -234,6 +238,12 @@ pub async fn list_with_outcomes(
 ) -> Result<Page<ExpectedBuildView>, AppError> {
     let mut page = list(app, query, page).await?;
     add_outcomes(app, &mut page.items).await?;
+
+    let event_ids = Vec::from_iter(page.items.iter().take(OUTCOMES_MAX).map(|build| build.event_id));
+    let labels = labels(app, &event_ids).await?;
+    for build in page.items.iter_mut().take(OUTCOMES_MAX) {
+        build.change = labels.get(&build.event_id).and_then(|label| label.change.clone());
+    }
     Ok(page)
 }
 

@@ -73,6 +73,11 @@ async fn commands_show_and_dismiss_builds_and_a_status_token_cannot_clone() {
     assert_eq!(output.status.code(), Some(1));
     assert!(shown.contains(&format!("ci superseded no result; the CI built {kept:.7}")), "{shown}");
     assert_eq!(world.json(&["build", "list", "--state", "missing", "--endpoint", "ci"]).as_array().unwrap().len(), 1);
+    let missing = world.run(&["build", "list", "--state", "missing"]);
+    for format in ["--format=%s", "--format=%an"] {
+        assert!(missing.contains(&format!(" {} ", checkout.ok(["log", "-1", format]).await)), "{missing}");
+    }
+    assert!(missing.contains("the CI accepted the webhook, but reported no build"), "{missing}");
     let output = world.command(&world.database_url, &["endpoint", "show", "ci"]).output().unwrap();
     let shown = Vec::from_iter(String::from_utf8_lossy(&output.stdout).split_whitespace()).join(" ");
     assert!(shown.contains("SEEN LATE NEVER BUILT RESCUED app 3 0 1 0"), "{shown}");

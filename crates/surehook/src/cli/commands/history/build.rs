@@ -6,12 +6,14 @@ use jiff::Timestamp;
 use surehook_app::builds::{DismissBuilds, ForgetExcuses};
 use surehook_app::lookup::ids::DIGITS_MIN;
 use surehook_app::pushes::build_list::{BuildFilter, BuildQuery, ExpectedBuildView};
+use surehook_app::pushes::progress::PushResult;
 use surehook_app::wording::count;
 use uuid::Uuid;
 
 use crate::cli::arguments::values::{Since, parse_id, parse_since};
 use crate::cli::client::{Client, all_pages, with_client};
 use crate::cli::globals::Globals;
+use crate::cli::output::explain::LINE_CHARS_MAX;
 use crate::cli::output::{CliError, Out, Row, cell, page_request, when, when_or};
 
 const NONE_FOUND: &str = "No builds found. Only endpoints with --expect-status have any.";
@@ -165,8 +167,7 @@ fn list_row(build: &ExpectedBuildView, now: Timestamp) -> Row {
         (true, None) => when(build.delivered_at, now),
         (true, Some(_)) => format!("{} (rescue)", when(build.delivered_at, now)),
     };
-    let queue =
-        build.is_queued.then(|| format!("behind {}", count(build.builds_ahead, "earlier build", "earlier builds")));
+    let change = build.change.as_ref();
     vec![
         ("DELIVERY", format!("{:.8}", build.delivery_id.to_string())),
         ("EVENT", format!("{:.8}", build.event_id.to_string())),
@@ -174,9 +175,26 @@ fn list_row(build: &ExpectedBuildView, now: Timestamp) -> Row {
         ("REPOSITORY", cell(&build.repository, 40)),
         ("REF", cell(&build.subject(), 40)),
         ("COMMIT", format!("{:.8}", build.commit)),
+        ("TITLE", cell(change.map_or("-", |change| &change.title), 40)),
+        ("AUTHOR", cell(change.and_then(|change| change.author.as_deref()).unwrap_or("-"), 20)),
         ("RESULT", build.outcome.as_ref().map_or_else(|| build.result().to_string(), ToString::to_string)),
         ("DELIVERED", delivered),
         ("STARTED", when_or(build.started_at, now, "-")),
-        ("REASON", build.explanation().or(queue).unwrap_or_else(|| "-".into())),
+        ("REASON", cell(&reason(build), LINE_CHARS_MAX)),
     ]
+}
+
+fn reason(build: &ExpectedBuildView) -> String {
+    if build.is_queued {
+        return format!("behind {}", count(build.builds_ahead, "earlier build", "earlier builds"));
+    }
+
+    let mut reasons = Vec::new();
+    if let Some(outcome) = &build.outcome
+        && *outcome.shown() == PushResult::Missing
+    {
+        reasons.push(outcome.detail.clone());
+    }
+    reasons.extend(build.explanation());
+    if reasons.is_empty() { "-".into() } else { reasons.join("; ") }
 }
