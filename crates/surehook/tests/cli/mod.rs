@@ -201,10 +201,15 @@ async fn doctor_reports_problems_with_advice() {
     let output = world.run(&["doctor"]);
     let text = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(1), "{text}");
-    for printed in ["fail  pending", "warn  endpoint: ci is paused", "surehook endpoint resume ci", "the disk is away"]
-    {
+    for printed in ["  pending: ", "  endpoint: ci is paused", "surehook endpoint resume ci", "the disk is away"] {
         assert!(text.contains(printed), "{printed}: {text}");
     }
+
+    let mut results = Vec::from_iter(text.lines().filter_map(|line| line.split(' ').next()));
+    results.retain(|result| !result.is_empty());
+    results.dedup();
+    assert_eq!(results, ["fail", "warn", "ok"], "{text}");
+    assert!(text.contains("fail  A repository is unavailable\n"), "{text}");
 }
 
 #[tokio::test]
@@ -219,7 +224,7 @@ async fn doctor_reports_why_expired_partitions_are_kept() {
     let text = world.text(&["doctor"]);
     for printed in [
         "ok    retention: 1 expired partition is still needed; events are kept for 9 days",
-        "warn  retention: the partition from the week of 2026-01-05 is kept: ci has 2 dead letters",
+        "  retention: the partition from the week of 2026-01-05 is kept: ci has 2 dead letters",
         "surehook dlq replay --endpoint ci",
         "ci has pending deliveries in 2 lanes",
     ] {
@@ -229,7 +234,7 @@ async fn doctor_reports_why_expired_partitions_are_kept() {
     let partition =
         "CREATE TABLE old PARTITION OF outbox_bodies FOR VALUES FROM ('2025-12-29 00:00Z') TO ('2026-01-05 00:00Z')";
     world.client.batch_execute(partition).await.unwrap();
-    assert!(world.text(&["doctor"]).contains("warn  retention: removal of expired rows is late by"));
+    assert!(world.text(&["doctor"]).contains("  retention: removal of expired rows is late by"));
 }
 
 #[tokio::test]

@@ -26,7 +26,7 @@ async fn a_failing_endpoint_pages_with_its_status_and_a_link() {
     let details = "endpoint ci responds with HTTP 500; the failing delivery is the push to refs/heads/main in app; no later push is waiting";
     assert_eq!(page["details"], details);
     assert_eq!(page["dashboard_url"], "https://git.example.com/hooks/-/endpoints/ci");
-    assert!(doctor(&site.world).contains("fail  endpoint: endpoint ci responds with HTTP 500"));
+    assert!(doctor(&site.world).contains("  endpoint: endpoint ci responds with HTTP 500"));
 }
 
 #[tokio::test]

@@ -75,6 +75,11 @@ impl Finding {
         Self { check: check.into(), result, found: found.into(), advice, kind: None, problem: None, unchecked: &[] }
     }
 
+    /// What is wrong, as the title of an alert says it. `None` for a summary, and for a kind of a newer server.
+    pub fn title(&self) -> Option<&'static str> {
+        Some(Kind::parse(self.kind.as_deref()?)?.headline())
+    }
+
     /// A part of a check that could not run, for a reason that another check reports. No report shows it.
     pub(super) fn unchecked(kinds: &'static [Kind]) -> Self {
         Self { unchecked: kinds, ..Self::ok("", "") }

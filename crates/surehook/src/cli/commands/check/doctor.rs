@@ -1,5 +1,6 @@
 //! `surehook doctor`: prints the findings of the installation checks.
 
+use std::cmp::Reverse;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError, TryRecvError};
@@ -128,13 +129,17 @@ pub(crate) fn report_configuration_error(error: CliError, out: Out) -> Result<Ex
 }
 
 fn print(report: &DoctorReport, out: Out) -> Result<ExitCode, CliError> {
-    out.one(report, || report.findings.iter().map(finding_text).collect::<Vec<_>>().join("\n"))?;
+    let mut findings = Vec::from_iter(&report.findings);
+    findings.sort_by_key(|finding| Reverse(finding.result));
+    out.one(report, || Vec::from_iter(findings.into_iter().map(finding_text)).join("\n"))?;
     Ok(if report.result == Level::Fail { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-fn finding_text(Finding { check, result, found, advice, .. }: &Finding) -> String {
+fn finding_text(finding: &Finding) -> String {
+    let Finding { check, result, found, advice, .. } = finding;
+    let title = finding.title().map(|title| format!("{title}\n      ")).unwrap_or_default();
     let advice = advice.as_ref().map(|advice| format!("\n      → {}", advice.replace('\n', "\n        ")));
     // JSON keeps the released name of the check.
     let check = if check == "imported" { "watch" } else { check.as_str() };
-    format!("{result:<4}  {check}: {found}{}", advice.unwrap_or_default())
+    format!("{result:<4}  {title}{check}: {found}{}", advice.unwrap_or_default())
 }
