@@ -72,8 +72,8 @@ pub struct DeliveryBuild {
 impl DeliveryBuild {
     fn new(line: &EndpointProgress) -> Self {
         let summary = match line.state {
-            ProgressState::Delivered => format!("There is {}.", line.detail),
-            _ => format!("Build {}: {}.", line.word(), line.detail.trim_end_matches('.')),
+            ProgressState::Delivered => format!("There is {}.", line.description()),
+            _ => format!("Build {}: {}.", line.word(), line.description().trim_end_matches('.')),
         };
         Self { state: line.state, summary, is_inconclusive: line.is_inconclusive() }
     }

@@ -98,7 +98,7 @@ pub(super) async fn of_delivery(
             format!("Delivered {} after {attempts}.", when(delivery.published_at.unwrap_or(facts.as_of), facts.as_of))
         }
         DeliveryStatus::Skipped if facts.attempts.last().is_some_and(has_withheld) => {
-            "Not sent, because the CI server gets this event from the forge.".into()
+            "Withheld, because the CI server gets this event from the forge.".into()
         }
         DeliveryStatus::Skipped => "Skipped by an operator. It will not be sent.".into(),
         DeliveryStatus::Cancelled => "Cancelled because its endpoint was removed.".into(),

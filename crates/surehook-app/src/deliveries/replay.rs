@@ -162,7 +162,7 @@ pub(crate) fn describe_newer(subject: &str, by: Uuid, is_published: bool) -> Str
     if by.is_nil() {
         return format!("A newer event for {subject} may have been delivered (that history has expired)");
     }
-    let state = if is_published { "was delivered" } else { "is pending or was left to the forge" };
+    let state = if is_published { "was delivered" } else { "is pending or was withheld" };
     format!("A newer event for {subject} {state} (delivery {by})")
 }
 

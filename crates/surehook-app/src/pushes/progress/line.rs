@@ -21,6 +21,8 @@ use crate::wording::{count, status_line, when};
 const SKIPPED: &str = "skipped by an operator";
 /// The detail of a withheld delivery without a build. It shares its state with a cancelled one.
 const LEFT_TO_FORGE: &str = "webhook left to the forge";
+/// Replaces that for people. JSON keeps the released text, by which clients recognize the state.
+const WITHHELD: &str = "webhook withheld";
 
 /// The state of a push at one endpoint.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -119,9 +121,8 @@ impl StateWord for EndpointProgress {
             _ if self.covered_by.is_some() => "covered",
             ProgressState::Undelivered if self.detail == SKIPPED => DeliveryStatus::Skipped.word(),
             ProgressState::Undelivered => DeliveryStatus::Failed.word(),
-            ProgressState::NotSent if self.delivery_id.is_some() && !self.is_withheld() => {
-                DeliveryStatus::Cancelled.word()
-            }
+            ProgressState::NotSent if self.is_withheld() => "withheld",
+            ProgressState::NotSent if self.delivery_id.is_some() => DeliveryStatus::Cancelled.word(),
             ProgressState::NotSent => "not sent",
             ProgressState::Waiting if self.is_queued => ProgressState::Queued.into(),
             state => state.into(),
@@ -149,9 +150,18 @@ impl EndpointProgress {
         }
     }
 
-    /// The main clause of the detail.
-    pub(super) fn reason(&self) -> &str {
-        self.build_reason.as_deref().or(self.detail.split("; ").next()).unwrap_or_default()
+    /// The detail as people are shown it.
+    pub fn description(&self) -> String {
+        match self.detail.strip_prefix(LEFT_TO_FORGE) {
+            Some(rest) => format!("{WITHHELD}{rest}"),
+            None => self.detail.clone(),
+        }
+    }
+
+    /// The main clause of the description.
+    pub(super) fn reason(&self) -> String {
+        let first_clause = || self.description().split("; ").next().unwrap_or_default().to_owned();
+        self.build_reason.clone().unwrap_or_else(first_clause)
     }
 
     /// Whether [`Self::add_build`] applies.

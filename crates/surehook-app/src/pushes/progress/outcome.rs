@@ -90,7 +90,7 @@ impl PushOutcome {
             was_missed: lines.iter().any(|line| line.was_missed),
             is_rescued: lines.iter().any(|line| line.is_rescued),
             endpoint: decisive.map(|line| line.endpoint.clone()),
-            detail: decisive.map_or("no endpoint has a webhook for it", EndpointProgress::reason).to_owned(),
+            detail: decisive.map_or_else(|| "no endpoint has a webhook for it".into(), EndpointProgress::reason),
             target_url: decisive.and_then(|line| line.target_url.clone()),
         }
     }

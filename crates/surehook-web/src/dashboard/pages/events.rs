@@ -147,8 +147,8 @@ fn delivery_counts(EventView { statuses, .. }: &EventView) -> Markup {
     html! {
         @for (status, count) in counts {
             @let (tone, word) = status::of_status(status);
-            // Most of these were withheld, and not skipped by an operator.
-            @let word = if status == DeliveryStatus::Skipped { "not sent" } else { word };
+            // The counts do not separate the two.
+            @let word = if status == DeliveryStatus::Skipped { "withheld or skipped" } else { word };
             @let plural = if status == DeliveryStatus::Failed && count > 1 { "s" } else { "" };
             @if count > 0 { (ui::badge(tone, format!("{count} {word}{plural}"))) }
         }
@@ -173,7 +173,7 @@ fn progress_table(visit: &Visit, lines: &[EndpointProgress], missing: &[Expected
                         }
                         (ui::badge(tone, ui::label(line.word())))
                     }
-                    small { bdi { (line.detail) } }
+                    small { bdi { (line.description()) } }
                     @for note in &line.notes { small { bdi { (note) } } }
                     @if let Some(build) = missing.iter().find(|build| build.endpoint_id == line.endpoint_id) {
                         div.row.build-actions { (builds::actions(visit, build)) }

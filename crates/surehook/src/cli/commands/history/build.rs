@@ -163,7 +163,7 @@ async fn only_missing_build(
 
 fn list_row(build: &ExpectedBuildView, now: Timestamp) -> Row {
     let delivered = match (build.is_sent, build.rescued_at) {
-        (false, _) => "not sent".to_owned(),
+        (false, _) => "withheld".to_owned(),
         (true, None) => when(build.delivered_at, now),
         (true, Some(_)) => format!("{} (rescue)", when(build.delivered_at, now)),
     };
