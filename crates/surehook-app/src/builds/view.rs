@@ -66,6 +66,8 @@ pub(crate) struct BuildView {
     pub(crate) builds_ahead: usize,
     /// It has no status, because the commit's build is assumed to be that of this other branch or tag.
     pub(crate) assumed_for: Option<String>,
+    /// Its pull request was closed without a build, and the commit has passed with this context on a branch.
+    pub(crate) passed_on_branch: Option<String>,
     /// It started after `if-missing` had sent its webhook.
     pub(crate) is_rescued: bool,
     pub(crate) was_missed: bool,
@@ -204,6 +206,10 @@ impl<'a> BuildFacts<'a> {
             let Some((key, mut view)) = self.view(push, recipient, relevant.coverage(push), any.coverage(push)) else {
                 continue;
             };
+            if view.state == BuildState::Ended(Ending::Closed) {
+                view.passed_on_branch = any.passed_for_any_ref(push).map(|status| status.context.clone());
+            }
+
             let has_build = matches!(view.state, BuildState::Running | BuildState::Passed | BuildState::Failed);
             if has_build && (!view.is_by_bystander || view.status.as_ref().is_some_and(CommitStatus::is_cancelled)) {
                 view.covered_by = covering_status(relevant, push);
@@ -362,6 +368,7 @@ fn describe(
         builds_ahead: if is_open { place.builds_ahead } else { 0 },
         assumed_for: any.assumed_for.map(String::from),
         covered_by: None,
+        passed_on_branch: None,
         link: None,
         is_rescued: false,
         was_missed: false,

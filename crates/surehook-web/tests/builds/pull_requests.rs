@@ -5,7 +5,7 @@ use serde_json::json;
 use surehook_app::endpoints;
 use surehook_app::pushes::progress::ProgressResult::{Failure, Success};
 use surehook_test_app::{ForgeSite, request};
-use surehook_testkit::forge::{Dialect, Fault, PullRequest};
+use surehook_testkit::forge::{Dialect, Fault, PullRequest, Run, RunOutcome};
 use surehook_testkit::receiver::Receiver;
 
 use super::deadlines::assert_status;
@@ -83,6 +83,35 @@ async fn prepare_pulls(dialect: Dialect, receiver: &Receiver) -> (ForgeSite, ser
     let (site, added) = prepare(dialect, receiver, options).await;
     site.test.execute("UPDATE forges SET created_at = now() - interval '1 hour'").await;
     (site, added)
+}
+
+#[tokio::test]
+async fn a_closed_pull_request_shows_that_its_commit_passed_on_its_branch() {
+    let receiver = Receiver::accepting().await;
+    let (site, _) = prepare_pulls(Dialect::Github, &receiver).await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    for (head, outcome) in [(1, RunOutcome::Passed), (2, RunOutcome::Failed)] {
+        site.mock.open_pull(APP, &sha(head), SignedDuration::from_mins(10));
+        site.mock.add_run(APP, &sha(head), Run { workflow: "Test", event: "push", branch: "topic" }, outcome);
+    }
+    test.compare_pull_requests().await;
+    assert_eq!(check.states_after(2).await, "missing missing");
+
+    for number in [1, 2] {
+        change(&site, number, 8, |pull| pull.is_open = false);
+    }
+    test.compare_pull_requests().await;
+    assert_eq!(check.states_after(0).await, "dismissed dismissed");
+    for (state, head, detail) in [("no_build", 1, "the commit passed Test"), ("superseded", 2, "the pull request was")]
+    {
+        let builds = test.builds(json!({ "state": state })).await;
+        let [build] = &builds[..] else { panic!("{state}: {builds:?}") };
+        assert_eq!(build["commit"], sha(head));
+        assert_eq!(build["outcome"]["result"], "superseded");
+        assert!(build["outcome"]["detail"].as_str().unwrap().starts_with(detail), "{build}");
+    }
 }
 
 /// Changes a pull request without a webhook.

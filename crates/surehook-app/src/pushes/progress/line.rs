@@ -64,6 +64,9 @@ pub struct EndpointProgress {
     /// A later commit that contains this one, and was built instead. Without `is_cancelled`, the state is that of a later build.
     #[serde(default)]
     pub covered_by: Option<String>,
+    /// The state is `superseded`, because the pull request was closed without a build. Its commit has passed on a branch.
+    #[serde(default)]
+    pub has_passed_on_branch: bool,
     /// One clause about the build, for a list.
     #[serde(skip)]
     build_reason: Option<String>,
@@ -119,6 +122,7 @@ impl StateWord for EndpointProgress {
             _ if self.is_unconfirmed => UNCONFIRMED,
             _ if self.is_cancelled => "cancelled",
             _ if self.covered_by.is_some() => "covered",
+            _ if self.has_passed_on_branch => "no build",
             ProgressState::Undelivered if self.detail == SKIPPED => DeliveryStatus::Skipped.word(),
             ProgressState::Undelivered => DeliveryStatus::Failed.word(),
             ProgressState::NotSent if self.is_withheld() => "withheld",
@@ -133,7 +137,7 @@ impl StateWord for EndpointProgress {
 impl EndpointProgress {
     /// Whether the state says nothing good or bad about this commit itself.
     pub fn is_inconclusive(&self) -> bool {
-        self.is_unconfirmed || self.is_cancelled || self.covered_by.is_some()
+        self.is_unconfirmed || self.is_cancelled || self.covered_by.is_some() || self.has_passed_on_branch
     }
 
     pub(crate) fn result(&self) -> ProgressResult {
@@ -206,6 +210,7 @@ impl EndpointProgress {
             was_missed: false,
             is_cancelled: false,
             covered_by: None,
+            has_passed_on_branch: false,
             build_reason: None,
             build: None,
         }
@@ -244,6 +249,7 @@ impl EndpointProgress {
             was_missed: false,
             is_cancelled: false,
             covered_by: None,
+            has_passed_on_branch: false,
             build_reason: None,
             build: None,
         }
@@ -282,6 +288,11 @@ impl EndpointProgress {
                 self.detail += &format!("; {reason}");
             }
             self.covered_by = Some(later.sha.clone());
+        }
+        if let Some(context) = &build.passed_on_branch {
+            reason = format!("the commit passed {context} on a branch, and {reason}");
+            self.detail.clone_from(&reason);
+            self.has_passed_on_branch = true;
         }
         if let Some(other) = &build.assumed_for {
             self.detail += &format!("; the commit's statuses name no ref, and are assumed to be those of {other}");

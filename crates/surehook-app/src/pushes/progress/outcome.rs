@@ -17,8 +17,9 @@ pub struct PushOutcome {
     /// `delayed`, `running`, `waiting`, `passed`, `unconfirmed`, `no_build`, `delivered` or `not_sent`.
     #[schema(value_type = String)]
     pub result: OpenEnum<PushResult>,
-    /// The result that people are shown. It is `covered` where `result` is that of a later commit, and `cancelled` where
-    /// `result` is `failed` because of a cancelled build. Absent from the responses of older servers.
+    /// The result that people are shown. It is `covered` where `result` is that of a later commit, `cancelled` where
+    /// `result` is `failed` because of a cancelled build, and `no_build` for a closed pull request whose commit has
+    /// passed on a branch. Absent from the responses of older servers.
     #[serde(default)]
     #[schema(value_type = Option<String>)]
     pub own_result: Option<OpenEnum<PushResult>>,
@@ -109,6 +110,8 @@ fn own_result_at(line: &EndpointProgress) -> PushResult {
         PushResult::Cancelled
     } else if line.covered_by.is_some() {
         PushResult::Covered
+    } else if line.has_passed_on_branch {
+        PushResult::NoBuild
     } else {
         result_at(line)
     }

@@ -195,6 +195,13 @@ impl Reports {
         self.own.get(&push.event_id).cloned().unwrap_or_else(|| Update::of_target(push.clone()))
     }
 
+    /// The status with which a commit has passed, whichever ref it was built for.
+    pub fn passed_for_any_ref(&self, push: &BuildTarget) -> Option<&CommitStatus> {
+        let update = self.update(push);
+        let build = self.proven_progress(&update, &self.statuses_of_head(&update))?;
+        build.has_passed().then_some(build.status)
+    }
+
     /// Prefers the commit's own result, then the first result of a later update, then a pending status.
     pub fn coverage(&self, push: &BuildTarget) -> Coverage<'_> {
         let update = &self.update(push);
