@@ -33,7 +33,7 @@ pub use crate::store::publishing::batch::RoutedBatch;
 pub use crate::store::publishing::unmatched::unmatched_events;
 pub use crate::supervision::log_throttle::LogThrottle;
 pub use crate::tls::failure::connection_error_text;
-pub use crate::tls::{certificates_only, pem_section};
+pub use crate::tls::{certificates_only, crypto_provider, pem_section};
 pub use crate::worker::schedule::ScheduleChanges;
 
 /// Like [`Sender::send_direct`], with the certificates of an endpoint at the same URL.

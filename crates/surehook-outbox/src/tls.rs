@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use base64::Engine as _;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, Der, ServerName, TrustAnchor, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -16,6 +16,12 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use x509_cert::Certificate;
 use x509_cert::der::Decode as _;
+
+/// The cryptography of every TLS connection, inbound and outbound.
+#[expect(deprecated, reason = "ring lacks only post-quantum key exchange, and builds much faster than AWS-LC")]
+pub fn crypto_provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
 
 /// The system roots and the certificates that the environment adds.
 pub(crate) fn system_certificates() -> &'static [CertificateDer<'static>] {
@@ -61,8 +67,7 @@ pub(crate) fn client_config_with(
     extra: Vec<CertificateDer<'static>>,
     identity: Option<Arc<CertifiedKey>>,
 ) -> ClientConfig {
-    #[expect(deprecated, reason = "ring lacks only post-quantum key exchange, and builds much faster than AWS-LC")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = crypto_provider();
     let verifier = Verifier { roots: OnceLock::new(), extra, algorithms: provider.signature_verification_algorithms };
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

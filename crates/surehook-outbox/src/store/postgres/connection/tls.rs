@@ -88,8 +88,7 @@ impl TlsSettings {
 
     /// The configuration for one connection. The error names the file and the remedy.
     pub(super) fn client_config(&self, handshake: &Arc<Handshake>) -> Result<ClientConfig, String> {
-        #[expect(deprecated, reason = "ring lacks only post-quantum key exchange, and builds much faster than AWS-LC")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crate::tls::crypto_provider();
         let verifier = Verifier {
             trust: self.trust(&provider)?,
             algorithms: provider.signature_verification_algorithms,
