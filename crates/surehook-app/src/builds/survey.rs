@@ -14,6 +14,7 @@ use surehook_capture::repository::heads::{self, RefHeads};
 use surehook_capture::repository::pull_request;
 use surehook_core::model::builds::precedent::BuildCause;
 use surehook_core::model::builds::record::{FormerHead, RecordedUpdate};
+use surehook_core::model::builds::sample::LATEST_COMMITS_MAX;
 use surehook_core::model::builds::stops::REGULAR_RUNS;
 use surehook_core::model::builds::{Update, UpdateClass, is_only_documentation, short_ref_name};
 use surehook_forge::{LatestPulls, ListedPull};
@@ -28,9 +29,6 @@ use super::heads::read_repository;
 use super::reader::{ExtraRead, READ_TIME_MAX, ReadError, client_of, read_now};
 use super::recording::Recorder;
 use super::usual_builds;
-
-/// The existing heads that are read for one class.
-const SAMPLED_HEADS_MAX: usize = 8;
 
 /// One survey of one repository.
 struct Survey<'a> {
@@ -94,7 +92,7 @@ async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) 
 async fn read_history(recorder: &mut Recorder<'_>, updates: &[&Update]) -> Result<bool, ReadError> {
     let Some(survey) = Survey::start(recorder, updates).await? else { return Ok(false) };
 
-    let sampled = Vec::from_iter(updates.iter().flat_map(|update| survey.sample(update, SAMPLED_HEADS_MAX)));
+    let sampled = Vec::from_iter(updates.iter().flat_map(|update| survey.sample(update, LATEST_COMMITS_MAX)));
     let mut commits = BTreeSet::from_iter(sampled.iter().map(|head| head.commit.as_str()));
     let is_complete = survey.read_statuses(&commits).await?;
 
@@ -165,7 +163,7 @@ impl<'a> Survey<'a> {
             heads.truncate(count);
             heads
         };
-        let mut seeds = self.seeds(recorder, &update.class, &former(SAMPLED_HEADS_MAX)).await?;
+        let mut seeds = self.seeds(recorder, &update.class, &former(LATEST_COMMITS_MAX)).await?;
 
         // One of several workflows can then be seen to stop at once. That is worth further reads only for one branch.
         let has_several = !seeds.is_empty() && seeds.iter().all(RecordedUpdate::has_several_workflows);

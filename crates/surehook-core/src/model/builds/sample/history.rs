@@ -12,7 +12,7 @@ use crate::model::builds::excuses::{Excuses, MISSES_TO_EXCUSE};
 
 /// One page of a forge's list.
 pub const LISTED_COMMITS_MAX: usize = 100;
-/// The latest commits, which are read one by one.
+/// The latest commits, which a check reads one by one. A survey reads as many heads of each class, so that both agree.
 pub const LATEST_COMMITS_MAX: usize = 8;
 /// Only this many can teach an excuse.
 const TEACHING_COMMITS_MAX: usize = 30;
