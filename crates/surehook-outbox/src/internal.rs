@@ -75,9 +75,8 @@ pub mod clock {
 
 /// The conditions under which idle loops have work.
 pub mod conditions {
-    pub use crate::store::postgres::conditions::{
-        Condition, HAS_BUILD_DEADLINES, HAS_JOBS, NEEDS_STATISTICS, evaluate,
-    };
+    pub use crate::store::monitoring::work::{HAS_BUILD_DEADLINES, HAS_JOBS, NEEDS_STATISTICS};
+    pub use crate::store::postgres::conditions::{Condition, evaluate};
 }
 
 /// Whether a running process may send from its database.

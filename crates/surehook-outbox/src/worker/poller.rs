@@ -17,7 +17,8 @@ use crate::error::error_chain;
 use crate::model::target::Target;
 use crate::store::DatabaseError;
 use crate::store::lanes::claim::{self, ActiveEndpoint, Polled};
-use crate::store::postgres::conditions::{self, HAS_PENDING_LANES};
+use crate::store::monitoring::work::HAS_PENDING_LANES;
+use crate::store::postgres::conditions;
 use crate::supervision::log_throttle::LogThrottle;
 
 /// An endpoint stays in the workload for this long after its last delivery.

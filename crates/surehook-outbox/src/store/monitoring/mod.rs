@@ -4,6 +4,7 @@
 //! - Alerts: `monitor` finds the current problems, `failures` groups undelivered webhooks by cause, `receivers`
 //!   describes their receivers, and `alert_endpoints` lists where alerts go.
 //! - Health checks: `diagnostics` for the whole outbox, `endpoint_checks`, and `aggregate_backlogs` for repositories.
+//! - `work` says when an idle loop has something to do.
 //! - `rehearsal` runs a delivery in a transaction that is rolled back.
 
 pub(crate) mod aggregate_backlogs;
@@ -16,3 +17,4 @@ pub mod gauges;
 pub mod monitor;
 pub(crate) mod receivers;
 pub(crate) mod rehearsal;
+pub(crate) mod work;

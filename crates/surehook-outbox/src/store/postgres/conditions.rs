@@ -15,35 +15,6 @@ use super::sql::{RunStatement as _, Statement, statement};
 use crate::error::error_chain;
 use crate::store::{Database, DatabaseError, Session};
 
-statement!(
-    /// A lane has pending deliveries, whether or not they are due.
-    pub(crate) HAS_PENDING_LANES = "SELECT EXISTS (SELECT FROM outbox_lanes WHERE ready_at IS NOT NULL)"
-);
-statement!(
-    /// A job is running, or a lane waits for its release.
-    pub(crate) HAS_JOB_WORK = "
-    SELECT EXISTS (SELECT FROM outbox_jobs WHERE state = 'running')
-        OR EXISTS (SELECT FROM outbox_purges WHERE state = 'running')
-        OR EXISTS (SELECT FROM outbox_lanes WHERE held_since IS NOT NULL)"
-);
-statement!(
-    /// There is a job in any state.
-    pub HAS_JOBS = "SELECT EXISTS (SELECT FROM outbox_jobs) OR EXISTS (SELECT FROM outbox_purges)"
-);
-statement!(
-    /// An endpoint has a build deadline.
-    pub HAS_BUILD_DEADLINES = "
-    SELECT EXISTS (SELECT FROM endpoints WHERE expect_status IS NOT NULL AND state <> 'removed')"
-);
-statement!(
-    /// There is a backlog to sample, or the current minute has no sample yet. Attempts can wait for that, because
-    /// readers count those that are not rolled up.
-    pub NEEDS_STATISTICS = "
-    SELECT EXISTS (SELECT FROM outbox_lanes WHERE ready_at IS NOT NULL)
-        OR NOT EXISTS (SELECT FROM outbox_statistics_progress
-                        WHERE counted_until >= date_bin('1 minute', now(), 'epoch'))"
-);
-
 const POLL_EVERY: Duration = Duration::from_secs(1);
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// After a failed or slow poll, the loops poll by themselves for this long.
@@ -154,7 +125,10 @@ pub async fn evaluate(session: &mut Session, conditions: &[Statement]) -> Result
     statement! {
         fn evaluate_all(conditions: &[Statement]) = "SELECT ARRAY[{values}]::boolean[]",
             values = crate::store::column(conditions, |query| format!("({}) IS NOT FALSE", query.text())).join(", ");
-        shapes = [evaluate_all(&[]), evaluate_all(&[HAS_PENDING_LANES.clone(), HAS_JOB_WORK.clone()])];
+        shapes = {
+            statement!(ALWAYS = "SELECT true");
+            [evaluate_all(&[]), evaluate_all(&[ALWAYS.clone(), ALWAYS.clone()])]
+        };
     }
     let transaction = session.transaction().await?;
     transaction.run_batch(&SET_LIMITS).await?;
