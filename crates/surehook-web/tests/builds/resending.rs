@@ -160,6 +160,29 @@ async fn a_withheld_update_outdates_older_ones_unless_it_needs_no_build() {
 }
 
 #[tokio::test]
+async fn a_dead_letter_alerts_again_if_the_newer_push_needs_no_build() {
+    let test = TestApp::new().await;
+    let receiver = Receiver::with_responses([MockResponse::status(400)], MockResponse::status(200)).await;
+    let checkout = prepare(&test, APP, &receiver, json!({ "max_attempts": 1 })).await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    deliver_commit(&test, &checkout, "main", "1").await;
+    endpoints::update(&test.app, "ci", request(json!({ "send": "never" }))).await.unwrap();
+    deliver_commit(&test, &checkout, "main", "2").await;
+    check.states_after(0).await;
+
+    let alerts = "SELECT count(*) FROM alerts WHERE kind = 'dead_letters' AND resolved_at IS NULL";
+    for _ in 0..2 {
+        assert_eq!((marked_letters(&test).await, test.count(alerts).await), (1, 0));
+    }
+
+    let skip = "UPDATE expected_builds SET state = 'dismissed';
+                INSERT INTO build_endings SELECT event_id, endpoint_id, 'skip_requested' FROM expected_builds";
+    test.execute(skip).await;
+    assert_eq!((marked_letters(&test).await, test.count(alerts).await), (0, 1));
+}
+
+#[tokio::test]
 async fn a_backfill_skips_a_push_that_a_withheld_one_outdates() {
     let test = TestApp::new().await;
     let receiver = Receiver::accepting().await;

@@ -1,4 +1,6 @@
-//! Marks outdated dead letters, which then cause no alert.
+//! Marks outdated dead letters, which then cause no alert, and clears a mark that no longer holds.
+
+use tokio_postgres::Row;
 
 use super::rule::{COUNTED_DELIVERY, Counted, OutdatedRule, SubjectKind};
 use super::{Original, Topic};
@@ -13,37 +15,66 @@ const LETTERS_CHECKED_MAX: i64 = 1_000;
 /// The newest events of a ref or pull request that each dead letter is compared with.
 const EVENTS_EXAMINED_MAX: u32 = 100;
 
-/// Sets `is_outdated` in the dead letters that a replay would refuse, unless the newer event is only pending. It needs a
-/// surehook server's tables, and leaves the rest of a large number to the next calls.
+/// Sets `is_outdated` in the dead letters that a replay would refuse, unless the newer event is only pending, and clears
+/// it if that event turns out to need no build. It needs a surehook server's tables, and leaves the rest of a large
+/// number to the next calls.
 pub async fn mark_outdated_letters(client: &impl Sql, subject_of: SubjectOf) -> Result<(), DatabaseError> {
-    statement!(
-        HAS_UNMARKED_LETTERS = "SELECT EXISTS (SELECT FROM outbox_dlq WHERE state = 'dead' AND NOT is_outdated)"
-    );
-    if !client.fetch_one(&HAS_UNMARKED_LETTERS, &[]).await?.try_get::<_, bool>(0)? {
+    statement!(HAS_DEAD_LETTERS = "SELECT EXISTS (SELECT FROM outbox_dlq WHERE state = 'dead')");
+    if !client.fetch_one(&HAS_DEAD_LETTERS, &[]).await?.try_get::<_, bool>(0)? {
         return Ok(());
     }
     let rule = OutdatedRule::read(client).await?;
-    let mut outdated = Vec::new();
+
     for kind in rule.covered_kinds() {
-        for row in &client.fetch_all(&find_candidates(rule, kind), &[&LETTERS_CHECKED_MAX]).await? {
-            let letter =
-                read_row!(row => Original { delivery_id, endpoint_id, ordering_key, event_id, event_created_at });
-            if let Some(topic) = Topic::read(client, letter, subject_of).await?
-                && topic.outdated_by(client, 0).await?.is_some()
-            {
-                outdated.push(topic.letter.delivery_id);
-            }
+        let candidates = client.fetch_all(&find_candidates(rule, kind), &[&LETTERS_CHECKED_MAX]).await?;
+        set_marks(client, &candidates, true, subject_of).await?;
+    }
+
+    if rule.has_builds && rule.covers(SubjectKind::Ref) {
+        let candidates = client.fetch_all(&find_stale_marks(rule), &[&LETTERS_CHECKED_MAX]).await?;
+        set_marks(client, &candidates, false, subject_of).await?;
+    }
+    Ok(())
+}
+
+/// Gives `is_outdated` this value in those of the candidates for which a replay's own check agrees.
+async fn set_marks(
+    client: &impl Sql,
+    candidates: &[Row],
+    is_outdated: bool,
+    subject_of: SubjectOf,
+) -> Result<(), DatabaseError> {
+    let mut confirmed = Vec::new();
+    for row in candidates {
+        let letter = read_row!(row => Original { delivery_id, endpoint_id, ordering_key, event_id, event_created_at });
+        if let Some(topic) = Topic::read(client, letter, subject_of).await?
+            && topic.outdated_by(client, 0).await?.is_some() == is_outdated
+        {
+            confirmed.push(topic.letter.delivery_id);
         }
     }
-    if outdated.is_empty() {
+    if confirmed.is_empty() {
         return Ok(());
     }
+
     statement!(
-        MARK_OUTDATED = "
-        UPDATE outbox_dlq SET is_outdated = true WHERE delivery_id = ANY (ARRAY(
+        SET_MARKS = "
+        UPDATE outbox_dlq SET is_outdated = $2 WHERE delivery_id = ANY (ARRAY(
             SELECT delivery_id FROM outbox_dlq WHERE delivery_id = ANY ($1) FOR UPDATE SKIP LOCKED))"
     );
-    client.run(&MARK_OUTDATED, &[&outdated]).await.map(drop)
+    client.run(&SET_MARKS, &[&confirmed, &is_outdated]).await.map(drop)
+}
+
+statement! {
+    fn find_stale_marks(rule: OutdatedRule) = include_str!("sql/marking_stale.sql"),
+        OUTDATING_PUSHES = SubjectKind::Ref.outdating_deliveries(),
+        OUTDATING_CHANGES = SubjectKind::PullRequest.outdating_deliveries(),
+        EXAMINED_MAX = EVENTS_EXAMINED_MAX,
+        LIMIT = 1,
+        COUNTED_DELIVERY,
+        COUNTS_PENDING = Counted::Ended.counts_pending(),
+        NEEDS_NO_BUILD = rule.needs_no_build();
+    shapes = OutdatedRule::SHAPES.into_iter().filter(|rule| rule.has_builds).map(find_stale_marks);
 }
 
 statement! {

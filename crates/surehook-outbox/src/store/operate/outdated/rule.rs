@@ -92,7 +92,7 @@ pub(in crate::store) struct OutdatedRule {
     /// The database is a surehook server's, which indexes pushes by ref.
     has_ref_index: bool,
     /// It has the server's tables of builds and pull requests, and the role can read them.
-    has_builds: bool,
+    pub(super) has_builds: bool,
 }
 
 /// Returns the newest event that outdates this one at the endpoint, and so all of its deliveries. Returns `None` also
