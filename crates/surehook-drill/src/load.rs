@@ -157,7 +157,13 @@ pub async fn once(stack: &Stack, load: &Load, pushes: usize, begin: impl FnOnce(
             arguments.extend(["push".to_owned(), "--porcelain".into(), target.url, format!("{commit}:{name}")]);
             let output = work.run(&arguments).await;
             tries.lock().expect("no client panicked").note(&change, &output);
-            load.succeeded.fetch_add(usize::from(output.status.success()), Ordering::SeqCst);
+            if output.status.success() {
+                load.succeeded.fetch_add(1, Ordering::SeqCst);
+            } else {
+                // With --porcelain, a rejected ref is reported on standard output.
+                let reason = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+                eprintln!("push {} failed: {}", number + 1, reason.trim());
+            }
         }
     });
     join_all(clients).await;
