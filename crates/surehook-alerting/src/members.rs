@@ -25,6 +25,7 @@ pub async fn add(client: &impl Sql, problems: &mut [Problem], pending_max: Durat
     let dead =
         read(client, problems, &[Kind::AlertEndpointFailing, Kind::DeadLetters], Undelivered::DeadLetters).await?;
     let earlier = read_earlier(client, problems, &[Kind::CircuitOpen, Kind::OldestPending]).await?;
+
     for problem in problems {
         let pending = pending.get(&problem.subject).map_or(&[][..], Vec::as_slice);
         let dead = dead.get(&problem.subject).map_or(&[][..], Vec::as_slice);
@@ -190,12 +191,14 @@ fn member(group: &FailureGroup, state: &str) -> Member {
     } else {
         format!("{EVENT_TYPE_PREFIX}{event_type}")
     };
+
     let later = match (is_repository, group.has_later) {
         (true, true) => "later pushes are waiting",
         (true, false) => "no later push is waiting",
         (false, true) => "later events are waiting",
         (false, false) => "no later event is waiting",
     };
+
     Member {
         cause: cause(group),
         failed_at: Some(group.failed_at),

@@ -38,10 +38,12 @@ impl Ledger {
             }
             this.push(page);
         }
+
         let renewed: HashSet<Position> = failing.iter().flat_map(|member| this.renew(member, facts.quiet)).collect();
         let problems = facts.problems.iter().map(|open| &open.problem);
         let partial = problems.filter(|problem| problem.listing == Listing::Partial);
         let partial: HashSet<_> = partial.map(|problem| (problem.kind, problem.subject.as_str())).collect();
+
         for (position, page) in this.pages.iter_mut().enumerate().filter(|(_, page)| page.is_open()) {
             for (index, named) in page.named.iter_mut().enumerate() {
                 if !renewed.contains(&(position, index)) && !partial.contains(&(named.kind, named.subject.as_str())) {
@@ -148,6 +150,7 @@ fn completed(named: &NamedMember, failing: &[FailingMember<'_>], now: Timestamp)
     if named.failures > 0 || named.recovered_at.is_some() {
         return vec![named.clone()];
     }
+
     let mut found = Vec::from_iter(failing.iter().filter(|failing| match &named.member {
         Some(id) => failing.member.failures > 0 && failing.member.id == *id && failing.is(named),
         None => failing.is(named),
@@ -162,6 +165,7 @@ fn completed(named: &NamedMember, failing: &[FailingMember<'_>], now: Timestamp)
         let of_id = of_kind.filter(|failing| subject_id(failing.subject) == Some(id));
         found.extend(of_id.filter(|failing| !is_other_suffix(&failing.member.id)));
     }
+
     if found.is_empty() || found.iter().any(|failing| failing.is_whole_problem() && failing.is(named)) {
         return vec![named.clone()];
     }

@@ -82,6 +82,7 @@ pub(crate) fn explained_subjects(facts: Facts<'_>, kind: Kind) -> HashSet<String
 fn open_pages(ledger: &Ledger, due: &[&FailingMember<'_>], facts: Facts<'_>) -> Vec<Page> {
     let mut numbers = facts.numbers.clone();
     let mut opened = Ledger::new(facts.now);
+
     for mut group in groups(due) {
         // A page that has just opened for another stage of the failure may have named them.
         group.retain(|failing| opened.entry_of(failing).is_none() && !opened.has_similar(failing));
@@ -121,6 +122,7 @@ fn groups<'a, 'b>(due: &[&'a FailingMember<'b>]) -> Vec<Vec<&'a FailingMember<'b
     let mut groups: Vec<Vec<&'a FailingMember<'b>>> = Vec::new();
     let mut positions: HashMap<(Kind, &str, Cause), usize> = HashMap::new();
     let mut first_of_scope: HashMap<(Kind, &str), usize> = HashMap::new();
+
     for failing in due.iter().copied().filter(|failing| !failing.member.is_tentative) {
         let key = (failing.kind, failing.scope.as_str(), failing.member.cause.class());
         let position = *positions.entry(key).or_insert(groups.len());
@@ -130,6 +132,7 @@ fn groups<'a, 'b>(due: &[&'a FailingMember<'b>]) -> Vec<Vec<&'a FailingMember<'b
         groups[position].push(failing);
         first_of_scope.entry((failing.kind, failing.scope.as_str())).or_insert(position);
     }
+
     for failing in due.iter().copied().filter(|failing| failing.member.is_tentative) {
         let position = match failing.member.cause {
             Cause::Unspecified => first_of_scope.get(&(failing.kind, failing.scope.as_str())),

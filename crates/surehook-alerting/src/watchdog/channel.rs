@@ -63,6 +63,7 @@ impl Channel {
         if !page.is_due(context.instant()) {
             return;
         }
+
         let Some(sent) = self.attempt(context, key, page).await else { return };
         let outcome = match sent.answer {
             AttemptResponse::Status(200..=299, _) => SendOutcome::Accepted,
@@ -74,12 +75,14 @@ impl Channel {
             AttemptResponse::Unsendable => SendOutcome::Failed { uncertain: false, wait: None },
         };
         page.record(outcome, context.instant());
+
         let kind = page.message.alert.kind.as_str();
         let is_open = page.is_open;
         let endpoint = self.endpoint.as_ref().map(|endpoint| endpoint.target.name.as_str());
         let count = if outcome == SendOutcome::Accepted { &context.counts.accepted } else { &context.counts.failed };
         count.fetch_add(1, Ordering::Relaxed);
         let error = sent.error.unwrap_or_default();
+
         match outcome {
             SendOutcome::Accepted => tracing::info!(kind, is_open, endpoint, "delivered a watchdog alert"),
             SendOutcome::Rejected => {
@@ -101,21 +104,25 @@ impl Channel {
         let now = context.clock.now();
         let message_id = page.attempts.message_id;
         let (kind, ..) = *key;
+
         if *key == measured_key(kind) {
             let body = render_measured(kind, page, self.is_pagerduty(), context);
             let endpoint = self.endpoint.as_ref().map(|endpoint| &endpoint.target);
             return Some(send_direct_as(sender, self.direct.as_ref()?, endpoint, message_id, body, now).await);
         }
+
         let mut message = page.message.clone();
         message.alert.resolved_at = (!page.is_open).then_some(now);
         // A stored page also has the builds whose end a follow-up has reported.
         message.builds.listed.retain(|build| build.result.is_missing());
         let aggregate_id = message.alert.aggregate_id();
         let bodies = message::render(&message, origin);
+
         let Some(AlertEndpoint { target, subscription, .. }) = &self.endpoint else {
             let body = if self.is_pagerduty() { bodies.pagerduty } else { bodies.native };
             return Some(sender.send_direct(self.direct.as_ref()?, message_id, body, now).await);
         };
+
         let webhook = preview::alert(subscription, bodies);
         let delivery = Delivery {
             seq: 1,

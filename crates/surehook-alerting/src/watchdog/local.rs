@@ -43,8 +43,10 @@ impl LocalState {
         if is_outage != std::mem::replace(&mut self.was_outage, is_outage) {
             tracing::warn!(is_available = !is_outage, "the availability of the database changed");
         }
+
         let is_unwritable = situation.known_of(Kind::DatabaseUnwritable).next().is_some();
         self.drop_repaired_pushes(problems, situation, is_outage || is_unwritable);
+
         let process = surehook_core::config::process_name();
         let is_stuck = situation.known_of(Kind::WorkerStuck).any(|problem| problem.name == process);
         // Loops wait for a lock or a stalled commit too. Their alert could be stored only after the repair.
@@ -52,11 +54,13 @@ impl LocalState {
         if is_outage || is_unwritable || is_blocked {
             self.database_failed_at = Some(situation.check.end);
         }
+
         let is_recovering = self.database_failed_at.is_some_and(|at| situation.check.end - at < RECOVERY);
         let is_explained = !situation.is_database_reachable || is_recovering || is_stuck;
         if is_explained {
             loops.runner.excuse_failures();
         }
+
         let faults = if is_explained { Vec::new() } else { loops.faults_by_loop() };
         self.faulty.retain(|_, _| !is_explained);
         self.report_loops(problems, faults, situation.check.end, situation.alerting_delay);

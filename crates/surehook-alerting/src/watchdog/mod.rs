@@ -110,6 +110,7 @@ impl Watchdog {
             began = outlet.context.instant();
             vitals = self.read_vitals().await;
         }
+
         if let Ok(vitals) = &vitals {
             outlet.context.clock.set(vitals.now);
             match tokio::time::timeout(CHECK_TIMEOUT, self.refresh(outlet)).await {
@@ -118,26 +119,31 @@ impl Watchdog {
                 Err(_) => tracing::warn!("the watchdog timed out reading the alerts and their endpoints"),
             }
         }
+
         let now = outlet.context.clock.now();
         let stored = outlet.stored.clone().unwrap_or_default();
         let mut local = self.problems.all();
         local.retain(|problem| !problem.is_tentative && problem.kind.severity().is_some());
         let known = situation::merge(&stored.problems, &local, &self.config.alerts.mute, now);
+
         let mut measured = self.measure(&outlet.context.origin.node, &vitals);
         let is_stopped = vitals.is_ok() && measured.iter().any(|problem| problem.kind != Kind::OldestPending);
         if outlet.continuity == Continuity::CatchingUp {
             measured.iter_mut().filter(|problem| problem.kind != Kind::WorkerStuck).for_each(Problem::excuse_delay);
         }
+
         let is_impaired = vitals.is_err()
             || self.loops.is_alerting_impaired()
             || !self.loops.liveness.failures().is_empty()
             || known.iter().any(|open| matches!(open.problem.kind, Kind::DatabaseUnwritable | Kind::WorkerStuck));
+
         let outage_hold = Duration::from_secs(self.config.watchdog.database_away_s);
         let confirmation_hold = every / 2;
         let alerting_delay = Duration::from_secs(self.config.alerts.every_s.max(1)).saturating_mul(2) + every;
         // A failing self-check has already lasted, and its cause may stop the outbox too.
         let is_failing = self.loops.self_check.is_failing();
         let graces = [(is_stopped, confirmation_hold), (is_impaired, outage_hold), (is_failing, alerting_delay)];
+
         Situation {
             measured,
             local,
@@ -178,20 +184,24 @@ impl Watchdog {
         let numbers = pages::numbers(&session).await?;
         let problems = changes::list_open(&session).await?;
         let pages = pages::list_recent(&session, HISTORY).await?;
+
         let local = self.problems.all();
         let all = problems.iter().map(|open| &open.problem).chain(&local);
         let subjects = Vec::from_iter(all.map(|problem| problem.subject.as_str()));
         let scopes = scopes::read(&session, &subjects).await?;
         let stored = Arc::new(Stored { problems, pages, numbers, scopes });
+
         outlet.continuity = outages::continuity(&session).await?;
         // Without the master key no endpoint can be read, so those in memory must report it.
         if let Err(DatabaseError::Unsuitable(_)) = require_key(&session).await {
             outlet.stored = Some(stored);
             return Ok(());
         }
+
         let endpoints = alert_endpoints(&session).await?;
         drop(session);
         outlet.update(stored, endpoints);
+
         local::check_writable(&self.problems, &self.loops, &self.database).await?;
         local::drop_removed(&self.problems, &self.database).await?;
         self.retire_numbers(outlet).await
@@ -226,11 +236,13 @@ impl Watchdog {
                 return MEASURED_KINDS.map(|kind| of_kind(kind).with_cause(*cause)).into();
             }
         };
+
         let mut problems = Vec::new();
         if vitals.is_work_without_workers {
             let details = "deliveries are due, and no worker has been alive for 30 seconds";
             problems.push(problem(Kind::WorkersAway, details));
         }
+
         let stuck: Vec<String> = (self.loops.liveness.ages().iter())
             .filter(|age| runbook::FREQUENT_LOOPS.contains(&age.name) && age.age.as_secs() >= config.worker_stuck_s)
             .map(|age| format!("{} for {} s", age.name, age.age.as_secs()))
@@ -239,6 +251,7 @@ impl Watchdog {
             let details = format!("{name}: this process is stalled: no progress in {}", stuck.join(", "));
             problems.push(problem(Kind::WorkerStuck, &details));
         }
+
         if vitals.oldest_pending_age_s >= f64::from(config.oldest_pending_s) {
             let pending = vitals.pending;
             let minutes = vitals.oldest_pending_age_s / 60.0;

@@ -148,6 +148,7 @@ impl Recipient {
     fn problems(&self, situation: &Situation) -> Vec<OpenProblem> {
         let is_endpoint = self.channel.endpoint.is_some();
         let mut problems = situation.known.clone();
+
         // Any other destination gets only the problems of this process that the outbox has not accepted.
         if !is_endpoint {
             problems.retain(|open| situation.local.iter().any(|local| local.has_key_of(&open.problem)));
@@ -158,6 +159,7 @@ impl Recipient {
                 problem.is_tentative |= is_enqueued && problem.kind != Kind::DatabaseUnwritable;
             }
         }
+
         for mut problem in situation.measured.iter().cloned() {
             match (&self.channel.direct, problem.kind) {
                 // An alert endpoint gets the stored alert instead.

@@ -93,13 +93,16 @@ pub async fn show(app: &App) -> Result<Overview, AppError> {
         endpoints.extend(admission::transient(summaries(app, &batch)).await?);
     }
     let as_of = time::now(app).await?;
+
     // The totals include removed endpoints.
     let pending = endpoints.iter().map(|endpoint| endpoint.pending).sum();
     let oldest_pending_at = endpoints.iter().filter_map(|endpoint| endpoint.oldest_pending_at).min();
     let dead_letters = endpoints.iter().map(|endpoint| endpoint.dead_letters).sum();
+
     endpoints.retain(|endpoint| endpoint.health != HealthState::Removed);
     endpoints.sort_by_key(|endpoint| rank(endpoint.health));
     let alerts = alerts::list(app, alerts::AlertQuery::default(), PageRequest::first(ALERTS_SHOWN)).await?;
+
     Ok(Overview {
         as_of,
         problems: without_alerts(app.problems.all(), &alerts.items),

@@ -57,6 +57,7 @@ pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: boo
     };
     let fork_number = fork_number(&update);
     let push = update.target;
+
     let Some(source) = status_reads::source(database, push.repository_id).await? else {
         return Ok(ExtraRead::Unneeded);
     };
@@ -68,6 +69,7 @@ pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: boo
         status_reads::request(&database.session().await?, source.repository_id, &push.commit_sha).await?;
         return Ok(ExtraRead::Failed);
     };
+
     let interval = if is_pending { REPEAT_INTERVAL } else { Duration::ZERO };
     let read = read_head_now(database, client.clone(), &source, &push.commit_sha, fork_number, interval).await?;
     if read == ExtraRead::Stored {
@@ -77,6 +79,7 @@ pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: boo
             }
         }
     }
+
     if read == ExtraRead::Stored
         && is_pending
         && let Some(newest) = forge_statuses::later_commits(database, &push).await?.first()
@@ -123,6 +126,7 @@ async fn read_connection(
         Err(ReadError::Database(error)) => return Err(error),
         Err(ReadError::Forge(error)) => return forge_statuses::record_failure(database, reads, &error).await,
     };
+
     let mut failing = HashSet::new();
     for (index, read) in reads.iter().enumerate() {
         let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == read.build.endpoint_id) else {

@@ -268,6 +268,7 @@ impl<'a> Reader<'a> {
         found.reverse();
         found.sort_by_key(|status| (status.reported_at, status.id));
         found.drain(..found.len().saturating_sub(CONTEXTS_MAX as usize));
+
         let mut keys = Vec::new();
         for status in &mut found {
             status.context = plain(&status.context).chars().take(CONTEXT_CHARS_MAX).collect();
@@ -277,10 +278,12 @@ impl<'a> Reader<'a> {
             let wait = if status.description.as_deref() == Some(AWAITS_APPROVAL) { " waiting" } else { "" };
             keys.push(format!("{} {} {}{wait}", status.id, status.state, status.reported_at));
         }
+
         let DatabaseClock { as_of, started } = self.clock;
         let now = as_of.checked_add(started.elapsed()).unwrap_or(as_of);
         let forge_now = self.client.clock().unwrap_or(now);
         let local = |time| local_time(time, forge_now, now);
+
         let mut new = Vec::new();
         for (found, key) in found.iter().zip(&keys) {
             let status = NewStatus {

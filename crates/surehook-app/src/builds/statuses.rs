@@ -65,6 +65,7 @@ impl Reporter {
         let path = path.strip_suffix(".git").unwrap_or(path).replace('~', "/");
         let token_id = self.actor.token_id.unwrap_or_default();
         let name = path.rsplit('/').next().unwrap_or_default();
+
         let mut found = statuses::repositories_named(&self.app.database, token_id, name).await?;
         found.retain(|StatusRepository { identity, .. }| {
             let (owner, name) = identity.owner_and_name();
@@ -72,6 +73,7 @@ impl Reporter {
                 .iter()
                 .any(|known| known.eq_ignore_ascii_case(&path))
         });
+
         found.sort_by_key(|repository| (!repository.can_report, repository.identity.name != path));
         if let (true, Some(sha)) = (found.len() > 1, full_sha(commit)) {
             let filter = PushFilter { commit: Some(sha), ..PushFilter::default() };
@@ -96,6 +98,7 @@ impl Reporter {
             return Err(AppError::forbidden("This token cannot report statuses.")
                 .hint(format!("Create one that can: surehook token create --status {}", repository.identity.name)));
         }
+
         let sha = full_sha(sha).ok_or_else(|| AppError::invalid("sha must be a commit id of 40 or 64 hex digits."))?;
         let context = report.context.as_deref().map(str::trim).filter(|text| !text.is_empty()).unwrap_or("default");
         if context.chars().count() > CONTEXT_CHARS_MAX || context.contains(char::is_control) {
@@ -107,10 +110,12 @@ impl Reporter {
         if target_url.is_some_and(|url| url.len() > URL_BYTES_MAX || url.contains(char::is_control)) {
             return Err(AppError::invalid(format!("target_url must be one line of at most {URL_BYTES_MAX} bytes.")));
         }
+
         let description = report.description.as_deref().map(plain);
         let creator = self.name();
         let description = description.as_deref();
         let status = NewStatus { sha: &sha, state: report.state, context, description, target_url, creator: &creator };
+
         surehook_store::builds::unknown_statuses::make_room(&self.app.database, repository.repository_id).await?;
         statuses::insert(&self.app.database, repository.repository_id, &status).await?.ok_or_else(|| {
             AppError::invalid(format!(
@@ -140,6 +145,7 @@ impl Reporter {
             Some(sha) => Some(sha),
             None => statuses::resolve_commit(database, id, name).await?,
         };
+
         let wanted = sha.clone().unwrap_or_else(|| name.to_owned());
         let stored = repositories::find_by_id(database, id).await?;
         let turn = tokio::time::timeout(COMMIT_WAIT_MAX, COMMIT_READS.acquire()).await;
@@ -149,6 +155,7 @@ impl Reporter {
             None => None,
         };
         drop(turn);
+
         let is_absent = match read {
             Some(Ok(Some(commit))) if repository.can_read => return Ok(commit),
             Some(Ok(Some(CommitObject { sha, tree, parents, .. }))) => {

@@ -52,6 +52,7 @@ pub(super) async fn run_due(
     if endpoint_ids.is_empty() {
         return Ok(());
     }
+
     for due in precedents::due(database, storage_id, &endpoint_ids).await? {
         let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == due.endpoint_id) else {
             continue;
@@ -212,17 +213,20 @@ impl<'a> Survey<'a> {
         let reported = Vec::from_iter(statuses.keys().map(String::as_str));
         let updates = precedents::updates_naming(self.database, repository_id, &reported).await?;
         let documentation = self.former_documentation_pushes(&reported).await?;
+
         let mut cases = Vec::new();
         for (commit, mut reports) in statuses {
             reports.retain(|report| report.status.created_at <= self.due.captured_until);
             cases.push((reports, self.causes(&commit, &updates, documentation.contains(&commit))));
         }
+
         // The clear cases help to explain the others.
         cases.sort_by_key(|(_, causes)| causes.len());
         let mut learned = known.clone();
         for (reports, causes) in &cases {
             learned.learn(reports, causes);
         }
+
         // The number of precedents is limited, so those that this endpoint needs come first.
         let needed = learned.clone().matching(&self.deadline.context);
         let mut new = Vec::from_iter(learned.0.difference(&known.0));
@@ -258,6 +262,7 @@ impl<'a> Survey<'a> {
         let seen = Vec::from_iter(updates.iter().filter(|update| update.possible_heads().any(|head| head == commit)));
         let mut causes =
             Vec::from_iter(seen.iter().map(|update| BuildCause::of_update(update, self.deadline.within_s)));
+
         let first_seen_at = seen.iter().map(|update| update.earliest_at).min().unwrap_or(Timestamp::MAX);
         for heads in self.refs.iter().filter(|heads| heads.commits.iter().any(|head| head == commit)) {
             // A ref that was forced back has had the commit before.
@@ -272,6 +277,7 @@ impl<'a> Survey<'a> {
                 });
             }
         }
+
         if causes.iter().all(|cause| cause.class != UpdateClass::PullRequest) {
             causes.extend(self.unrelayed_pull_request(commit, &causes));
         }

@@ -88,9 +88,11 @@ pub(crate) async fn builds_of(app: &App, recipients: &Recipients) -> Result<Hash
     if updates.is_empty() {
         return Ok(views);
     }
+
     let repository_ids = Vec::from_iter(updates.iter().map(|update| update.target.repository_id));
     let facts = BuildFacts::read(app, recipients, &event_ids, &repository_ids).await?;
     let reporting = facts::reporting_repositories(&app.database, &repository_ids).await?;
+
     let mut groups: HashMap<(Uuid, bool), Vec<Update>> = HashMap::new();
     for update in updates {
         let push = &update.target;
@@ -99,6 +101,7 @@ pub(crate) async fn builds_of(app: &App, recipients: &Recipients) -> Result<Hash
             groups.entry((push.repository_id, push.is_pull_request())).or_default().push(update);
         }
     }
+
     for group in groups.values() {
         views.extend(admission::transient(facts.views_of_group(group)).await?);
     }
@@ -166,6 +169,7 @@ impl<'a> BuildFacts<'a> {
     async fn views_of_group(&self, updates: &[Update]) -> Result<Vec<(BuildKey, BuildView)>, AppError> {
         let pushes = Vec::from_iter(updates.iter().map(|update| &update.target));
         let mut own = EndpointReports::new(facts::own_reports(&self.app.database, &pushes).await?);
+
         let mut views = Vec::new();
         for update in updates {
             let push = &update.target;
@@ -199,6 +203,7 @@ impl<'a> BuildFacts<'a> {
         let containing =
             if all.later.is_empty() { HashSet::new() } else { commits_containing(self.app, update, &all).await? };
         let mut reports = EndpointReports::new(all);
+
         let mut views = Vec::new();
         for recipient in recipients {
             let any = reports.seen_by(self.app, recipient.deadline).await?;
@@ -239,6 +244,7 @@ impl<'a> BuildFacts<'a> {
         let place = self.places.get(&key).copied().unwrap_or_default();
         let mut view = describe(push, coverage, any, stored, deadline, place);
         view.is_rescued = view.status.is_some() && self.rescued.contains(&key);
+
         if let Some(status) = shown_bystander(coverage, stored) {
             view = BuildView {
                 state: state_of(status),
@@ -249,6 +255,7 @@ impl<'a> BuildFacts<'a> {
                 ..view
             };
         }
+
         view.was_missed = self.missed.contains(&key);
         view.link = view.status.as_ref().and_then(|status| status.link_from(self.home_pages.get(&push.repository_id)));
         if view.state == BuildState::Dismissed {
@@ -258,6 +265,7 @@ impl<'a> BuildFacts<'a> {
                 _ => {}
             }
         }
+
         let is_shown = match stored.map(|stored| stored.state) {
             // There was nothing new to build.
             _ if any.is_optional && matches!(view.state, BuildState::Dismissed | BuildState::Ended(_)) => false,
@@ -343,6 +351,7 @@ fn describe(
     let status = deciding.status;
     // The stored state is out of date if the first status has just arrived.
     let stored = stored.filter(|stored| stored.started_at.is_some() || status.is_none());
+
     let state = match (status.map(|status| status.state), stored.map(|stored| stored.state)) {
         _ if is_superseded => BuildState::Superseded,
         (Some(StatusState::Success), _) => BuildState::Passed,
@@ -353,10 +362,12 @@ fn describe(
         (Some(StatusState::Pending), _) => BuildState::Running,
         (None, _) => BuildState::Expected,
     };
+
     let has_ended = deciding.has_result() || coverage.ending.is_some();
     let awaited = stored.filter(|stored| !has_ended && stored.state != ExpectationState::Finished).zip(deadline);
     let due_at = awaited.and_then(|(stored, deadline)| stored.due_at((deadline.within_s, deadline.result_within_s)));
     let is_open = matches!(state, BuildState::Expected | BuildState::Running);
+
     BuildView {
         state,
         expected_context: deadline.map(|deadline| deadline.context.clone()),

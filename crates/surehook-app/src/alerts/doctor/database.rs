@@ -20,6 +20,7 @@ pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose
         Finding::ok("database", "reachable, and its schema is up to date"),
         Finding::ok("PostgreSQL", format!("version {}, schema {schema}", health.server_version)),
     ];
+
     if let Some(cause) = capacity::probe(database).await? {
         findings.push(Finding::problem(Problem::database_unwritable(cause)).with_check("database"));
     } else if purpose == Purpose::Report
@@ -29,6 +30,7 @@ pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose
         let error = AppError::of_database(error, database.settings()).after("cannot claim or record deliveries: ");
         findings.push(Finding::of_error("workers", error));
     }
+
     let mut notice =
         |kind, details: String| findings.push(Finding::problem(Problem::new(kind, DATABASE_SUBJECT, "", details)));
     if database.skipped_certificate_verification() {
@@ -40,6 +42,7 @@ pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose
     if health.oldest_transaction_s > TRANSACTION_AGE_MAX_S {
         notice(Kind::LongTransaction, format!("a transaction has been open for {:.0} s", health.oldest_transaction_s));
     }
+
     findings.extend(check_privileges(database).await?);
     if purpose == Purpose::Report {
         findings.extend(check_owning_login(database).await?);

@@ -43,11 +43,13 @@ fn evaluate(health: &Health) -> Vec<Finding> {
     } else if health.pending == 0 {
         findings.push(Finding::warn("workers", "none is running", START_SERVER));
     }
+
     if health.lanes_blocked > 0 {
         let found = format!("{} blocked by a dead letter", count(health.lanes_blocked, "lane is", "lanes are"));
         let advice = "Retry, replay or skip the dead letters. List them: surehook delivery list --state dead-letter";
         findings.push(Finding::warn("lanes", found, advice));
     }
+
     findings.push(match health.dead_letters {
         0 => Finding::ok("dead letters", "none"),
         dead => Finding::warn(

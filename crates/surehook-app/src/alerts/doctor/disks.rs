@@ -34,6 +34,7 @@ pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
         let wal = Directory { path: path.join("pg_wal"), subject: "wal".into(), contents: "the database's WAL" };
         directories.extend([Directory { path, subject: "database".into(), contents: "the database" }, wal]);
     }
+
     let mut devices = HashSet::new();
     let mut findings = Vec::new();
     for directory in directories {

@@ -14,6 +14,7 @@ const NAMED_MAX: usize = 20;
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
     let DuplicateIds { endpoints, repositories } = duplicate_ids::find(database).await?;
     let mut findings = Vec::new();
+
     if !endpoints.is_empty() {
         let effect = "these endpoints have duplicate lane ids, and can lose events or receive each other's";
         let advice = format!(
@@ -26,6 +27,7 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
         );
         findings.push(finding("lane-ids", effect, &endpoints).with_advice(advice));
     }
+
     if !repositories.is_empty() {
         let effect = "these repositories have duplicate ids, so a CI server can take them for older ones";
         let names = repositories.join(", ");

@@ -57,6 +57,7 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     for batch in endpoints::all_batches(database, false).await? {
         admission::transient(survey.add(database, &batch, &departed, health.now)).await?;
     }
+
     let mut findings = Vec::from_iter(owners::shared_failure(database).await?);
     findings.extend(unmatched(survey.unmatched, &survey.owned));
     for (successor_id, finding) in survey.former_names {
@@ -68,6 +69,7 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     if survey.is_incomplete {
         findings.push(Finding::unchecked(&[Kind::EndpointInvalid, Kind::EndpointUnmatched]));
     }
+
     let session = database.session().await?;
     let (owned, unowned): (Vec<_>, Vec<_>) =
         endpoints::failing(&session).await?.into_iter().partition(|endpoint| endpoint.has_owner);
@@ -75,6 +77,7 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     members::add(&session, &mut problems, Duration::MAX).await?;
     // These become notices, which need no members.
     problems.extend(owned.iter().map(failing));
+
     for name in &health.endpoints_paused {
         findings.push(paused(name, survey.disabled_at.get(name)));
     }
@@ -103,6 +106,7 @@ impl Survey {
             }
             self.selected_repositories.extend(scopes::repository_ids(endpoint));
         }
+
         let empty = scopes::unmatched(&database.session().await?, &all).await?;
         // An endpoint that matches nothing at all has an alert already.
         let is_reported =
@@ -110,10 +114,12 @@ impl Survey {
         let departed = departed.iter().filter(|departure| !is_reported(departure.endpoint_id));
         self.findings.extend(departed.filter_map(|departure| renamed(departure, &all)));
         self.unmatched.extend(empty);
+
         let former_names = scopes::former_names(&database.session().await?, &all).await?;
         self.former_names.extend(former_names.into_iter().map(|found| (found.successor_id, former_name(found))));
         self.findings
             .extend(all.iter().filter_map(|endpoint| expiring_certificate(endpoint, now)).map(Finding::problem));
+
         match settings(database, &all).await {
             // The check of secrets reports those that cannot be decrypted.
             Err(DatabaseError::Unsuitable(_)) => self.is_incomplete = true,
@@ -211,6 +217,7 @@ async fn filters(
     let mut void = Vec::new();
     let mut doubtful = Vec::new();
     let mut named = Vec::new();
+
     for (endpoint, routing) in endpoints.iter().zip(routings) {
         if let Some(error) = &routing.error {
             let details = format!("endpoint {} receives no pushes: {error}", endpoint.name);
@@ -225,10 +232,12 @@ async fn filters(
             named.push((endpoint, routing.filter.refs.named_branches()));
         }
     }
+
     named.retain(|(_, branches)| !branches.is_empty());
     let branchless = scopes::without_branches(&session, &named).await?;
     let was_push = scopes::last_event_was_push(&session, &[&void[..], &doubtful[..], &branchless[..]].concat()).await?;
     drop(session);
+
     for (endpoint, routing) in endpoints.iter().zip(routings) {
         let id = endpoint.endpoint_id;
         let name = endpoint.name.as_str();
@@ -321,6 +330,7 @@ fn unmatched(endpoints: Vec<UnmatchedEndpoint>, owned: &BTreeSet<Uuid>) -> Vec<F
             findings.push(Finding::problem(problem).with_advice(endpoint.advice));
         }
     }
+
     findings.extend(by_scope.into_iter().map(|(scope, (first, members))| {
         let details = match members.len() - 1 {
             0 => first.problem,

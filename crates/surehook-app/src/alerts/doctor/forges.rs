@@ -22,12 +22,14 @@ pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
     let undecided = forge_statuses::undecided(database, &deadlines).await?;
     let session = database.session().await?;
     let all_late = late_pushes::list(&session, app.push_wait_max).await?;
+
     let mut findings = Vec::new();
     for forge in forges::list(&session).await? {
         let failure_persists = forge.failure_persists;
         let mut forge = ForgeView::read(&session, forge).await?;
         let followed = count(forge.repositories, "repository", "repositories");
         let summary = format!("{}: {followed} followed, {} gone", forge.name, forge.gone.len());
+
         let overdue = undecided.iter().find(|builds| builds.connection_id == forge.connection_id);
         if forge.paused {
             findings.extend(with_overdue_builds(None, &forge, overdue).map(Finding::problem));
@@ -36,6 +38,7 @@ pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
             findings.push(Finding::warn("forges", format!("{} is paused", forge.name), advice));
             continue;
         }
+
         let late = Vec::from_iter(all_late.iter().filter(|push| push.connection_id == Some(forge.connection_id)));
         let mut failure = listing(&forge, failure_persists);
         if forge.failures == 0 || forge.last_error_cause == Cause::RateLimited {
@@ -45,11 +48,13 @@ pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
         {
             failure = failure.map(|failure| with_late_pushes(failure, &late));
         }
+
         let is_only_late = forge.last_error.is_none() && overdue.is_none_or(|builds| builds.error.is_none());
         let reading = match with_overdue_builds(failure, &forge, overdue) {
             Some(problem) if is_only_late => Some(allow_catching_up(&session, problem).await?),
             reading => reading,
         };
+
         let (rejected, unreachable): (Vec<_>, Vec<_>) =
             reading.into_iter().chain(expiry(&forge)).partition(|problem| problem.kind == Kind::ForgeRejected);
         let problems = [combine(unreachable), combine(rejected), skipped(&forge), hooks(&forge)];

@@ -25,11 +25,13 @@ pub(super) async fn check(repository: &Repository, git_dir: &Path) -> Result<Vec
     if !on_disk(git_dir, move || config.is_file()).await? {
         return Ok(findings);
     }
+
     let Repository { repository_id, name, .. } = repository;
     let problem = |kind, found: &str| Problem::new(kind, repository_id, name, format!("{name}: {found}"));
     let mut add = |problem, advice: String| {
         findings.push(Finding::problem(problem).with_check("imported").with_advice(advice));
     };
+
     let git = Git::new(GitSettings::default());
     if !has_notify_hook(&git, git_dir, *repository_id).await {
         let hook = git_dir.join("hooks/post-receive");
@@ -41,12 +43,14 @@ pub(super) async fn check(repository: &Repository, git_dir: &Path) -> Result<Vec
             format!("Add the line that the import printed to {}, or detach and import again.", hook.display()),
         );
     }
+
     if !keeps_logs(&git, git_dir).await {
         let found = "git does not log every change of a ref, so consecutive pushes may be merged into one event";
         let path = git_dir.to_owned();
         let command = on_disk(git_dir, move || enable_reflogs_command(&path, "always")).await?;
         add(problem(Kind::ReflogsOff, found), format!("To turn them on, run as root: {command}"));
     }
+
     let directory = git_dir.to_owned();
     // The capture opens the alert for these.
     for path in on_disk(git_dir, move || unreadable(&directory)).await? {
@@ -78,6 +82,7 @@ fn unreadable(git_dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut directories = vec![git_dir.join("refs"), git_dir.join("logs")];
     let mut entries_left = ENTRIES_MAX;
+
     while let Some(directory) = directories.pop() {
         let entries = match std::fs::read_dir(&directory) {
             Ok(entries) => entries,

@@ -65,6 +65,7 @@ impl Waits {
         let capture_stall = Timings::DEFAULT.capture_stall.as_secs();
         let disk_stall = Timings::DEFAULT.disk_stall.as_secs();
         let failed_checks = u64::from(FAILURES_MAX * ALERT_INTERVALS) * alert;
+
         match kind {
             Kind::DeadLetters => (RECEIVER, alert, "the last attempt"),
             Kind::EndpointGone => (RECEIVER, alert, "the response"),

@@ -28,6 +28,7 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     if deadlines.is_empty() {
         return Ok(Vec::new());
     }
+
     let misses = missing::list(&database.session().await?, &deadlines).await?;
     let by_endpoint = Vec::from_iter(misses.chunk_by(|one, other| one.endpoint_id == other.endpoint_id));
     let mut findings = Vec::new();
@@ -40,11 +41,13 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
         let endpoints = count(deadlines.len(), "endpoint", "endpoints");
         findings.push(Finding::ok("builds", format!("none missing at {endpoints} with a deadline")));
     }
+
     for deadline in deadlines.iter().filter(|deadline| deadline.send == SendMode::IfMissing) {
         if let Some(problem) = rescues::check(&database.session().await?, deadline.endpoint_id, &deadline.name).await? {
             findings.push(Finding::problem(problem));
         }
     }
+
     for deadline in &deadlines {
         if let Some(problem) = contexts::check(&database.session().await?, deadline, &deadlines).await? {
             findings.push(Finding::problem(problem));

@@ -66,11 +66,13 @@ impl Monitor {
         if storage_id.is_none() {
             forget_storage_problems(app);
         }
+
         // Nothing could be stored, and a finding that is stored after the repair would be a second alert for the
         // same cause. The watchdog reports it.
         if capacity::is_read_only(&app.database).await? {
             return Ok(());
         }
+
         let round = Round::read(app, storage_id).await?;
         let due = self.checks.iter_mut().filter(|scheduled| scheduled.due_at <= Instant::now());
         for scheduled in due.filter(|scheduled| storage_id.is_some() || !scheduled.check.is_local()) {
@@ -79,6 +81,7 @@ impl Monitor {
             scheduled.record(result);
             scheduled.due_at = started + scheduled.rest_after(started.elapsed());
         }
+
         // The next server of the storage has the same source, so it resolves these alerts.
         let source = storage_id.map_or_else(|| self.process_source.clone(), |id| format!("server:{id}"));
         let session = app.database.session().await?;
@@ -92,6 +95,7 @@ impl Monitor {
             }
         }
         self.inherited_from = storage_id;
+
         let reported = app.problems.reported();
         if round.needs_update(&source, &reported) {
             changes::reconcile(&session, Scope::Source(&source), &reported).await?;
@@ -184,12 +188,14 @@ async fn run_check(app: &App, scheduled: &mut Scheduled, round: &Round) -> Resul
         app.problems.replace(check.name(), Vec::new());
         return Ok(());
     }
+
     let run = check.run(app, &round.health, Purpose::Alerts);
     let timed_out = |_| AppError::unavailable("The check timed out.");
     let findings = tokio::time::timeout(CHECK_TIMEOUT, run).await.map_err(timed_out)??;
     let unchecked = Vec::from_iter(findings.iter().flat_map(|finding| finding.unchecked).copied());
     let mut problems: Vec<Problem> = findings.into_iter().filter_map(|finding| finding.problem).collect();
     scheduled.wait_for_retention(&mut problems);
+
     // The watchdog needs the problems of this machine even if the database then fails.
     let may_be_delay = !check.is_local() && problems.iter().any(can_alert);
     // This is read after the check and not once per round, because an outage can begin during a round.
@@ -197,6 +203,7 @@ async fn run_check(app: &App, scheduled: &mut Scheduled, round: &Round) -> Resul
         problems.iter_mut().for_each(Problem::excuse_delay);
     }
     app.problems.replace(check.name(), problems.iter().filter(|problem| !problem.is_tentative).cloned().collect());
+
     if !round.needs_update(&source, &problems) {
         return Ok(());
     }
@@ -205,6 +212,7 @@ async fn run_check(app: &App, scheduled: &mut Scheduled, round: &Round) -> Resul
     if !check.is_local() && monitors::is_earlier_release_deciding(&session).await? {
         return Ok(());
     }
+
     if !unchecked.is_empty() {
         let mut kept = changes::open_problems(&session, &source, &unchecked).await?;
         kept.retain(|old| !problems.iter().any(|new| new.kind == old.kind && new.subject == old.subject));

@@ -20,12 +20,14 @@ pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
     if followed == 0 {
         return Ok(Vec::new());
     }
+
     let total = count(followed, "followed repository", "followed repositories");
     let summary = format!("{total}, {failing} failing, {paused} paused");
     let mut findings = vec![match failing + paused {
         0 => Finding::ok("remotes", summary),
         _ => Finding::warn("remotes", summary, "List them with: surehook repo remotes"),
     }];
+
     if Work::Poll.is_overdue(lag_s) {
         let found = format!("a poll is overdue by {}", span_words(lag_s.unsigned_abs()));
         let problem = Problem::new(Kind::PollsOverdue, "remotes", "", found)
@@ -33,6 +35,7 @@ pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
             .with_members(polls::overdue(&session).await?);
         findings.push(Finding::problem(allow_catching_up(&session, problem).await?));
     }
+
     for WaitingPush { repository_id, name, connection_id, error, .. } in
         late_pushes::list(&session, app.push_wait_max).await?
     {
@@ -43,6 +46,7 @@ pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
             findings.push(Finding::problem(problem.with_cause(error.cause())));
         }
     }
+
     let failing = remotes::page(&session, true, "", FAILURES_READ_MAX).await?;
     findings.extend(failing.iter().flat_map(problems).map(Finding::problem));
     for remote in failing.into_iter().filter(|remote| remote.last_error.is_some()).take(FAILURES_LISTED_MAX) {

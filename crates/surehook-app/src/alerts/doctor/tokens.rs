@@ -23,10 +23,12 @@ fn evaluate(token: ExpiringToken) -> Finding {
         }
         None => format!("token {token_id}"),
     };
+
     let mut grants = push[..push.len().min(GRANTS_NAMED_MAX)].join(", ");
     if push.len() > GRANTS_NAMED_MAX {
         grants += &format!(" and {} more", push.len() - GRANTS_NAMED_MAX);
     }
+
     let time = expires_at.strftime("%Y-%m-%d %H:%M UTC").to_string();
     let (cause, state) = if is_refused {
         (Cause::CredentialsExpired, format!("expired on {time}, and its pushes to {grants} are refused"))
@@ -35,9 +37,11 @@ fn evaluate(token: ExpiringToken) -> Finding {
     } else {
         (Cause::CredentialsExpiring, format!("is in use for pushes to {grants}, and expires on {time}"))
     };
+
     let advice = format!("Create another token, then run: surehook token revoke {token_id}");
     let details = format!("{name} {state}; replace it, then run: surehook token revoke {token_id}");
     let problem = Problem::new(Kind::PushesFailing, token_id, "", details).with_cause(cause);
+
     // The expiry resolves no alert, and opens none before a push is refused.
     let problem = Problem { is_tentative: is_expired && !is_refused, ..problem };
     let finding = Finding::problem(problem.with_members([Member::new(token_id, name)]));

@@ -32,6 +32,7 @@ pub(super) fn check(watch: &Watch, members: &[Member], storage_root: &Path) -> V
     let size = count(members.len(), "repository", "repositories");
     let skipped = &watch.status.skipped;
     let found = format!("{}: {size} watched, {} skipped", watch.path.display(), skipped.len());
+
     // The stored status is stale if no server is running.
     let unreadable = || watch.path.read_dir().err().map(|error| error.to_string());
     let mut findings = vec![match watch.status.unavailable_reason.clone().or_else(unreadable) {
@@ -42,11 +43,13 @@ pub(super) fn check(watch: &Watch, members: &[Member], storage_root: &Path) -> V
             "Mount the volume. If the repositories are gone for good, use `repo detach` or `repo unwatch --force`.",
         ),
     }];
+
     if members.is_empty()
         && let Some(OnlyWorkTrees { problem, advice }) = only_work_trees(watch, storage_root)
     {
         findings.push(Finding::new(CHECK, Level::Warn, problem, Some(advice)));
     }
+
     // A defect usually affects every repository of a forge, so each is reported once.
     let mut affected: BTreeMap<Defect, (&Path, usize)> = BTreeMap::new();
     for member in members {
@@ -54,6 +57,7 @@ pub(super) fn check(watch: &Watch, members: &[Member], storage_root: &Path) -> V
             affected.entry(defect).or_insert((&member.path, 0)).1 += 1;
         }
     }
+
     findings.extend(affected.into_iter().map(|(defect, (example, number))| {
         let (found, advice) = defect.describe(&command, example);
         let subject = count(number, "repository", "repositories");

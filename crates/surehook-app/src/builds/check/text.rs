@@ -225,6 +225,7 @@ pub(super) fn setting_warnings(findings: &SampleFindings, deadline: &BuildDeadli
         Some(better) => change(deadline, Setting::ExpectStatus, better),
         None => message!["Name the CI server's contexts in ", Setting::ExpectStatus, "."],
     };
+
     let mut warnings: Vec<Warning> = Vec::new();
     let has_match = !findings.matching_contexts.is_empty();
     if !has_match && !findings.other_contexts.is_empty() {
@@ -235,6 +236,7 @@ pub(super) fn setting_warnings(findings: &SampleFindings, deadline: &BuildDeadli
         let problem = format!("'{glob}' also matches {masking}, which can hide that the tests never ran. ");
         warnings.push(message![problem, correction].into());
     }
+
     let unmatched = findings.without_ci.len() + findings.with_idle_ci.len() + findings.with_other_ci.len();
     if has_match && unmatched > 0 && !deadline.expects_only_usual {
         let repositories = count(unmatched, "repository", "repositories");
