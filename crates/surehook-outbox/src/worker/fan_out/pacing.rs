@@ -1,10 +1,10 @@
 //! The pause between two batches of the fan-out.
 //!
-//! Starting the statements of a batch costs as much as about 20 events, so fewer batches leave more of a saturated
+//! Starting the statements of a batch costs as much as about 12 events, so fewer batches leave more of a saturated
 //! database to the producers. On a database with time to spare, a pause only delays events.
 //!
 //! The *load* tells the two apart: the number of events that arrive while one batch runs. The size of a batch does not,
-//! because a pause makes the next batch large. For example, a batch takes 10 ms for the 24 events of a 40 ms cycle.
+//! because a pause makes the next batch large. For example, a batch takes 10 ms for the 18 events of a 30 ms cycle.
 //! Its load is 6, so the next one starts at once.
 
 use std::time::Duration;
@@ -17,8 +17,11 @@ const LOAD_WITHOUT_PAUSE: f64 = 8.0;
 const PAUSE_FACTOR_MAX: f64 = 3.0;
 /// A pause exceeds the previous one by at most this much, so that a brief stall adds little delay.
 const GROWTH_MAX: Duration = Duration::from_millis(4);
-/// A pause that fills the next batch ends at most this long after the start of the last.
-const INTERVAL_MAX: Duration = Duration::from_millis(100);
+/// A pause that fills the next batch ends at most this long after the start of the last. A larger batch would have
+/// more lanes than the worker offers to claim.
+const INTERVAL_MAX: Duration = Duration::from_millis(30);
+/// The longest pause between two batches of a backlog.
+const BACKLOG_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// The limit of a pause that only leaves lanes unlocked, outside a backlog.
 const UNLOCKED_MAX: Duration = Duration::from_millis(8);
 /// The resolution of the timer.
@@ -69,7 +72,7 @@ impl Pacing {
         if batch.events >= BATCH_KEYS_MAX {
             return TICK;
         }
-        (self.batch_time() / 4).clamp(TICK, INTERVAL_MAX)
+        (self.batch_time() / 4).clamp(TICK, BACKLOG_PAUSE_MAX)
     }
 }
 
@@ -95,9 +98,9 @@ mod tests {
         let mut pacing = Pacing::default();
         assert_eq!(run(&mut pacing, 50, 600, 300), Duration::ZERO);
 
-        assert!(run(&mut pacing, 5, 1_500, 400) <= Duration::from_millis(20));
+        assert!(run(&mut pacing, 2, 1_500, 400) <= Duration::from_millis(8));
         let interval = run(&mut pacing, 50, 1_500, 400) + pacing.took;
-        assert!((90..=110).contains(&interval.as_millis()), "{interval:?}");
+        assert!((27..=33).contains(&interval.as_millis()), "{interval:?}");
 
         assert_eq!(run(&mut pacing, 5, 600, 300), Duration::ZERO);
     }
