@@ -2,7 +2,7 @@ module place-order
 
 go 1.25.0
 
-require github.com/jackc/pgx/v5 v5.13.0
+require github.com/jackc/pgx/v5 v5.14.1
 
 require (
 	github.com/jackc/pgpassfile v1.0.0 // indirect

@@ -7,4 +7,4 @@ require (
 	github.com/google/go-github/v74 v74.0.0
 )
 
-require github.com/google/go-querystring v1.1.0 // indirect
+require github.com/google/go-querystring v1.2.0 // indirect
