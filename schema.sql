@@ -91,6 +91,7 @@
 --  74. crates/surehook-outbox/migrations/m0176_partition_owners.sql
 --  75. crates/surehook-outbox/migrations/m0177_kept_events.sql
 --  76. crates/surehook-outbox/migrations/m0184_alert_follow_ups.sql
+--  77. crates/surehook-outbox/migrations/m0185_short_fan_out.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -1345,7 +1346,7 @@ EXCEPTION WHEN insufficient_privilege THEN
     RETURN;
 END $function$;
 
--- Records one event for one idle lane, and claims that lane. Internal.
+-- Records one event for one idle lane, and claims that lane. Unused since 0.10.0.
 CREATE OR REPLACE FUNCTION outbox_append_claimed(id uuid, type text, aggregate text, name text, key text, body bytea,
     endpoint uuid, lane_key text, worker uuid, version timestamp with time zone, lease_ms integer)
  RETURNS TABLE(lane_id bigint, endpoint_id uuid, epoch bigint, done_seq bigint, last_seq bigint, others boolean,
@@ -1557,6 +1558,21 @@ BEGIN
        SET failed_at = greatest(failed_at, request_failed_at), failed_at_uptime_s = uptime_s, counted_s = f.counted_s,
            cause = request_cause, reported = f.reported
      WHERE endpoint_id = endpoint;
+END $function$;
+
+-- Internal. Counts the events of an application that no endpoint has selected.
+CREATE OR REPLACE FUNCTION outbox_count_unmatched(event_types text[], is_matched boolean[])
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    -- A producer that enqueues with privileges on single tables has none on this one.
+    IF has_table_privilege('outbox_unmatched_events', 'INSERT') THEN
+        INSERT INTO outbox_unmatched_events (event_type, events)
+        SELECT u.type, count(*) FROM unnest(event_types, is_matched) AS u (type, has_endpoint)
+         WHERE NOT u.has_endpoint AND u.type <> 'RepositoryPushed' AND NOT starts_with(u.type, 'surehook.')
+         GROUP BY u.type;
+    END IF;
 END $function$;
 
 -- A value that changes when the database is restored or fails over.
@@ -1902,8 +1918,236 @@ BEGIN
                         unnest(r.ids, r.done) WITH ORDINALITY AS u (id, done, i);
 END $function$;
 
--- Fans out the only staged event and claims its lane, if it has one endpoint, which is offered, and that lane is idle.
--- Otherwise it changes nothing, and last_id is NULL. Needs the planner settings of a worker.
+-- Internal. Fans out all staged events and claims their idle lanes, unless they are too many. See
+-- outbox_fan_out_staged.
+CREATE OR REPLACE FUNCTION outbox_fan_out_short(from_id bigint, until_id bigint, events_max integer, worker uuid,
+    lanes_max integer, offered_endpoints uuid[], offered_versions timestamp with time zone[],
+    offered_leases_ms integer[])
+ RETURNS TABLE(events integer, last_id bigint, has_unclaimed boolean, needs_router boolean, lane_id bigint,
+    endpoint_id uuid, epoch bigint, done_seq bigint, last_seq bigint, others boolean, delivery_id uuid, event_id uuid,
+    event_type text, aggregate_id text, aggregate_name text, payload bytea, created_at timestamp with time zone)
+ LANGUAGE plpgsql
+AS $function$
+#variable_conflict use_variable
+DECLARE
+    -- For each event, in the order of staged_id.
+    staged_ids bigint[]; staged_places tid[]; ids uuid[]; types text[]; aggregates text[]; names text[]; keys text[];
+    bytes integer[]; is_matched boolean[]; is_head boolean[]; places tid[]; payloads bytea[];
+    -- For each delivery, by lane: the positions of its event and its lane in these arrays, and its id.
+    event_of integer[]; lane_of integer[]; delivery_ids uuid[];
+    -- For each lane, in the order of ids: its endpoint, its first delivery and their number, the end of a lease that it
+    -- may get, its last number before the batch, and what a claim returns.
+    lanes bigint[]; lane_endpoints uuid[]; starts integer[]; sizes integer[]; leases timestamptz[]; bases bigint[];
+    epochs bigint[]; has_others boolean[];
+    -- The positions of the claimed lanes.
+    claimed integer[];
+    -- The lanes that do not exist yet.
+    new_endpoints uuid[]; new_keys text[];
+    -- For each offered endpoint, the leases that its lanes may get.
+    leased integer[];
+    batch_bytes bigint; claim_bytes integer; delivery_count integer; lane_count integer; done integer; offer integer;
+    lane integer; nth integer; began timestamptz; hash bytea; found_row record; unused xid8;
+BEGIN
+    -- 1. Read the staged events, without their payloads.
+    SELECT count(*), sum(s.size), array_agg(s.staged_id), array_agg(s.place), array_agg(s.event_id), array_agg(s.event_type),
+           array_agg(s.aggregate_id), array_agg(s.aggregate_name), array_agg(s.ordering_key), array_agg(s.size)
+      INTO events, batch_bytes, staged_ids, staged_places, ids, types, aggregates, names, keys, bytes
+      FROM (SELECT x.staged_id, x.ctid AS place, x.event_id, x.event_type, x.aggregate_id, x.aggregate_name, x.ordering_key,
+                   octet_length(x.payload) AS size
+              FROM outbox_staged_events AS x WHERE x.staged_id BETWEEN from_id AND until_id
+             ORDER BY x.staged_id LIMIT events_max + 1) AS s;
+    IF events = 0 THEN
+        RETURN NEXT;
+        RETURN;
+    END IF;
+
+    -- The limit on bytes is that of outbox_fit_staged.
+    IF events > events_max OR batch_bytes > 8 * 1024 * 1024 THEN
+        RETURN;
+    END IF;
+    -- At worst, step 2 compares every event with every endpoint. The general path does that once for events that are alike.
+    IF events > 8 THEN
+        PERFORM FROM pg_class AS c WHERE c.oid = 'endpoints'::regclass AND events * c.reltuples > 100000;
+        IF FOUND THEN
+            RETURN;
+        END IF;
+    END IF;
+
+    -- Take a transaction id before reading endpoints. The backfill of an endpoint that is added concurrently waits for all lower ids.
+    unused := pg_current_xact_id();
+    began := clock_timestamp();
+
+    -- 2. List the deliveries and their lanes. If lanes are missing, create them and start again.
+    LOOP
+        delivery_count := 0;
+        lane_count := 0;
+        claim_bytes := 0;
+        needs_router := false;
+        new_endpoints := NULL;
+        new_keys := NULL;
+        is_matched := array_fill(false, ARRAY[events]);
+        leased := NULL;
+
+        FOR found_row IN
+            SELECT m.i, m.endpoint_id, m.routed, m.key,
+                   (SELECT k.lane_id FROM outbox_lane_keys AS k WHERE k.endpoint_id = m.endpoint_id AND k.ordering_key = m.key) AS lane_id
+              FROM (SELECT i, e.endpoint_id, e.routed, CASE WHEN e.ordered OR e.routed THEN keys[i] ELSE ids[i]::text END AS key
+                      FROM generate_series(1, events) AS i, outbox_subscribed_endpoints(types[i], aggregates[i], names[i]) AS e
+                     -- Only a router renders a published event in another format.
+                     WHERE e.format = 'native' OR e.routed
+                     LIMIT 2001) AS m
+             ORDER BY 5, 1
+        LOOP
+            delivery_count := delivery_count + 1;
+            IF delivery_count > 2000 THEN
+                RETURN;
+            ELSIF found_row.lane_id IS NULL THEN
+                new_endpoints := new_endpoints || found_row.endpoint_id;
+                new_keys := new_keys || found_row.key;
+                CONTINUE;
+            END IF;
+
+            nth := found_row.i;
+            IF lane_count = 0 OR lanes[lane_count] <> found_row.lane_id THEN
+                lane_count := lane_count + 1;
+                lanes[lane_count] := found_row.lane_id;
+                lane_endpoints[lane_count] := found_row.endpoint_id;
+                starts[lane_count] := delivery_count;
+
+                -- A claim returns the lane's first payload, for which the worker keeps only so much memory free.
+                offer := array_position(offered_endpoints, found_row.endpoint_id);
+                IF offer > 0 AND coalesce(leased[offer], 0) < lanes_max AND NOT found_row.routed
+                   AND bytes[nth] <= 64 * 1024 AND claim_bytes < 4 * 1024 * 1024 THEN
+                    leased[offer] := coalesce(leased[offer], 0) + 1;
+                    claim_bytes := claim_bytes + bytes[nth];
+                    leases[lane_count] := began + offered_leases_ms[offer] * interval '1 millisecond';
+                ELSE
+                    leases[lane_count] := NULL;
+                END IF;
+            END IF;
+
+            is_matched[nth] := true;
+            event_of[delivery_count] := nth;
+            lane_of[delivery_count] := lane_count;
+            IF found_row.routed THEN
+                -- The router adds the deliveries later.
+                sizes[lane_count] := 0;
+                needs_router := true;
+            ELSE
+                sizes[lane_count] := delivery_count - starts[lane_count] + 1;
+                hash := outbox_delivery_hash(found_row.endpoint_id, ids[nth], types[nth]);
+                delivery_ids[delivery_count] := outbox_uuid_v8(hash);
+            END IF;
+        END LOOP;
+
+        EXIT WHEN new_keys IS NULL;
+        PERFORM outbox_make_lanes(new_endpoints, new_keys, ids);
+    END LOOP;
+    IF false = ANY (is_matched) THEN
+        PERFORM outbox_count_unmatched(types, is_matched);
+    END IF;
+
+    -- 3. Lock the lanes in the order of their ids, reserve their numbers, and claim those that are idle. An offer applies
+    -- only while its endpoint is active, and has the settings that the worker knows.
+    done := 0;
+    FOR found_row IN
+        UPDATE outbox_lanes AS l
+           SET last_seq = l.last_seq + sizes[i],
+               held_since = CASE WHEN sizes[i] = 0 THEN began END,
+               ready_at = coalesce(l.ready_at, w.lease, CASE WHEN sizes[i] > 0 THEN began END),
+               leased_until = CASE WHEN l.ready_at IS NULL THEN w.lease ELSE l.leased_until END,
+               owner = CASE WHEN l.ready_at IS NULL AND w.lease IS NOT NULL THEN worker ELSE l.owner END,
+               epoch = CASE WHEN l.ready_at IS NULL AND w.lease IS NOT NULL THEN l.epoch + 1 ELSE l.epoch END
+          -- OFFSET 0 computes the lease once for all its uses.
+          FROM (SELECT i, (SELECT leases[i] FROM endpoints AS e
+                            WHERE e.endpoint_id = lane_endpoints[i] AND e.state = 'active'
+                              AND e.updated_at = offered_versions[array_position(offered_endpoints, e.endpoint_id)]) AS lease
+                  FROM generate_series(1, lane_count) AS i OFFSET 0) AS w
+         WHERE l.ctid = (SELECT x.ctid FROM outbox_lanes AS x WHERE x.lane_id = lanes[i] ORDER BY x.turn DESC LIMIT 1)
+           AND l.held_since IS NULL
+        -- An idle lane had no owner.
+        RETURNING i, l.last_seq - sizes[i] AS base, l.done_seq = l.last_seq - sizes[i] AND l.owner IS NOT NULL AS is_claimed, l.epoch,
+                  (SELECT s.last_success_at > l.updated_at FROM endpoint_successes AS s WHERE s.endpoint_id = l.endpoint_id) AS others
+    LOOP
+        done := done + 1;
+        lane := found_row.i;
+        bases[lane] := found_row.base;
+        IF found_row.is_claimed THEN
+            claimed := claimed || lane;
+            epochs[lane] := found_row.epoch;
+            has_others[lane] := found_row.others IS TRUE;
+            is_head[event_of[starts[lane]]] := true;
+        END IF;
+    END LOOP;
+
+    -- A held lane gets its deliveries from a job, which must not release it before this commit. Any other lane that was
+    -- missed has changed meanwhile. Waiting for a lock here would break the order of ids.
+    IF done < lane_count THEN
+        PERFORM FROM generate_series(1, lane_count) AS i
+          WHERE bases[i] IS NULL
+            AND (SELECT x.held_since FROM outbox_lanes AS x WHERE x.lane_id = lanes[i]
+                  ORDER BY x.turn DESC LIMIT 1 FOR UPDATE SKIP LOCKED) IS NULL;
+        IF FOUND THEN
+            RAISE SQLSTATE 'SH020';
+        END IF;
+    END IF;
+
+    -- 4. Move the events. Their time is read under the lanes' locks, and a router starts at held_since.
+    created_at := greatest(clock_timestamp(), began);
+    done := 0;
+    FOR found_row IN
+        WITH taken AS (
+            DELETE FROM outbox_staged_events AS s WHERE s.ctid = ANY (staged_places)
+            RETURNING s.staged_id, s.event_id, s.event_type, s.aggregate_id, s.aggregate_name, s.ordering_key, s.payload
+        )
+        INSERT INTO outbox_events AS e (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, position_in_call, created_at)
+        SELECT t.event_id, t.event_type, t.aggregate_id, t.aggregate_name, t.ordering_key, t.payload,
+               array_position(staged_ids, t.staged_id), created_at
+          FROM taken AS t
+        RETURNING e.position_in_call AS i, e.ctid AS place, CASE WHEN is_head[e.position_in_call] THEN e.payload END AS payload
+    LOOP
+        done := done + 1;
+        places[found_row.i] := found_row.place;
+        payloads[found_row.i] := found_row.payload;
+    END LOOP;
+    -- A batch for deferred keys has taken the others.
+    IF done < events THEN
+        RAISE SQLSTATE 'SH020';
+    END IF;
+
+    -- 5. Insert the deliveries.
+    INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, event_place, webhook_name, aggregate_id, created_at)
+    SELECT lanes[l], bases[l] + d - starts[l] + 1, delivery_ids[d], ids[i], created_at, places[i], types[i], aggregates[i], created_at
+      FROM (SELECT d, lane_of[d] AS l, event_of[d] AS i FROM generate_series(1, delivery_count) AS d) AS listed
+     WHERE bases[l] IS NOT NULL AND sizes[l] > 0;
+
+    last_id := staged_ids[events];
+    has_unclaimed := coalesce(cardinality(claimed), 0) < lane_count;
+    IF claimed IS NULL THEN
+        RETURN NEXT;
+        RETURN;
+    END IF;
+    FOREACH lane IN ARRAY claimed LOOP
+        lane_id := lanes[lane];
+        endpoint_id := lane_endpoints[lane];
+        epoch := epochs[lane];
+        done_seq := bases[lane];
+        last_seq := done_seq + sizes[lane];
+        others := has_others[lane];
+        delivery_id := delivery_ids[starts[lane]];
+
+        nth := event_of[starts[lane]];
+        event_id := ids[nth];
+        event_type := types[nth];
+        aggregate_id := aggregates[nth];
+        aggregate_name := names[nth];
+        payload := payloads[nth];
+        RETURN NEXT;
+    END LOOP;
+END $function$;
+
+-- For workers before 0.10.0. Fans out the only staged event, if that claims its only lane. Otherwise it changes
+-- nothing, and last_id is NULL.
 CREATE OR REPLACE FUNCTION outbox_fan_out_single(from_id bigint, worker uuid, offered_endpoints uuid[],
     offered_versions timestamp with time zone[], offered_leases_ms integer[], OUT last_id bigint, OUT lane_id bigint,
     OUT endpoint_id uuid, OUT epoch bigint, OUT last_seq bigint, OUT others boolean, OUT delivery_id uuid,
@@ -1913,57 +2157,17 @@ CREATE OR REPLACE FUNCTION outbox_fan_out_single(from_id bigint, worker uuid, of
  LANGUAGE plpgsql
  SET lock_timeout TO '10ms'
 AS $function$
-#variable_conflict use_variable
-DECLARE
-    ordering_key text;
-    lane_key text;
-    offer integer;
-    lease_end timestamptz;
-    hash bytea;
-    place tid;
 BEGIN
     IF NOT pg_try_advisory_xact_lock(1936223003, 'outbox_staged_events'::regclass::integer) THEN
-        RAISE lock_not_available;
+        RETURN;
     END IF;
-    SELECT s.ctid, s.staged_id, s.event_id, s.event_type, s.aggregate_id, s.aggregate_name, s.ordering_key, s.payload
-      INTO STRICT place, last_id, event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload
-      FROM outbox_staged_events AS s WHERE s.staged_id >= from_id ORDER BY s.staged_id;
-    -- This takes a transaction id before endpoints are read. The backfill of a new endpoint waits for all lower ids.
-    DELETE FROM outbox_staged_events AS s WHERE s.ctid = place;
-    IF NOT FOUND OR octet_length(payload) > 65536 THEN
-        RAISE no_data_found;
-    END IF;
-
-    SELECT e.endpoint_id, CASE WHEN e.ordered THEN ordering_key ELSE event_id::text END,
-           CASE WHEN e.format = 'native' AND NOT e.routed THEN array_position(offered_endpoints, e.endpoint_id) END
-      INTO STRICT endpoint_id, lane_key, offer
-      FROM outbox_subscribed_endpoints(event_type, aggregate_id, aggregate_name) AS e;
-    IF offer IS NULL THEN
-        RAISE no_data_found;
-    END IF;
-    LOOP
-        SELECT k.lane_id INTO lane_id FROM outbox_lane_keys AS k WHERE k.endpoint_id = endpoint_id AND k.ordering_key = lane_key;
-        EXIT WHEN FOUND;
-        PERFORM outbox_make_lanes(ARRAY[endpoint_id], ARRAY[lane_key], ARRAY[event_id]);
-    END LOOP;
-
-    lease_end := clock_timestamp() + offered_leases_ms[offer] * interval '1 millisecond';
-    UPDATE outbox_lanes AS l
-       SET last_seq = l.last_seq + 1, ready_at = lease_end, leased_until = lease_end, owner = worker, epoch = l.epoch + 1
-     WHERE l.ctid = (SELECT x.ctid FROM outbox_lanes AS x WHERE x.lane_id = lane_id ORDER BY x.turn DESC LIMIT 1)
-       AND coalesce(l.ready_at, l.held_since) IS NULL
-       AND (SELECT e.state = 'active' AND e.updated_at = offered_versions[offer] FROM endpoints AS e WHERE e.endpoint_id = endpoint_id)
-    RETURNING l.epoch, l.last_seq, clock_timestamp(),
-              coalesce((SELECT s.last_success_at FROM endpoint_successes AS s WHERE s.endpoint_id = endpoint_id) > l.updated_at, false)
-         INTO STRICT epoch, last_seq, created_at, others;
-
-    hash := outbox_delivery_hash(endpoint_id, event_id, event_type);
-    delivery_id := outbox_uuid_v8(hash);
-    INSERT INTO outbox_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, position_in_call, created_at)
-    VALUES (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, 1, created_at) RETURNING ctid INTO place;
-    INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, event_place, webhook_name, aggregate_id, created_at)
-    VALUES (lane_id, last_seq, delivery_id, event_id, created_at, place, event_type, aggregate_id, created_at);
-EXCEPTION WHEN no_data_found OR too_many_rows OR lock_not_available OR deadlock_detected THEN
+    SELECT s.last_id, s.lane_id, s.endpoint_id, s.epoch, s.last_seq, s.others, s.delivery_id,
+           s.event_id, s.event_type, s.aggregate_id, s.aggregate_name, s.payload, s.created_at
+      INTO STRICT last_id, lane_id, endpoint_id, epoch, last_seq, others, delivery_id,
+           event_id, event_type, aggregate_id, aggregate_name, payload, created_at
+      FROM outbox_fan_out_short(from_id, 9223372036854775807, 1, worker, 1, offered_endpoints, offered_versions, offered_leases_ms) AS s
+     WHERE s.lane_id IS NOT NULL AND NOT s.has_unclaimed;
+EXCEPTION WHEN no_data_found OR too_many_rows OR SQLSTATE 'SH020' OR lock_not_available OR deadlock_detected THEN
     last_id := NULL;
 END $function$;
 
@@ -1982,66 +2186,42 @@ CREATE OR REPLACE FUNCTION outbox_fan_out_staged(from_id bigint, until_id bigint
  SET jit TO 'off'
  SET lock_timeout TO '0'
 AS $function$
-#variable_conflict use_column
 DECLARE
-    claim_bytes_max CONSTANT integer := 64 * 1024;
-    batch record; matched record; lanes record;
-    ids uuid[]; types text[]; aggregates text[]; names text[]; keys text[]; payloads bytea[]; places tid[];
-    bytes bigint; offer integer; claim_endpoints uuid[]; unused text;
+    batch record;
+    unused text;
 BEGIN
-    outcome := 'busy';
-    events := 0;
-    IF only_keys IS NOT NULL OR pg_try_advisory_xact_lock(1936223003, 'outbox_staged_events'::regclass::integer) THEN
-        unused := set_config('lock_timeout', lock_timeout_ms::text, true);
-        batch := outbox_choose_staged(from_id, until_id, only_keys, skipped_keys, events_max);
-        outcome := CASE WHEN batch.has_more THEN 'more' ELSE 'done' END;
-        IF cardinality(batch.chosen) > claim_events_max THEN
-            SELECT m.events, m.last_id, m.has_unclaimed, m.needs_router INTO events, last_id, has_unclaimed, needs_router
-              FROM outbox_move_staged(batch.chosen) AS m;
-            RETURN NEXT;
-            RETURN;
-        END IF;
-        -- An empty DELETE would still lock the table, and the floor waits for every transaction that has.
-        IF batch.chosen IS NOT NULL THEN
-            WITH taken AS (DELETE FROM outbox_staged_events AS s WHERE s.staged_id = ANY (batch.chosen) RETURNING s.*)
-            SELECT count(*), max(staged_id), sum(octet_length(payload)), array_agg(event_id), array_agg(event_type), array_agg(aggregate_id),
-                   array_agg(aggregate_name), array_agg(ordering_key), array_agg(payload)
-              INTO events, last_id, bytes, ids, types, aggregates, names, keys, payloads
-              FROM (SELECT * FROM taken ORDER BY staged_id) AS t;
-        END IF;
-    END IF;
-    IF events = 0 THEN
+    IF only_keys IS NULL AND NOT pg_try_advisory_xact_lock(1936223003, 'outbox_staged_events'::regclass::integer) THEN
+        outcome := 'busy';
+        events := 0;
         RETURN NEXT;
         RETURN;
     END IF;
-    matched := outbox_match_events(ids, types, aggregates, names, keys, NULL, NULL, NULL, NULL);
-    IF events <= claim_events_max AND bytes <= claim_bytes_max THEN
-        offer := array_position(offered_endpoints, matched.endpoints[1]);
-        IF events = 1 AND matched.sizes = '{1}' AND offer IS NOT NULL THEN
-            RETURN QUERY SELECT outcome, events, last_id, false, false, * FROM outbox_append_claimed(
-                ids[1], types[1], aggregates[1], names[1], keys[1], payloads[1],
-                matched.endpoints[1], matched.keys[1], worker, offered_versions[offer], offered_leases_ms[offer]);
-            IF FOUND THEN RETURN; END IF;
-        END IF;
-        claim_endpoints := ARRAY(SELECT (SELECT e.endpoint_id FROM endpoints AS e
-                                          WHERE offered_endpoints[i] = ANY (matched.endpoints) AND e.endpoint_id = offered_endpoints[i]
-                                            AND e.state = 'active' AND e.updated_at = offered_versions[i])
-                                   FROM generate_subscripts(offered_endpoints, 1) AS i);
+    unused := set_config('lock_timeout', lock_timeout_ms::text, true);
+
+    IF only_keys IS NULL AND skipped_keys IS NULL THEN
+        BEGIN
+            RETURN QUERY SELECT 'done', s.* FROM outbox_fan_out_short(from_id, until_id, least(events_max, 400), worker,
+                claim_events_max, offered_endpoints, offered_versions, offered_leases_ms) AS s;
+            IF FOUND THEN
+                RETURN;
+            END IF;
+        -- The general path ends its batch before a repeated event id.
+        EXCEPTION WHEN SQLSTATE 'SH020' OR unique_violation THEN
+            NULL;
+        END;
     END IF;
-    lanes := outbox_extend_lanes(matched.endpoints, matched.keys, matched.sizes, ids, worker, claim_endpoints, offered_leases_ms);
-    places := outbox_insert_events(ids, types, aggregates, names, keys, payloads, NULL, NULL, lanes.at);
-    unused := outbox_insert_deliveries(ids, aggregates, places, matched.positions, matched.webhooks,
-                                       matched.endpoints, matched.starts, matched.sizes, lanes.lane_ids, lanes.last_seqs, lanes.at);
-    RETURN QUERY
-    SELECT outcome, events, last_id, lanes.has_unclaimed, matched.needs_router, l.lane_id, l.endpoint_id, l.epoch, l.done_seq, l.last_seq,
-           coalesce((SELECT s.last_success_at FROM endpoint_successes AS s WHERE s.endpoint_id = l.endpoint_id) > l.updated_at, false),
-           outbox_uuid_v8(l.hash), ids[l.head], types[l.head], aggregates[l.head], names[l.head], payloads[l.head], lanes.at
-      FROM (SELECT c.*, outbox_delivery_hash(c.endpoint_id, ids[c.head], types[c.head]) AS hash
-              FROM (SELECT u.*, matched.positions[matched.starts[u.i]] AS head
-                      FROM unnest(coalesce(lanes.claimed_lanes, '{NULL}'), lanes.claimed) AS u (i)) AS c OFFSET 0) AS l;
+
+    batch := outbox_choose_staged(from_id, until_id, only_keys, skipped_keys, events_max);
+    outcome := CASE WHEN batch.has_more THEN 'more' ELSE 'done' END;
+    events := 0;
+    -- An empty DELETE would still lock the table, and the floor waits for every transaction that has.
+    IF batch.chosen IS NOT NULL THEN
+        SELECT m.events, m.last_id, m.has_unclaimed, m.needs_router INTO events, last_id, has_unclaimed, needs_router
+          FROM outbox_move_staged(batch.chosen) AS m;
+    END IF;
+    RETURN NEXT;
 EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
     outcome := 'locked';
-    last_id := NULL;
     events := 0;
     RETURN NEXT;
 END $function$;
@@ -2421,12 +2601,8 @@ BEGIN
             sizes[lane] := d - starts[lane] + 1;
         END IF;
     END LOOP;
-    -- A producer that enqueues with privileges on single tables has none on this one.
-    IF false = ANY (is_accounted_for) AND has_table_privilege('outbox_unmatched_events', 'INSERT') THEN
-        INSERT INTO outbox_unmatched_events (event_type, events)
-        SELECT type, count(*) FROM unnest(event_types, is_accounted_for) AS u (type, is_matched)
-         WHERE NOT is_matched AND type <> 'RepositoryPushed' AND NOT starts_with(type, 'surehook.')
-         GROUP BY type;
+    IF false = ANY (is_accounted_for) THEN
+        PERFORM outbox_count_unmatched(event_types, is_accounted_for);
     END IF;
 END $function$;
 
@@ -5385,6 +5561,7 @@ END $function$;
 --   7. crates/surehook-store/migrations/m0142_commit_search.sql
 --   8. crates/surehook-store/migrations/m0162_old_misses.sql
 --   9. crates/surehook-store/migrations/m0163_lost_history.sql
+--  10. crates/surehook-store/migrations/m0186_commit_keys.sql
 
 -- Pushes with their indexed fields. An application's own events that name a ref are indexed by commit only. Internal.
 CREATE VIEW surehook_push_events AS
@@ -5441,28 +5618,27 @@ CREATE OR REPLACE FUNCTION surehook_push_commits(payload bytea, digits integer)
  IMMUTABLE STRICT COST 2000
 AS $function$
 DECLARE
-    -- Each use of the argument would decompress a large payload again.
-    bytes bytea := payload || ''::bytea;
+    body text COLLATE "C";
     push jsonb;
     ids text[];
 BEGIN
+    body := convert_from(payload, getdatabaseencoding());
     -- JSON can also spell a letter of these keys as an escape sequence.
-    IF position('"after"' IN bytes) = 0 AND position('"head_commit"' IN bytes) = 0 AND position('"commits"' IN bytes) = 0
-       AND position(E'\\\\u00' IN bytes) = 0 THEN
+    IF strpos(body, '"after"') = 0 AND strpos(body, '"head_commit"') = 0 AND strpos(body, '"commits"') = 0
+       AND strpos(body, E'\\u00') = 0 THEN
         RETURN '{}';
     END IF;
-    BEGIN
-        push := replace(convert_from(bytes, getdatabaseencoding()), E'\\u0000', E'\\u0001')::jsonb;
-        ids := ARRAY[left(push ->> 'after', digits), left(push #>> '{head_commit,id}', digits)];
-        IF jsonb_typeof(push -> 'commits') = 'array' THEN
-            FOR i IN 0 .. jsonb_array_length(push -> 'commits') - 1 LOOP
-                ids := ids || left(push #>> ARRAY['commits', i::text, 'id'], digits);
-            END LOOP;
-        END IF;
-        RETURN array_remove(ids, NULL);
-    EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
-        RETURN NULL;
-    END;
+
+    push := replace(body, E'\\u0000', E'\\u0001')::jsonb;
+    ids := ARRAY[left(push ->> 'after', digits), left(push #>> '{head_commit,id}', digits)];
+    IF jsonb_typeof(push -> 'commits') = 'array' THEN
+        FOR i IN 0 .. jsonb_array_length(push -> 'commits') - 1 LOOP
+            ids := ids || left(push #>> ARRAY['commits', i::text, 'id'], digits);
+        END LOOP;
+    END IF;
+    RETURN array_remove(ids, NULL);
+EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
+    RETURN NULL;
 END $function$;
 
 -- The first 500 characters of the ref or sequence of a push payload. NULL if the payload is not valid. Internal.
