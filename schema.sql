@@ -1991,8 +1991,11 @@ BEGIN
         FOR found_row IN
             SELECT m.i, m.endpoint_id, m.routed, m.key,
                    (SELECT k.lane_id FROM outbox_lane_keys AS k WHERE k.endpoint_id = m.endpoint_id AND k.ordering_key = m.key) AS lane_id
-              FROM (SELECT i, e.endpoint_id, e.routed, CASE WHEN e.ordered OR e.routed THEN keys[i] ELSE ids[i]::text END AS key
-                      FROM generate_series(1, events) AS i, outbox_subscribed_endpoints(types[i], aggregates[i], names[i]) AS e
+              FROM (SELECT s.i, e.endpoint_id, e.routed, CASE WHEN e.ordered OR e.routed THEN s.key ELSE ids[s.i]::text END AS key
+                      -- In a loop's query, a subscript scans an array of text from its start. OFFSET 0 does that once for each event.
+                      FROM (SELECT i, types[i] AS type, aggregates[i] AS aggregate, names[i] AS name, keys[i] AS key
+                              FROM generate_series(1, events) AS i OFFSET 0) AS s,
+                           outbox_subscribed_endpoints(s.type, s.aggregate, s.name) AS e
                      -- Only a router renders a published event in another format.
                      WHERE e.format = 'native' OR e.routed
                      LIMIT 2001) AS m
@@ -5561,7 +5564,6 @@ END $function$;
 --   7. crates/surehook-store/migrations/m0142_commit_search.sql
 --   8. crates/surehook-store/migrations/m0162_old_misses.sql
 --   9. crates/surehook-store/migrations/m0163_lost_history.sql
---  10. crates/surehook-store/migrations/m0186_commit_keys.sql
 
 -- Pushes with their indexed fields. An application's own events that name a ref are indexed by commit only. Internal.
 CREATE VIEW surehook_push_events AS
@@ -5618,27 +5620,28 @@ CREATE OR REPLACE FUNCTION surehook_push_commits(payload bytea, digits integer)
  IMMUTABLE STRICT COST 2000
 AS $function$
 DECLARE
-    body text COLLATE "C";
+    -- Each use of the argument would decompress a large payload again.
+    bytes bytea := payload || ''::bytea;
     push jsonb;
     ids text[];
 BEGIN
-    body := convert_from(payload, getdatabaseencoding());
     -- JSON can also spell a letter of these keys as an escape sequence.
-    IF strpos(body, '"after"') = 0 AND strpos(body, '"head_commit"') = 0 AND strpos(body, '"commits"') = 0
-       AND strpos(body, E'\\u00') = 0 THEN
+    IF position('"after"' IN bytes) = 0 AND position('"head_commit"' IN bytes) = 0 AND position('"commits"' IN bytes) = 0
+       AND position(E'\\\\u00' IN bytes) = 0 THEN
         RETURN '{}';
     END IF;
-
-    push := replace(body, E'\\u0000', E'\\u0001')::jsonb;
-    ids := ARRAY[left(push ->> 'after', digits), left(push #>> '{head_commit,id}', digits)];
-    IF jsonb_typeof(push -> 'commits') = 'array' THEN
-        FOR i IN 0 .. jsonb_array_length(push -> 'commits') - 1 LOOP
-            ids := ids || left(push #>> ARRAY['commits', i::text, 'id'], digits);
-        END LOOP;
-    END IF;
-    RETURN array_remove(ids, NULL);
-EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
-    RETURN NULL;
+    BEGIN
+        push := replace(convert_from(bytes, getdatabaseencoding()), E'\\u0000', E'\\u0001')::jsonb;
+        ids := ARRAY[left(push ->> 'after', digits), left(push #>> '{head_commit,id}', digits)];
+        IF jsonb_typeof(push -> 'commits') = 'array' THEN
+            FOR i IN 0 .. jsonb_array_length(push -> 'commits') - 1 LOOP
+                ids := ids || left(push #>> ARRAY['commits', i::text, 'id'], digits);
+            END LOOP;
+        END IF;
+        RETURN array_remove(ids, NULL);
+    EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
+        RETURN NULL;
+    END;
 END $function$;
 
 -- The first 500 characters of the ref or sequence of a push payload. NULL if the payload is not valid. Internal.
