@@ -122,7 +122,8 @@ async fn an_unverified_certificate_is_logged_once(server: &Server) {
         assert_eq!(worker.get("/readyz").await.0, 200);
         let log = world.log();
         assert_eq!(log.matches("is not verified").count(), warnings, "{log}");
-        assert_eq!(exits(0, server.surehook(&url).arg("doctor")).matches("is not verified").count(), warnings);
+        let report = exits(0, server.surehook(&url).arg("doctor"));
+        assert_eq!(report.matches("server's certificate is not verified").count(), warnings, "{report}");
     }
 }
 

@@ -70,10 +70,10 @@ async fn an_endpoint_that_matches_nothing_is_reported() {
     let test = Fixture::new().await;
     test.create("team/app");
     let assert_flagged = |expected: usize| {
-        for command in [&["doctor"][..], &["endpoint", "list"]] {
+        for (command, phrase) in [(&["doctor"][..], "matches nothing: "), (&["endpoint", "list"], "matches nothing")] {
             let output = test.world.command(&test.world.database_url, command).output().unwrap();
             let text = String::from_utf8_lossy(&output.stdout);
-            assert_eq!(text.matches("matches nothing").count(), expected, "{text}");
+            assert_eq!(text.matches(phrase).count(), expected, "{text}");
         }
     };
     let url = format!("http://{}/", test.server.address);
