@@ -83,6 +83,17 @@ async fn a_forgotten_dead_letter_hides_no_later_one() {
 
 #[tokio::test]
 #[ignore = "takes seconds"]
+async fn a_letter_that_fails_again_after_a_success_pages_again() {
+    for (ordered, replay) in [(true, ReplayDismissed), (false, ReplayAll)] {
+        let steps = [(0, Push(MAIN), Rejects), (0, Push(TAG), Builds), (6, replay, Rejects)];
+        let mut story = AgingStory::written(&steps);
+        story.settings["ordered"] = ordered.into();
+        assert_eq!(compare(&story).await.pages, ["dead_letters 1 open"], "ordered: {ordered}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "takes seconds"]
 async fn a_dismissed_letter_stays_outdated() {
     for action in [Push(MAIN), Publish] {
         let steps = [(0, action, Rejects), (1, action, Builds), (6, ReplayDismissed, Builds)];

@@ -51,8 +51,9 @@ SELECT endpoint_id, source, ref_class, cause, deliveries, event_type, aggregate_
          WHERE a.place <= 3 OR a.started_at > g.tried_at - interval '1 minute') AS is_cause_changing,
        -- The last success before the failure. A lane that is behind because of failures has not recovered between them.
        CASE WHEN cause IS NULL OR waited > interval '0' THEN NULL
-            -- A repository's earlier deliveries are in the same lane.
-            WHEN is_repository AND seq > 1 THEN (
+            -- A repository's earlier deliveries are in the same lane, unless the event has a lane of its own.
+            WHEN is_repository AND seq > 1
+             AND (SELECT ordering_key <> g.event_id::text FROM outbox_lanes WHERE lane_id = g.lane_id LIMIT 1) THEN (
                 SELECT started_at FROM outbox_attempts
                  WHERE lane_id = g.lane_id AND seq BETWEEN g.seq - 100 AND g.seq - 1 AND ends = 'published'
                  ORDER BY seq DESC LIMIT 1)

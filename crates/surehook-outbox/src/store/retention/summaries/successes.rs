@@ -1,4 +1,5 @@
 //! Maintains `outbox_expired_successes`: the last expired success of each source that has old dead letters.
+//! Resolved and outdated letters count too, because they can be sent again while their page is still open.
 
 use std::collections::BTreeSet;
 
@@ -12,9 +13,6 @@ use crate::store::{DatabaseError, Sql};
 /// An endpoint and a source of events.
 pub(super) type FailingSource = (Uuid, String);
 
-/// Whether a dead letter causes an alert.
-const IS_FAILING: &str = "state IN ('dead', 'replaying') AND NOT is_outdated";
-
 /// The sources of the dead letters with `after` < id ≤ `until` whose events are older than `before`.
 pub(super) async fn failing_sources(
     client: &impl Sql,
@@ -25,10 +23,9 @@ pub(super) async fn failing_sources(
     statement!(
         LIST_FAILING_SOURCES = "
         SELECT DISTINCT endpoint_id, outbox_event_source(event_type, aggregate_id)
-          FROM (SELECT endpoint_id, event_type, aggregate_id, event_created_at, state, is_outdated FROM outbox_dlq
+          FROM (SELECT endpoint_id, event_type, aggregate_id, event_created_at FROM outbox_dlq
                  WHERE delivery_id > $1 AND delivery_id <= $2 OFFSET 0) AS q
-         WHERE event_created_at < $3 AND {IS_FAILING}",
-        IS_FAILING
+         WHERE event_created_at < $3"
     );
     let rows = client.fetch_all(&LIST_FAILING_SOURCES, &[&after, &until, &before]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
@@ -51,9 +48,8 @@ pub(crate) async fn forget_successes(client: &impl Sql) -> Result<(), DatabaseEr
         FORGET_SUCCESSES = "
         DELETE FROM outbox_expired_successes AS s
          WHERE NOT EXISTS (SELECT FROM outbox_dlq
-                            WHERE endpoint_id = s.endpoint_id AND {IS_FAILING}
-                              AND outbox_event_source(event_type, aggregate_id) = s.source)",
-        IS_FAILING
+                            WHERE endpoint_id = s.endpoint_id
+                              AND outbox_event_source(event_type, aggregate_id) = s.source)"
     );
     client.run(&FORGET_SUCCESSES, &[]).await.map(drop)
 }
