@@ -26,7 +26,9 @@ def test_a_failed_push_is_found_fixed_and_replayed(page, project, receiver_url):
     follow(page, "Events")
     see(page, "whether their webhooks arrived")
     project.push(f"Fix {MARKUP}\n\n{MARKUP}", "<b>bold</b>")
-    expect(page.get_by_role("row").filter(has_text=project.full_name)).to_contain_text("Undelivered")
+    # The alert about this failure becomes an event too, and names the same repository.
+    push = page.get_by_role("row").filter(has_text=f"Fix {MARKUP}")
+    expect(push).to_contain_text(re.compile(f"{project.full_name}.*Undelivered"))
     see(page, "<b>bold</b>")
     check_page(page)
     follow(page, f"Fix {MARKUP}")
