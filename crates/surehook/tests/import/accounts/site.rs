@@ -83,9 +83,12 @@ impl Site {
     }
 
     /// The settings, and the owner, mode and ACLs of every file that a push does not change.
+    ///
+    /// Newer versions of Git repack after a few pushes, which writes `info/refs`.
     pub(super) fn state(&self) -> String {
         self.in_repository(
-            "cat config; find . ! -path './objects/*' ! -path './refs/heads/*' | sort | xargs getfacl -n",
+            "cat config
+             find . ! -path './objects/*' ! -path './refs/heads/*' ! -path './info/refs*' | sort | xargs getfacl -n",
         )
     }
 
