@@ -31,6 +31,13 @@ def is_unstable(path):
     return path.rpartition(".")[2] in UNSTABLE_FIELDS or UNSTABLE_PATHS.fullmatch(path)
 
 
+def parse_body(request):
+    try:
+        return json.loads(request["body"])
+    except ValueError as error:
+        raise AssertionError(f"the body of this request is not JSON: {request}") from error
+
+
 class SinceFormat1:
     """The checks for every format. Later formats add theirs."""
 
@@ -64,7 +71,7 @@ class SinceFormat1:
         def lanes(requests):
             found = {}
             for request in requests:
-                headers, body = request["headers"], json.loads(request["body"])
+                headers, body = request["headers"], parse_body(request)
                 sent = [request.get("path", f"/{request['endpoint']}"), request.get("client")]
                 sent += map(headers.get, STABLE_HEADERS)
                 # The release stored no bytes for the pushes that it had not captured.
