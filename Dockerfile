@@ -3,7 +3,7 @@
 FROM rust:1.95.0-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --locked --profile dist --package surehook
+RUN cargo build --locked --release --package surehook
 
 FROM debian:bookworm-slim
 # Existing volumes need this major version of PostgreSQL. Debian removes superseded packages, so none is pinned further.
@@ -19,7 +19,7 @@ RUN useradd --uid 10001 --user-group --no-log-init --home-dir /var/lib/surehook 
     && mkdir /etc/surehook \
     && printf '%s\n' 'data_dir = "/var/lib/surehook"' 'public_url = "http://localhost:8080"' \
         '[http]' 'listen = "0.0.0.0:8080"' >/etc/surehook/surehook.toml
-COPY --from=build /src/target/dist/surehook /usr/local/bin/
+COPY --from=build /src/target/release/surehook /usr/local/bin/
 # Messages name the pages of this copy.
 COPY --from=build /src/docs /usr/local/share/doc/surehook/docs
 USER 10001

@@ -248,7 +248,7 @@ def measure(mock: Mock, server: Servers, minutes: float, is_smoke: bool) -> list
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    binary = os.environ.get("SUREHOOK_BINARY", "target/dist/surehook")
+    binary = os.environ.get("SUREHOOK_BINARY", "target/release/surehook")
     parser.add_argument("binary", nargs="?", type=Path, default=binary, help="default: $SUREHOOK_BINARY")
     parser.add_argument("--minutes", type=float, default=60, help="the whole run; the unbuilt push needs about 14")
     parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmark")

@@ -144,7 +144,7 @@ def measure(upstream: Servers, follower: Servers, count: int, interval_s: int) -
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    binary = os.environ.get("SUREHOOK_BINARY", "target/dist/surehook")
+    binary = os.environ.get("SUREHOOK_BINARY", "target/release/surehook")
     parser.add_argument("binary", nargs="?", type=Path, default=binary, help="default: $SUREHOOK_BINARY")
     parser.add_argument("--repositories", type=int, default=1000)
     parser.add_argument("--interval", type=int, default=60, metavar="SECONDS")

@@ -3,7 +3,7 @@
 
 The server has default settings. The count starts once every repository is fetched, which the request budget makes take
 over half an hour. It covers whole listing intervals, and is scaled to an hour. GitHub charges every API request except one that gets 304; Git's requests are not API requests.
-The mock is the program surehook-mock-forge beside the binary: cargo build --profile dist -p surehook-testkit.
+The mock is the program surehook-mock-forge beside the binary: cargo build --release -p surehook-testkit.
 
 Prints a Markdown table, and fails if a tenth of the hourly allowance is used.
 """
@@ -61,7 +61,7 @@ def measure(mock: Mock, server: Servers, count: int, seconds: int, options: list
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    binary = os.environ.get("SUREHOOK_BINARY", "target/dist/surehook")
+    binary = os.environ.get("SUREHOOK_BINARY", "target/release/surehook")
     parser.add_argument("binary", nargs="?", type=Path, default=binary, help="default: $SUREHOOK_BINARY")
     parser.add_argument("--repositories", type=int, default=1000)
     parser.add_argument("--seconds", type=int, default=600, help="how long to count")

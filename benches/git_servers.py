@@ -300,7 +300,7 @@ def report(contenders: list[Contender]) -> None:
 def argument_parser(description: str | None) -> argparse.ArgumentParser:
     """The options of the benchmarks that run surehook beside Gitea."""
     parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
-    binary = os.environ.get("SUREHOOK_BINARY", "target/dist/surehook")
+    binary = os.environ.get("SUREHOOK_BINARY", "target/release/surehook")
     tools = os.environ.get("SUREHOOK_TOOLS", "/var/tmp/surehook-tools")
     installed = shutil.which("gitea") or f"{tools}/gitea/bin/gitea"
     parser.add_argument("binary", nargs="?", type=Path, default=binary, help="default: $SUREHOOK_BINARY")

@@ -60,7 +60,7 @@ def measure(servers: Servers, settle_s: float, measure_s: float) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    default = os.environ.get("SUREHOOK_BINARY", "target/dist/surehook")
+    default = os.environ.get("SUREHOOK_BINARY", "target/release/surehook")
     parser.add_argument("binary", nargs="?", type=Path, default=default, help="default: $SUREHOOK_BINARY")
     parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmark")
     arguments = parser.parse_args()

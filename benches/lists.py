@@ -294,7 +294,7 @@ def report(deliveries: int, small: dict[str, Result], large: dict[str, Result]) 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    default_binary = os.environ.get("SUREHOOK_BINARY", "target/dist/surehook")
+    default_binary = os.environ.get("SUREHOOK_BINARY", "target/release/surehook")
     parser.add_argument("binary", nargs="?", type=Path, default=default_binary, help="default: $SUREHOOK_BINARY")
     parser.add_argument("--deliveries", type=int, default=1_000_000, help="the larger size")
     parser.add_argument("--builds", type=int, default=1_000_000, help="the builds of the second table")

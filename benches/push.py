@@ -260,7 +260,7 @@ def measure(servers: Servers, refs: int, pushes: int) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    binary = os.environ.get("SUREHOOK_BINARY", "target/dist/surehook")
+    binary = os.environ.get("SUREHOOK_BINARY", "target/release/surehook")
     parser.add_argument("binary", nargs="?", type=Path, default=binary, help="default: $SUREHOOK_BINARY")
     parser.add_argument("--refs", type=int, default=10_000, help="refs in the large repositories")
     parser.add_argument("--pushes", type=int, default=120, help="timed pushes to the repository with one ref")

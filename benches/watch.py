@@ -104,7 +104,7 @@ def measure(binary: Path, root: Path, count: int, seconds: float) -> dict[str, f
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    binary = os.environ.get("SUREHOOK_BINARY", "target/dist/surehook")
+    binary = os.environ.get("SUREHOOK_BINARY", "target/release/surehook")
     parser.add_argument("binary", nargs="?", type=Path, default=binary, help="default: $SUREHOOK_BINARY")
     parser.add_argument("--repositories", type=int, default=10_000, help="the larger size")
     parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmark")
