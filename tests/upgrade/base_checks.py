@@ -5,6 +5,7 @@ import hmac
 import json
 import os
 import re
+from collections.abc import Callable
 from functools import partial
 
 import behavior
@@ -79,7 +80,7 @@ class SinceFormat1:
                     sent += [body["after"], body.get("sequence"), body.get("push_options")]
                 else:
                     sent += [request["body"], *map(headers.get, SIGNATURE_HEADERS)]
-                if request["endpoint"] not in ("alerts", "pager"):
+                if request["endpoint"] not in ("alerts", "pager", "chat"):
                     found.setdefault((request["endpoint"], aggregates.get(headers["x-webhook-id"])), []).append(sent)
             return found
 
@@ -149,6 +150,15 @@ class SinceFormat1:
         self.assertEqual(self.site.cli("backup upgraded")["repositories"], released["repositories"])
 
     def test_migrations_keep_every_row(self):
+        self.assert_rows_survive(self.assert_listings_are_the_same)
+
+    def assert_listings_are_the_same(self) -> None:
+        for line, expected in self.expected["listings"].items():
+            with self.subTest(line):
+                self.assert_contains(self.site.cli(line), expected, line)
+
+    def assert_rows_survive(self, upgrade: Callable[[], None]) -> None:
+        """`upgrade` opens both databases with the binary, which migrates them."""
         self.fixture.load()
         # A migration may add retained settings, so each stored one is compared by itself.
         selects = """
@@ -167,9 +177,7 @@ class SinceFormat1:
             return {row for database, query in queries.items() for row in self.site.sql(query, database).splitlines()}
 
         before = rows()
-        for line, expected in self.expected["listings"].items():
-            with self.subTest(line):
-                self.assert_contains(self.site.cli(line), expected, line)
+        upgrade()
         self.assertEqual(before - rows(), set())
         self.assert_history_is_searchable()
         self.assert_receiver_remembers_its_builds()
@@ -217,7 +225,14 @@ class SinceFormat1:
         self.assert_pending_work_arrived()
         self.assert_repositories_work(address)
 
-    # A format that does not run whole runs these shorter forms of the tests of pending work and of backups.
+    # A format that does not run whole runs these shorter forms of the tests of rows, pending work and backups.
+
+    def check_rows_survive(self) -> None:
+        def open_databases() -> None:
+            for line in ("repo list", "receive list"):
+                self.site.cli(line)
+
+        self.assert_rows_survive(open_databases)
 
     def check_stored_data_survives(self):
         self.fixture.load()

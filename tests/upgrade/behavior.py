@@ -6,6 +6,7 @@ import json
 import re
 import time
 import uuid
+from operator import itemgetter
 
 from comparison import differences
 from corrections import alert_fields
@@ -13,11 +14,11 @@ from probe import Probe
 from scenario_1 import NEXT_SECRET, SECRET
 
 ARCHIVE, RECORDING = "behavior.tar.gz", "behavior.json"
-ALERT_EVENT = "surehook.alert"
+ALERT_EVENT, FOLLOW_UP_EVENT = "surehook.alert", "surehook.alert.follow_up"
 # surehook writes these bodies, so they can gain fields. Any other must keep its bytes.
 EXTENSIBLE_EVENTS = ("RepositoryPushed", ALERT_EVENT)
 # An alert's text for people, and its host name.
-UNSTABLE_PATHS = re.compile(r"alert .*\.(details|what_to_do|what to do|summary|source)")
+UNSTABLE_PATHS = re.compile(r"alert .*\.(details|what_to_do|what to do|summary|body\.title|explanation|source)")
 # GitHub's node ids have one without hyphens.
 UUID = re.compile(r"(?<![0-9a-f])[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}(?![0-9a-f])")
 # Every stored time is years older than a run.
@@ -33,14 +34,18 @@ def observe(fixture, old_root):
     probe.run()
     normalize = Normalizer(site, probe.address)
 
+    # A follow-up comes a minute after its page, so it can arrive at any moment from now on, or not during the run.
+    requests = site.receiver.requests[:]
     rows = site.sql("SELECT delivery_id, event_type, coalesce(aggregate_name, aggregate_id) FROM outbox_status")
     events = {delivery: event for delivery, *event in (row.split("|") for row in rows.splitlines())}
     alerts = [alert for alert in site.cli("alert list") if not alert["resolved_at"]]
     found = {}
     for alert in alerts:
         found.setdefault(f"open {title(alert)}", []).append({"severity": alert["severity"]})
-    for request in site.receiver.requests[:]:
+    for request in requests:
         event_type, subject = events[request["headers"]["x-webhook-id"]]
+        if event_type == FOLLOW_UP_EVENT:
+            continue
         if event_type == ALERT_EVENT:
             # Whether a server reports its own outage before it has caught up depends on its speed.
             causes = [title(alert) for alert in alerts if alert["alert_id"] in request["body"]]
@@ -85,6 +90,7 @@ class Normalizer:
             # These are in the order of failures that happen at once.
             for field in ("members", "subjects", "repositories"):
                 alert_fields(body).get(field, []).sort()
+            alert_fields(body).get("builds", []).sort(key=itemgetter("endpoint", "repository", "ref", "commit"))
         return {
             "path": self.text(request["path"]),
             "client": request.get("client"),

@@ -1,6 +1,8 @@
 """Stores a release's installation in an archive, and sets it up again in another directory."""
 
+import fcntl
 import json
+import os
 import re
 
 import formats
@@ -8,6 +10,8 @@ from installation import DATABASES
 from scenario import Scenario
 
 INSTALLATION_ARCHIVE = "installation.tar.gz"
+# Each format has its own receiver address, except that format 3 has that of format 2.
+ADDRESS_OWNERS = {3: 2}
 
 
 def save(site, contents, archive):
@@ -51,6 +55,14 @@ class Fixture:
     def start_receiver(self):
         """Listens where the stored URLs point. Format 1 has no encrypted ones, so its URLs follow the receiver."""
         address = self.expected.get("receiver")
+        if address:
+            self.take_turn()
         self.site.start_receiver(address)
         if not address:
             self.site.sql(f"UPDATE endpoints SET url = '{self.site.receiver.url}/' || name")
+
+    def take_turn(self) -> None:
+        """Waits for the other job that uses the receiver's address, and keeps the next one waiting until the site closes."""
+        lock = os.open(formats.directory(ADDRESS_OWNERS.get(self.number, self.number)), os.O_RDONLY)
+        self.site.callback(os.close, lock)
+        fcntl.flock(lock, fcntl.LOCK_EX)

@@ -16,6 +16,7 @@ import scenario_6
 import scenario_7
 import scenario_8
 import scenario_9
+import scenario_10
 from installation import concurrently, http, wait_for
 from scenario import SERVE
 from scenario_1 import SECRET, add_endpoint, git_url
@@ -144,6 +145,9 @@ class Probe:
             steps.append(partial(self.push_with_precedent, scenario_8.DOCUMENTED))
         if self.number >= 9:
             steps.append(partial(self.push_with_precedent, scenario_9.EXCUSED))
+        if self.number >= 10:
+            steps += [partial(self.push_hosted, name) for name in (scenario_10.WORKFLOWS, scenario_10.RENDERED)]
+            steps.append(partial(self.push_and_fetch, scenario_10.UNSTARTED))
         return steps
 
     def push(self, url, name, options=()):
@@ -213,8 +217,12 @@ class Probe:
         self.wait_for_poll(name)
         scenario_7.open_pull_request(site, self.address, "selective/other", "outside")
         scenario_7.open_pull_request(site, self.address, name, "inside")
+        self.push_and_fetch(name)
+
+    def push_and_fetch(self, name):
+        self.wait_for_poll(name)
         self.push_on_disk(name)
-        site.cli(f"repo fetch {name}")
+        self.site.cli(f"repo fetch {name}")
 
     def publish(self):
         self.site.sql("""SELECT outbox_enqueue('OrderPaid', 'order-1', '{"order":  2, "by": "é"}')""")

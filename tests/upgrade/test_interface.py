@@ -8,6 +8,13 @@ import interface
 from installation import Installation
 from scenario import Scenario
 from scenario_2 import WATCHED
+from scenario_6 import REPORTED
+
+# The payloads of these events have fields that the newer ones on the first page lack.
+RARE_EVENTS = f"""
+SELECT event_id FROM outbox_events
+ WHERE starts_with(event_type, 'surehook.relay.') OR event_type = 'surehook.endpoint.disabled' OR is_erased
+    OR aggregate_name = '{REPORTED}'"""
 
 
 class Interface(unittest.TestCase):
@@ -40,6 +47,8 @@ class Interface(unittest.TestCase):
         self.site.cli("audit list --limit 200")
         watched_push = self.site.cli(f"event list --repo {WATCHED}")[0]
         self.site.cli(f"event show {watched_push['event_id']}")
+        for event_id in self.site.sql(RARE_EVENTS).split():
+            self.site.cli(f"event show {event_id}")
         server, address = scenario.drain()
         # Only an alert has the field `alert`, and timing decides whether one is on an unfiltered first page.
         page = self.site.cli("delivery list --event-type surehook.alert")[0]

@@ -36,12 +36,12 @@ class SqlObjects(unittest.TestCase):
         released = sql_objects.released()
         self.assertEqual(self.violations(released), [])
 
-        # The manual names neither function. The first was released in 0.6.0, and the second earlier.
-        self.site.sql("DROP FUNCTION outbox_fan_out_single, surehook_skip_further_build_alert")
+        # The manual names neither function. The first is internal, and the last release uses it. The second is permanent.
+        self.site.sql("DROP FUNCTION outbox_fan_out_short, surehook_skip_further_build_alert")
         self.site.sql("COMMENT ON TABLE build_alerts IS 'Internal.'")
         expected = [
             "build_alerts is released, and cannot become internal",
-            "removed or changed: sql function outbox_fan_out_single",
+            "removed or changed: sql function outbox_fan_out_short",
             "removed or changed: sql function surehook_skip_further_build_alert",
         ]
         self.assertEqual([line.partition("(")[0] for line in self.violations(released)], expected)

@@ -2,7 +2,9 @@
 
 import json
 import unittest
+from collections.abc import Callable
 from functools import partial
+from typing import Any
 
 import formats
 import scenario_2
@@ -13,7 +15,8 @@ import scenario_6
 import scenario_7
 import scenario_8
 import scenario_9
-from base_checks import SinceFormat1
+import scenario_10
+from base_checks import SIGNATURE_HEADERS, STABLE_HEADERS, SinceFormat1
 from installation import concurrently, http, wait_for
 from scenario import SERVE
 from scenario_1 import git_url
@@ -377,6 +380,65 @@ class SinceFormat9(SinceFormat8):
         self.assert_continues(scenario_2.wait_for_push(site, scenario_3.push_upstream(site, name)), name, before)
 
 
+class SinceFormat10(SinceFormat9):
+    # The fixture has this on purpose.
+    known_problems = SinceFormat9.known_problems | {"workflow_stopped"}
+
+    def repository_checks(self) -> list[Callable[[str], None]]:
+        added = [self.assert_renderings_are_sent_again, self.assert_build_record_continues, self.assert_run_facts_apply]
+        return [*super().repository_checks(), *added]
+
+    def assert_pending_work_arrived(self) -> None:
+        super().assert_pending_work_arrived()
+        self.assert_arrives_again(self.site.credentials["follow-up request"])
+
+    def assert_arrives_again(self, released: dict[str, Any]) -> None:
+        """The request that the release sent before its data was stored arrives with the same id, path and bytes."""
+
+        def summary(request: dict[str, Any]) -> list[str | None]:
+            return [request["path"], request["body"], *map(request["headers"].get, STABLE_HEADERS + SIGNATURE_HEADERS)]
+
+        def copies() -> list[dict[str, Any]]:
+            requests = self.site.receiver.received(released["endpoint"])
+            return [each for each in requests if each["headers"]["x-webhook-id"] == webhook_id]
+
+        webhook_id = released["headers"]["x-webhook-id"]
+        self.assertEqual(list(map(summary, wait_for(f"the webhook {webhook_id}", copies))), [summary(released)])
+
+    def assert_renderings_are_sent_again(self, _address: str) -> None:
+        for name in scenario_10.RENDERING:
+            for command, kind in (("dlq replay", "rejected"), ("delivery redeliver", "published")):
+                released = self.site.credentials[f"{name} {kind} request"]
+                self.site.cli(f"{command} {released['headers']['x-webhook-id']}")
+                self.assert_arrives_again(released)
+
+    def assert_build_record_continues(self, address: str) -> None:
+        site = self.site
+        problems = {problem["kind"] for problem in site.cli("endpoint show workflows")["problems"]}
+        self.assertLessEqual({"workflow_stopped", "build_missing"}, problems)
+
+        # A stored page names this build, so the chat gets its end.
+        missed = site.credentials["unrecognized commit"]
+        self.assertIn(scenario_10.UNRECOGNIZED, site.cli(f"build dismiss {missed} --remember")["remembered"])
+        scenario_10.wait_without_pause(site, scenario_10.pages_with(missed, "not_built"))
+        self.arrivals("chat", missed[:7])
+
+        # The accepted context proves a build, although the record has a usual CI server.
+        self.clone(git_url(site, address, scenario_10.WORKFLOWS, "admin"), f"work-{scenario_10.WORKFLOWS}")
+        built = scenario_10.push_and_report(site, address, scenario_10.ACCEPTED)
+        scenario_7.wait_for_build(site, "workflows", built, "finished")
+
+        self.assertEqual(site.cli("build dismiss --endpoint workflows --stopped")["accepted_repositories"], 1)
+        site.wait_for_rows(0, scenario_10.STOP_ALERT)
+        counted = "SELECT sum(builds) = (SELECT count(started_at) FROM expected_builds) FROM seen_build_counts"
+        self.assertEqual(site.sql(counted), "t")
+
+    def assert_run_facts_apply(self, _address: str) -> None:
+        """The run has a result, and is still no build."""
+        [build] = self.site.cli(f"build list --repo {scenario_10.UNSTARTED}")
+        self.assertEqual((build["commit"], build["state"]), (self.site.credentials["unstarted commit"], "missing"))
+
+
 class Format1(OnlyFormat1, SinceFormat1, unittest.TestCase):
     number = 1
 
@@ -413,8 +475,14 @@ class Format9(SinceFormat9, unittest.TestCase):
     number = 9
 
 
-FORMATS = (Format1, Format2, Format3, Format4, Format5, Format6, Format7, Format8, Format9)
-DATA_CHECKS = ("test_migrations_keep_every_row", "check_stored_data_survives", "check_backup_data_survives")
+class Format10(SinceFormat10, unittest.TestCase):
+    number = 10
+
+
+FORMATS = (Format1, Format2, Format3, Format4, Format5, Format6, Format7, Format8, Format9, Format10)
+# Both compare every row. The first also compares the listings, each of which starts the binary.
+ROWS_AND_LISTINGS, ROWS = "test_migrations_keep_every_row", "check_rows_survive"
+DATA_CHECKS = (ROWS, "check_stored_data_survives", "check_backup_data_survives")
 
 
 class Formats(unittest.TestCase):
@@ -422,14 +490,25 @@ class Formats(unittest.TestCase):
         self.assertEqual([case.number for case in FORMATS], formats.numbers())
 
 
-def load_tests(loader, _tests, _pattern):
-    """The standard step: the oldest and the newest format whole, and the data of those between."""
-    oldest, *between, newest = FORMATS
-    suite = unittest.TestSuite(map(loader.loadTestsFromTestCase, (Formats, oldest, newest)))
-    suite.addTests(case(name) for case in between for name in DATA_CHECKS)
-    return suite
+def standard_tests(number: int) -> unittest.TestSuite:
+    """The newest format whole, the oldest without its listings, and the data of those between."""
+    case, loader = FORMATS[number - 1], unittest.defaultTestLoader
+    if case is FORMATS[-1]:
+        return unittest.TestSuite(map(loader.loadTestsFromTestCase, (Formats, case)))
+
+    names = DATA_CHECKS
+    if case is FORMATS[0]:
+        names = [ROWS if name == ROWS_AND_LISTINGS else name for name in loader.getTestCaseNames(case)]
+    return unittest.TestSuite(map(case, names))
 
 
-def formats_between():
-    """The long step."""
-    return unittest.TestSuite(map(unittest.defaultTestLoader.loadTestsFromTestCase, FORMATS[1:-1]))
+def long_tests(number: int) -> unittest.TestSuite:
+    """The tests of an earlier format that `standard_tests` leaves out or shortens."""
+    case = FORMATS[number - 1]
+    names = [ROWS_AND_LISTINGS] if case is FORMATS[0] else unittest.defaultTestLoader.getTestCaseNames(case)
+    return unittest.TestSuite(map(case, names))
+
+
+def load_tests(_loader, _tests, _pattern):
+    """With `python3 -m unittest`, the standard tests of all formats run in one process."""
+    return unittest.TestSuite(standard_tests(case.number) for case in FORMATS)

@@ -2,8 +2,8 @@
 
 use super::references::{resolves, root};
 
-/// The alert kinds of 0.9.0, which include those of earlier releases.
-const ALERT_KINDS: [&str; 49] = [
+/// The alert kinds of 0.10.0, which include those of earlier releases.
+const ALERT_KINDS: [&str; 50] = [
     "alert_endpoint_failing",
     "build_missing",
     "capture_failing",
@@ -53,9 +53,10 @@ const ALERT_KINDS: [&str; 49] = [
     "watch_skipped",
     "worker_stuck",
     "workers_away",
+    "workflow_stopped",
 ];
 
-/// Links in the Prometheus rules of 0.1.0 to 0.9.0, other than those to alert kinds.
+/// Links in the Prometheus rules of 0.1.0 to 0.10.0, other than those to alert kinds.
 const IN_PROMETHEUS_RULES: [&str; 14] = [
     "docs/operating.md#a-loop-that-died",
     "docs/operating.md#retention",
@@ -73,9 +74,10 @@ const IN_PROMETHEUS_RULES: [&str; 14] = [
     "docs/runbook.md#watchdog-cannot-send",
 ];
 
-/// Other links in the messages, help texts and packaged files of 0.3.0 to 0.9.0. The pages had other paths before.
-const IN_MESSAGES: [&str; 23] = [
+/// Other links in the messages, help texts and packaged files of 0.3.0 to 0.10.0. The pages had other paths before.
+const IN_MESSAGES: [&str; 26] = [
     "docs/README.md",
+    "docs/guides/alerts.md",
     "docs/guides/alerts.md#alert-kinds",
     "docs/guides/apply.md",
     "docs/guides/backups.md#after-a-lost-database",
@@ -85,6 +87,7 @@ const IN_MESSAGES: [&str; 23] = [
     "docs/guides/deployment.md#another-accounts-repositories",
     "docs/guides/deployment.md#containers",
     "docs/guides/encryption.md",
+    "docs/guides/follow.md",
     "docs/guides/forges.md",
     "docs/guides/network.md#tls",
     "docs/guides/outbox.md#migrations",
@@ -95,6 +98,7 @@ const IN_MESSAGES: [&str; 23] = [
     "docs/reference/alerts.md#watchdog",
     "docs/reference/api.md",
     "docs/reference/builds.md",
+    "docs/reference/configuration.md",
     "docs/reference/configuration.md#watchdog",
     "docs/reference/retention.md",
     "docs/runbook.md#alerts",
