@@ -18,7 +18,7 @@
 }
 
 # unittest repeats this line for each failed subtest.
-/^(FAIL|ERROR): test/ && !seen[$3]++ {
+/^(FAIL|ERROR): (test|check)_/ && !seen[$3]++ {
     passed--
     failed++
 }

@@ -1,4 +1,4 @@
-# shellcheck shell=sh disable=SC2034,SC2154 # ./test reads the lists of steps, and sets $scratch
+# shellcheck shell=sh disable=SC2034,SC2154 # ./test reads the lists of steps, and sets $root, $steps and $scratch
 # The steps of ./test. Each runs in the checkout, in a subshell that exits at the first failure.
 
 # The steps that run alone, before the others.
@@ -10,6 +10,10 @@ remaining_steps='build upgrade interop other-tests browser watch-follow limits c
 # at a low priority, and so use the time in which the tests wait.
 background_steps='clippy rust-api'
 long_steps='pooled slow properties fuzz kills drills failover naive newest git-defaults postgres-upgrade upgrade-between rolling-upgrade interop-long schemathesis timeouts capacity first-run benches package lint-release install container'
+# Each of these consists of several jobs of the queue.
+gate_steps='upgrade upgrade-between'
+# These need an optimized binary, which takes long to build.
+release_steps='capacity install container'
 
 # The main steps need none of these.
 install_test_tools() {
@@ -190,9 +194,20 @@ step_doc_tests() {
     workspace build --quiet --examples
 }
 
-step_upgrade() {
+# gate_jobs STEP: prints the jobs of a step of the upgrade gate.
+gate_jobs() {
+    python3 -B "$root/tests/upgrade/jobs.py" --list "$1"
+}
+
+# run_gate_job STEP:JOB
+run_gate_job() {
     binaries
-    PATH="${TEST_POSTGRES_BIN:-$(postgres_bin)}:$PATH" python3 -m unittest discover --start-directory tests/upgrade
+    PATH="${TEST_POSTGRES_BIN:-$(postgres_bin)}:$PATH" python3 tests/upgrade/jobs.py "$1"
+}
+
+# step_upgrade JOB
+step_upgrade() {
+    run_gate_job "upgrade:$1"
 }
 
 step_ownership() {
@@ -281,7 +296,8 @@ step_fuzz() {
 step_kills() {
     for round in $(seq "${KILL_ROUNDS:-10}"); do
         echo "round $round"
-        cargo_tests --test '*' -- kill crash dies vanish
+        # A filter matches any part of a name. The skipped test is about a receiver's outage.
+        cargo_tests --test '*' -- kill crash --skip kills_no_delivery
         cargo_tests --test product -- --ignored forty_random_kills
     done
 }
@@ -325,7 +341,7 @@ step_newest() {
     git --version
     cargo_tests --tests
     step_schema
-    step_upgrade
+    python3 -m unittest discover --start-directory tests/upgrade
 }
 
 step_git_defaults() {
@@ -338,10 +354,9 @@ step_postgres_upgrade() {
     tests/interop/run postgres-upgrade
 }
 
+# step_upgrade_between FORMAT
 step_upgrade_between() {
-    binaries
-    cd tests/upgrade || return
-    PATH="${TEST_POSTGRES_BIN:-$(postgres_bin)}:$PATH" python3 -m unittest test_upgrade.formats_between
+    run_gate_job "upgrade-between:$1"
 }
 
 step_rolling_upgrade() {
@@ -354,10 +369,30 @@ step_interop_long() {
     tests/interop/run long
 }
 
+build_release() {
+    cargo build --locked --quiet --release --package surehook
+}
+
+# Gives one binary to all selected steps that need an optimized one. A step that is selected alone builds its own, and
+# so also tests that way of building.
+share_release_binary() {
+    [ -z "${SUREHOOK_INSTALL_BINARY:-}" ] || return 0
+    users=0
+    for user in $release_steps; do
+        if contains "$steps" "$user"; then
+            users=$((users + 1))
+        fi
+    done
+    [ "$users" -gt 1 ] || return 0
+
+    build_release
+    export SUREHOOK_INSTALL_BINARY="$target/release/surehook"
+}
+
 # With the release profile, because an unoptimized binary needs minutes to read this much data.
 step_capacity() {
     binaries
-    cargo build --locked --quiet --release --package surehook
+    build_release
     ln -sf "$target/debug/surehook-mock-forge" "$target/release/"
     SUREHOOK_BINARY="$target/release/surehook" tests/interop/run capacity
 }
@@ -409,9 +444,14 @@ step_lint_release() {
 }
 
 step_install() {
+    share_release_binary
     tests/install/run
 }
 
 step_container() {
+    # The image is Debian 12, whose C library can be too old for a binary from another system.
+    if grep -qsx VERSION_CODENAME=bookworm /etc/os-release; then
+        share_release_binary
+    fi
     tests/container/run
 }
