@@ -166,7 +166,26 @@ pub mod bodies {
         DeliveryExcerpt, inspect_payloads, load_event, load_letter_body, load_payload, read_excerpt,
     };
     pub use crate::store::operate::dead_letters::find_dead_letter;
-    pub use crate::store::operate::events::find_event;
+    pub use crate::store::operate::events::{EventKey, find_built_in, find_by_key, find_event};
+    pub use crate::store::operate::lists::list_subscribed_keys;
+}
+
+/// Keeps the paths that templates have rendered consistent with the URLs of their endpoints.
+pub mod paths {
+    use crate::WorkerSettings;
+    use crate::model::routing::{Subscription, Webhook};
+    pub use crate::store::lanes::new_paths::{PathRenderer, PathRendering, PathUpdate, RenderedPath, update_path};
+
+    /// Records that `webhook` was rendered for the URL of `subscription`, so that it is never sent to another.
+    pub fn bind_to_url(subscription: &Subscription, webhook: Webhook) -> Webhook {
+        subscription.bind_to_url(webhook)
+    }
+
+    /// Lets a worker render a path again. Without that, it leaves such a delivery to other workers.
+    pub fn with_renderer(mut settings: WorkerSettings, renderer: PathRenderer) -> WorkerSettings {
+        settings.subscribers.path_renderer = Some(renderer);
+        settings
+    }
 }
 
 /// Endpoints with all their settings.

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use crate::common::{DEADLINE, Outbox, is_pooled, settings};
 use surehook_outbox::model::retry::{AttemptOutcome, Head};
-use surehook_outbox::store::lanes::claim::{self, Claimed, ClaimedLane, Quota, Reading};
+use surehook_outbox::store::Session;
+use surehook_outbox::store::lanes::claim::{self, ClaimedLane, Quota, Reading};
 use surehook_outbox::store::lanes::record::{Attempt, Batch, Ends, LaneState, Release, record};
 use surehook_outbox::store::lanes::workers;
 use surehook_outbox::{NewEvent, Rendering, WorkerSettings, enqueue_many};
@@ -115,7 +116,7 @@ async fn hot_statements_use_their_indexes() {
 }
 
 /// Commits `change` after the claim has taken its snapshot, and before it locks a lane.
-async fn claim_during(outbox: &Outbox, change: &str, quota: Quota, reading: Reading) -> Claimed {
+async fn claim_during<T>(outbox: &Outbox, change: &str, claim: impl AsyncFnOnce(&Session) -> T) -> T {
     // Whoever reads the endpoints waits here.
     outbox
         .sql
@@ -130,8 +131,6 @@ async fn claim_during(outbox: &Outbox, change: &str, quota: Quota, reading: Read
     let session = outbox.database.session().await.unwrap();
     // Like a worker's connection.
     session.batch_execute("SET plan_cache_mode = force_generic_plan").await.unwrap();
-    let quotas = [quota];
-    let claim = claim::claim(&session, Uuid::new_v4(), &quotas, reading);
     let change = async {
         outbox
             .until(
@@ -144,7 +143,7 @@ async fn claim_during(outbox: &Outbox, change: &str, quota: Quota, reading: Read
             outbox.sql.batch_execute(sql).await.unwrap();
         }
     };
-    tokio::join!(claim, change).0.unwrap()
+    tokio::join!(claim(&session), change).0
 }
 
 #[tokio::test]
@@ -154,22 +153,24 @@ async fn lane_changed_during_a_claim_is_taken_by_the_next_claim() {
     outbox.fill(1).await;
     let quota = outbox.quota(endpoint, 1).await;
 
-    let claimed = claim_during(&outbox, "UPDATE outbox_lanes SET updated_at = now()", quota, READING).await;
+    let claim = async |session: &Session| claim::claim(session, Uuid::new_v4(), &[quota], READING).await.unwrap();
+
+    let claimed = claim_during(&outbox, "UPDATE outbox_lanes SET updated_at = now()", claim).await;
     assert_eq!((claimed.lanes.len(), claimed.some_changed), (0, true));
 
-    let session = outbox.database.session().await.unwrap();
-    let claimed = claim::claim(&session, Uuid::new_v4(), &[quota], READING).await.unwrap();
+    let claimed = claim(&outbox.database.session().await.unwrap()).await;
     assert_eq!((claimed.lanes.len(), claimed.some_changed), (1, false));
 }
 
-/// Only PostgreSQL 18 can fail this test, in the step `newest`. See claim_deliveries.sql.
+/// Only PostgreSQL 18 can fail this test; see claim_deliveries.sql. It runs the bare statement, because `claim::claim`
+/// would load a rendering that the statement has missed.
 #[tokio::test]
 async fn lane_changed_during_a_claim_hides_no_rendering_of_another_lane() {
     const HEADERS: &str = r#"{"X-GitHub-Event": "push"}"#;
     let outbox = Outbox::new().await;
     let endpoint = outbox.endpoint("ci", "http://127.0.0.1:9/", "format = 'github'").await;
     // This bound excludes last week's partitions.
-    let not_before = outbox.sql.query_one("SELECT now()", &[]).await.unwrap().get(0);
+    let not_before: jiff::Timestamp = outbox.sql.query_one("SELECT now()", &[]).await.unwrap().get(0);
 
     let events = ["changed", "unchanged"].map(|aggregate_id| NewEvent {
         event_type: "Happened",
@@ -186,10 +187,20 @@ async fn lane_changed_during_a_claim_hides_no_rendering_of_another_lane() {
 
     let change = "UPDATE outbox_lanes SET updated_at = now() WHERE ordering_key = 'changed'";
     let quota = outbox.quota(endpoint, 2).await;
-    let claimed = claim_during(&outbox, change, quota, Reading { not_before, ..READING }).await;
-    assert_eq!((claimed.lanes.len(), claimed.some_changed), (1, true));
-    let delivery = &claimed.lanes[0].deliveries[0];
-    assert_eq!((delivery.headers.as_str(), delivery.body.as_deref()), (HEADERS, Some(&b"[]"[..])));
+    let claim = async |session: &Session| {
+        let (worker, limit) = (Uuid::new_v4(), 1000_i64);
+        let (endpoints, lanes, after, versions) = (vec![endpoint], vec![2_i64], vec![quota.after], vec![quota.version]);
+        session
+            .query_one(
+                claim::CLAIM,
+                &[&worker, &endpoints, &lanes, &after, &versions, &limit, &limit, &not_before, &false, &limit],
+            )
+            .await
+            .unwrap()
+    };
+    let row = claim_during(&outbox, change, claim).await;
+    assert_eq!(row.get::<_, i64>("chosen"), 2);
+    assert_eq!((row.get("headers"), row.get("body")), (HEADERS, Some(&b"[]"[..])));
 }
 
 /// Somebody changes the lane all the time: what is said of it is written whole, or not at all.

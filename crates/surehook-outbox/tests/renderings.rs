@@ -82,6 +82,32 @@ async fn a_failed_rendering_is_a_dead_letter_without_a_request() {
 }
 
 #[tokio::test]
+async fn a_worker_without_a_renderer_leaves_the_path_of_another_url_waiting() {
+    let (outbox, receiver) = enqueued("template", r#"{":path":"/old",":url_version":1}"#).await;
+    let worker = outbox.worker();
+    outbox.until("SELECT count(*) = 1 FROM outbox_lanes WHERE last_error LIKE 'its URL has changed%'").await;
+    worker.stop().await;
+    assert_eq!((outbox.states().await, receiver.connections()), (vec![("pending".to_owned(), 1)], 0));
+}
+
+#[tokio::test]
+async fn a_dead_letter_that_copies_its_body_copies_its_headers_too() {
+    let (outbox, receiver) = enqueued("github", r#"{"X-GitHub-Event":"push"}"#).await;
+    // The claim misses the rendering, and the third crash ends the delivery without a further read.
+    let hide = "UPDATE outbox_bodies SET format = 'hidden'; UPDATE outbox_lanes SET crashes = 3;
+                CREATE FUNCTION restore() RETURNS trigger LANGUAGE plpgsql
+                    AS $$ BEGIN UPDATE outbox_bodies SET format = 'github'; RETURN NULL; END $$;
+                CREATE TRIGGER restore AFTER UPDATE ON outbox_lanes FOR EACH ROW EXECUTE FUNCTION restore()";
+    outbox.sql.batch_execute(hide).await.unwrap();
+    let worker = outbox.worker();
+    outbox.drained().await;
+    worker.stop().await;
+
+    let letter = outbox.sql.query_one("SELECT headers ->> 'X-GitHub-Event', body FROM outbox_dlq", &[]).await.unwrap();
+    assert_eq!((letter.get(0), letter.get(1), receiver.connections()), (Some("push"), BODY, 0));
+}
+
+#[tokio::test]
 async fn inspection_returns_both_sides_without_secrets() {
     let (outbox, receiver) = enqueued("gitlab", "{}").await;
     receiver.respond_to_all(MockResponse::with_header(301, "X-Reason", "other branch"));

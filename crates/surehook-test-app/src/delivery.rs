@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use surehook_app::{AppError, endpoints};
-use surehook_outbox::internal::WorkerParts;
+use surehook_capture::routing::render_path;
+use surehook_outbox::internal::{WorkerParts, paths};
 use surehook_outbox::maintenance::retention::RetentionSettings;
 use surehook_outbox::{Loops, WorkerBuilder, WorkerHandle, WorkerSettings};
 
@@ -39,6 +40,7 @@ impl TestApp {
     /// Starts a worker, which runs until the handle is dropped.
     pub fn start_worker(&self) -> WorkerHandle {
         let settings = WorkerSettings { poll: POLL_INTERVAL, ..WorkerSettings::default() };
+        let settings = paths::with_renderer(settings, render_path);
         let builder = WorkerBuilder::new(self.database.clone(), settings, RetentionSettings::default());
         let parts = WorkerParts { count: 1, wake: self.wake.clone(), loops: Loops::default(), listener: None };
         parts.start(builder.without_retention())

@@ -2,10 +2,10 @@
 
 use surehook_capture::routing::preview;
 use surehook_core::model::builds::ExpectationState;
-use surehook_outbox::internal::bodies::find_event;
+use surehook_outbox::internal::bodies::{EventKey, find_built_in};
 use surehook_outbox::internal::event_webhooks;
 use surehook_outbox::model::routing::Decision;
-use surehook_outbox::store::operate::{self, DeliveryStatus};
+use surehook_outbox::store::operate::{self, DeliveryStatus, Event};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::expected::{self, ExpectedBuild};
 use uuid::Uuid;
@@ -37,23 +37,29 @@ pub(crate) async fn prepare_redelivery(database: &Database, id: Uuid) -> Result<
 
 /// The name that the repository had at the time of the build's event, if it has been renamed since.
 pub(crate) async fn former_name(database: &Database, build: &ExpectedBuild) -> Result<Option<String>, DatabaseError> {
-    let name = find_event(database, build.push.event_id).await?.map(|event| event.aggregate_name);
-    Ok(name.filter(|name| !name.eq_ignore_ascii_case(&build.repository)))
+    Ok(event_before_rename(database, build).await?.map(|event| event.aggregate_name))
+}
+
+async fn event_before_rename(database: &Database, build: &ExpectedBuild) -> Result<Option<Event>, DatabaseError> {
+    let event = find_built_in(database, build.push.event_id).await?;
+    Ok(event.filter(|event| !event.aggregate_name.eq_ignore_ascii_case(&build.repository)))
 }
 
 /// Renders the webhooks of a push again after a rename, because the CI server knows only the new name. The native
 /// payload and a forge's event for a pull request are not renderings, and stay as they are.
 pub(super) async fn use_current_name(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
-    if build.push.is_pull_request() || former_name(database, build).await?.is_none() {
+    if build.push.is_pull_request() {
         return Ok(());
     }
-    let event_id = build.push.event_id;
-    let decision = Box::pin(preview::decide(database, build.endpoint_id, event_id)).await?;
+    let Some(event) = event_before_rename(database, build).await? else { return Ok(()) };
+    let key = EventKey { event_id: event.event_id, created_at: event.created_at };
+
+    let decision = Box::pin(preview::decide(database, build.endpoint_id, key)).await?;
     let Some(Decision::Send(webhooks)) = decision else { return Ok(()) };
     let session = database.session().await?;
     for webhook in &webhooks {
         if webhook.error().is_none() {
-            event_webhooks::replace_body(&session, build.endpoint_id, event_id, webhook).await?;
+            event_webhooks::replace_body(&session, build.endpoint_id, key, webhook).await?;
         }
     }
     Ok(())

@@ -1,8 +1,10 @@
 //! Rebuilds a delivery's request for display. Attempts store only the response.
 
+use surehook_capture::routing::render_path;
 use surehook_outbox::http::SentRequest;
 use surehook_outbox::internal::bodies::read_excerpt;
 use surehook_outbox::internal::endpoints;
+use surehook_outbox::internal::paths::{PathUpdate, update_path};
 use surehook_outbox::store::lanes::claim::{self, Range};
 
 use super::DeliveryView;
@@ -14,7 +16,7 @@ use crate::{App, AppError};
 const BODY_BYTES_MAX: usize = 256 * 1024;
 
 /// The start of the stored body, with the endpoint's current URL and headers, and with credentials hidden. `None` if the
-/// body has expired, or the endpoint was removed or does not use HTTP.
+/// body has expired, the current URL cannot be rendered for it, or the endpoint was removed or does not use HTTP.
 pub async fn request(app: &App, delivery: &DeliveryView) -> Result<Option<TestRequest>, AppError> {
     let session = app.database.session().await?;
     let endpoint = endpoints::find_by_id(&session, delivery.endpoint_id).await?;
@@ -25,7 +27,12 @@ pub async fn request(app: &App, delivery: &DeliveryView) -> Result<Option<TestRe
         until_seq: delivery.seq,
         format: endpoint.format,
     };
-    let Some(stored) = read_excerpt(&session, range, BODY_BYTES_MAX).await? else { return Ok(None) };
+    let Some(mut stored) = read_excerpt(&session, range, BODY_BYTES_MAX).await? else { return Ok(None) };
+    drop(session);
+    if update_path(&app.database, render_path, &target, &mut stored.delivery).await? != PathUpdate::Current {
+        return Ok(None);
+    }
+
     let Some(SentRequest { url, mut headers, body, .. }) = SentRequest::preview(&target, &stored.delivery, 0) else {
         return Ok(None);
     };

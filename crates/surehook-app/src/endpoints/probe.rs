@@ -11,14 +11,14 @@ use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::alerts::problem::advice::PROXY_FIX;
 use surehook_outbox::Database;
 use surehook_outbox::http::{Exchange, Sender};
-use surehook_outbox::internal::bodies::find_event;
+use surehook_outbox::internal::bodies::{find_by_key, list_subscribed_keys};
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::internal::{admission, exchange_code, retry_recovered};
 use surehook_outbox::model::delivery::Delivery;
 use surehook_outbox::model::routing::{Decision, Webhook};
 use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::lanes::claim::target_of;
-use surehook_outbox::store::operate::database_time;
+use surehook_outbox::store::operate::{Event, database_time};
 use surehook_store::endpoints::scopes::takes_pushes;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -139,11 +139,9 @@ async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> 
         AppError::conflict(format!("Endpoint {name} is removed or is an in-process subscriber."))
             .hint("Only HTTP endpoints can be tested.")
     })?;
-    let Rendered { event_id, webhooks } = render(database, endpoint, subject).await?;
-    let event = match event_id {
-        Some(event_id) => find_event(database, event_id).await?,
-        None => None,
-    };
+    let Rendered { event, webhooks } = render(database, endpoint, subject).await?;
+    let event_id = event.as_ref().map(|event| event.event_id);
+    // A ping has no event, and gets no event headers.
     let (event_type, aggregate_id) = event.map(|event| (event.event_type, event.aggregate_id)).unwrap_or_default();
     let sender = Sender::new();
     let mut attempts = Vec::new();
@@ -275,7 +273,7 @@ fn hint_for_status(endpoint: &StoredEndpoint, subject: TestSubject, status: Opti
 
 /// The webhooks of a test.
 struct Rendered {
-    event_id: Option<Uuid>,
+    event: Option<Event>,
     webhooks: Vec<Webhook>,
 }
 
@@ -283,18 +281,19 @@ async fn render(database: &Database, endpoint: &StoredEndpoint, subject: TestSub
     let only = match subject {
         TestSubject::Ping => {
             let webhooks = vec![preview::ping(database, endpoint).await?];
-            return Ok(Rendered { event_id: None, webhooks });
+            return Ok(Rendered { event: None, webhooks });
         }
         TestSubject::Latest => None,
         TestSubject::Event(event_id) => Some(event_id),
     };
     let mut first_reason = None;
-    for event_id in
-        surehook_outbox::store::operate::list_subscribed_events(database, &endpoint.clone().into(), only, SEARCHED_MAX)
-            .await?
-    {
-        match admission::transient(preview::decide(database, endpoint.endpoint_id, event_id)).await? {
-            Some(Decision::Send(webhooks)) => return Ok(Rendered { event_id: Some(event_id), webhooks }),
+    for key in list_subscribed_keys(database, &endpoint.clone().into(), only, SEARCHED_MAX).await? {
+        match admission::transient(preview::decide(database, endpoint.endpoint_id, key)).await? {
+            Some(Decision::Send(webhooks)) => {
+                if let Some(event) = find_by_key(database, key).await? {
+                    return Ok(Rendered { event: Some(event), webhooks });
+                }
+            }
             Some(Decision::Skip(reason)) if first_reason.is_none() => first_reason = Some(reason),
             _ => {}
         }
@@ -302,7 +301,9 @@ async fn render(database: &Database, endpoint: &StoredEndpoint, subject: TestSub
     let name = &endpoint.name;
     let problem = match (first_reason, only) {
         (None, None) => format!("There is no event for endpoint {name} yet."),
-        (None, Some(id)) => format!("Event {id} does not exist, or endpoint {name} does not subscribe to it."),
+        (None, Some(id)) => {
+            format!("Event {id} does not exist or was erased, or endpoint {name} does not subscribe to it.")
+        }
         (Some(reason), None) => {
             format!("No recent event passes the filters of endpoint {name}. The latest is skipped: {reason}.")
         }

@@ -5,6 +5,7 @@
 pub mod configure;
 mod event_types;
 pub mod explain;
+mod paths;
 pub mod preview;
 mod rule;
 mod settings;
@@ -19,6 +20,7 @@ use surehook_outbox::Transaction;
 use surehook_outbox::model::routing::{Decision, Event, Subscription};
 use surehook_outbox::store::publishing::routing::{Decisions, Router};
 
+pub use self::paths::render_path;
 use self::rule::Rule;
 pub use self::settings::Routing;
 use self::site_headers::SiteHeaderCache;

@@ -5,10 +5,10 @@ use surehook_core::model::alerts::{ALERT_EVENT, message};
 use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::pushes::payload::PING_EVENT;
 use surehook_forge::hooks::SiteHeaders;
-use surehook_outbox::internal::bodies::{find_event, load_event};
+use surehook_outbox::internal::bodies::{EventKey, find_by_key, list_subscribed_keys, load_event};
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::{Decision, Event, Subscription, Webhook};
-use surehook_outbox::store::operate::{database_time, list_subscribed_events};
+use surehook_outbox::store::operate::database_time;
 use surehook_outbox::store::publishing::routing::subscription;
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::endpoints::scopes;
@@ -81,9 +81,9 @@ async fn latest_site_headers(
     endpoint: &StoredEndpoint,
     forge: ForgeKind,
 ) -> Result<SiteHeaders, DatabaseError> {
-    let latest = list_subscribed_events(database, &endpoint.clone().into(), None, 1).await?.pop();
-    let Some(event_id) = latest else { return Ok(SiteHeaders::new()) };
-    let Some(event) = find_event(database, event_id).await? else { return Ok(SiteHeaders::new()) };
+    let latest = list_subscribed_keys(database, &endpoint.clone().into(), None, 1).await?.pop();
+    let Some(key) = latest else { return Ok(SiteHeaders::new()) };
+    let Some(event) = find_by_key(database, key).await? else { return Ok(SiteHeaders::new()) };
     SiteHeaderCache::default().find(&database.session().await?, forge, &event.aggregate_id).await
 }
 
@@ -100,9 +100,9 @@ pub fn alert(subscription: &Subscription, bodies: message::RenderedAlert) -> Web
     }
 }
 
-/// Applies the endpoint's current filter and format to a stored event. Returns `None` if there is no such event.
-pub async fn decide(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> Result<Option<Decision>, DatabaseError> {
-    let Some((stored, payload)) = load_event(database, event_id).await? else { return Ok(None) };
+/// Applies the endpoint's current filter and format to a stored event. Returns `None` if it has expired or was erased.
+pub async fn decide(database: &Database, endpoint_id: Uuid, key: EventKey) -> Result<Option<Decision>, DatabaseError> {
+    let Some((stored, payload)) = load_event(database, key).await? else { return Ok(None) };
     let session = database.session().await?;
     let subscription = subscription(&session, endpoint_id).await?;
     let event = Event::new(&stored.event_type, &stored.aggregate_id, &payload, stored.created_at);

@@ -2,6 +2,7 @@
 
 use surehook_core::model::alerts::{ALERT_EVENT, FOLLOW_UP_EVENT, message};
 use surehook_core::model::forges::ForgeKind;
+use surehook_outbox::internal::paths::bind_to_url;
 use surehook_outbox::model::routing::{Decision, Subscription, Webhook};
 
 use super::Routing;
@@ -52,9 +53,10 @@ impl<'a> Rule<'a> {
             return Webhook::failed(name, error);
         }
         let safe = SafeText::of(&self.subscription.template_safe);
-        context
-            .and_then(|context| self.routing.template.render(&name, &context, safe))
-            .unwrap_or_else(|error| Webhook::failed(&name, &format!("the template failed: {error}")))
+        match context.and_then(|context| self.routing.template.render(&name, &context, safe)) {
+            Ok(webhook) => bind_to_url(self.subscription, webhook),
+            Err(error) => Webhook::failed(&name, &format!("the template failed: {error}")),
+        }
     }
 
     pub(super) fn unsupported(&self) -> Webhook {

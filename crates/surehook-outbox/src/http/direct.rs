@@ -13,6 +13,7 @@ use crate::model::delivery::Delivery;
 use crate::model::path_keys::PathKeys;
 use crate::model::retry::{AttemptResponse, Conflict, Policy};
 use crate::model::settings::Settings;
+use crate::model::settings_version::SettingsVersion;
 use crate::model::target::{Prepared, Target};
 use crate::model::{credentials, mask};
 
@@ -80,7 +81,7 @@ impl Sender {
                 retry_max_delay: to.timeout,
                 conflict: Conflict::Success,
             },
-            route: Prepared::with(settings, PathKeys::default()),
+            route: Prepared::with(settings, SettingsVersion::default(), PathKeys::default()),
         };
         let delivery = Delivery {
             seq: 1,

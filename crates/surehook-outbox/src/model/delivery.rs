@@ -31,7 +31,15 @@ pub struct Delivery {
     pub body: Option<Bytes>,
 }
 
-/// Parses a JSON object of header names and values. Skips non-string values, which validation already rejects.
+impl Delivery {
+    /// Whether its read has left out a large body, or has not found its event or its rendering. The headers are then not
+    /// known either.
+    pub(crate) fn is_incomplete(&self) -> bool {
+        self.body.is_none() || self.event_type.is_empty()
+    }
+}
+
+/// Parses a JSON object of header names and values. Skips the values that are not strings.
 pub fn parse_headers(json: &str) -> Vec<(String, String)> {
     let map: std::collections::BTreeMap<String, serde_json::Value> = serde_json::from_str(json).unwrap_or_default();
     map.into_iter().filter_map(|(name, value)| Some((name, value.as_str()?.to_owned()))).collect()

@@ -26,6 +26,7 @@ pub(crate) mod scope;
 pub(crate) mod send_mode;
 pub(crate) mod setting_error;
 pub(crate) mod settings;
+pub(crate) mod settings_version;
 pub(crate) mod shared_failure;
 pub(crate) mod sql_enum;
 pub mod target;

@@ -10,9 +10,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use jiff::Timestamp;
+use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
 use super::path_keys::PathKeys;
+use super::settings_version::{SettingsVersion, URL_VERSION};
+use super::target::route::PATH;
 
 /// Replaces an encrypted URL template in the stored routing settings. Routers see it only if the template was discarded.
 pub const HIDDEN_TEMPLATE: &str = "/***";
@@ -54,6 +57,7 @@ pub struct Subscription {
     #[doc(hidden)]
     pub template_safe: String,
     pub(crate) path_keys: PathKeys,
+    pub(crate) version: SettingsVersion,
 }
 
 impl Subscription {
@@ -64,10 +68,27 @@ impl Subscription {
 
     /// The headers to store. The path of a private rendering is encrypted if the endpoint's URL template is.
     pub(crate) fn stored_headers(&self, webhook: &Webhook) -> Result<String, String> {
-        let Some(path) = webhook.headers.get(":path").filter(|_| webhook.name == self.private_name()) else {
+        let Some(path) = webhook.headers.get(PATH).filter(|_| webhook.name == self.private_name()) else {
             return Ok(webhook.headers_json());
         };
         Ok(webhook.clone().with_path(self.path_keys.encrypt(path)?).headers_json())
+    }
+
+    /// Replaces or removes the path among stored headers, and records that they belong to this version of the URL.
+    pub(crate) fn replace_path(&self, stored: &str, path: Option<&str>) -> Result<String, String> {
+        let mut headers: Map<String, Value> =
+            serde_json::from_str(stored).map_err(|error| format!("the stored headers are damaged: {error}"))?;
+        match path {
+            Some(path) => headers.insert(PATH.into(), self.path_keys.encrypt(path)?.into()),
+            None => headers.remove(PATH),
+        };
+        headers.insert(URL_VERSION.into(), self.version.url_number().into());
+        Ok(Value::Object(headers).to_string())
+    }
+
+    /// Records that `webhook` was rendered for this version of the URL, so that it is never sent to another.
+    pub(crate) fn bind_to_url(&self, webhook: Webhook) -> Webhook {
+        Webhook { url_number: Some(self.version.url_number()), ..webhook }
     }
 }
 
@@ -94,12 +115,13 @@ pub struct Webhook {
     pub headers: BTreeMap<String, String>,
     /// The exact bytes to sign and send.
     pub body: Bytes,
+    url_number: Option<i64>,
 }
 
 impl Webhook {
     /// A webhook without headers of its own.
     pub fn new(name: impl Into<String>, body: impl Into<Bytes>) -> Self {
-        Self { name: name.into(), headers: BTreeMap::new(), body: body.into() }
+        Self { name: name.into(), headers: BTreeMap::new(), body: body.into(), url_number: None }
     }
 
     /// A webhook that could not be rendered. It becomes a dead letter with this message, and no request is made.
@@ -115,7 +137,7 @@ impl Webhook {
 
     /// Replaces the path and query of the endpoint's URL. `path` starts with `/` and is percent-encoded.
     pub fn with_path(self, path: String) -> Self {
-        self.with_header(":path", path)
+        self.with_header(PATH, path)
     }
 
     /// Why rendering failed, if it did.
@@ -125,7 +147,11 @@ impl Webhook {
 
     /// The headers as a JSON object.
     pub fn headers_json(&self) -> String {
-        serde_json::json!(self.headers).to_string()
+        let mut headers = json!(self.headers);
+        if let Some(number) = self.url_number {
+            headers[URL_VERSION] = number.into();
+        }
+        headers.to_string()
     }
 }
 

@@ -9,13 +9,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use uuid::Uuid;
 
 use crate::model::memory::{Reservation, Share};
-use crate::store::lanes::body_keys::BodyKey;
+use crate::store::lanes::body_keys::{BodyKey, StoredWebhook};
 use crate::store::{Database, DatabaseError};
 
 /// After this long, a lane joins no body whose memory others wait for. Overlapping retries could otherwise keep it for ever.
@@ -56,7 +55,7 @@ struct Slot {
 
 #[derive(Debug)]
 struct Loaded {
-    bytes: Bytes,
+    stored: StoredWebhook,
     at: Instant,
     memory: Reservation,
 }
@@ -153,16 +152,16 @@ impl Bodies {
         let mut memory = Share::for_delivery(size).reserve(size.saturating_mul(COPIES_WHILE_LOADING)).await;
         lacks_memory.store(false, Ordering::Relaxed);
         let _turn = self.connections.acquire().await;
-        let bytes = key.load_whole(&database.worker_session().await?, size).await?;
+        let stored = key.load_whole(&database.worker_session().await?, size).await?;
         memory.shrink_to(size);
-        Ok(bytes.map(|bytes| Loaded { bytes: bytes.into(), at: Instant::now(), memory }))
+        Ok(stored.map(|stored| Loaded { stored, at: Instant::now(), memory }))
     }
 }
 
 impl SharedBody {
     /// `None` if the body is no longer stored.
-    pub(super) fn bytes(&self) -> Option<Bytes> {
-        Some(self.slot.loaded.get()?.as_ref()?.bytes.clone())
+    pub(super) fn stored(&self) -> Option<&StoredWebhook> {
+        Some(&self.slot.loaded.get()?.as_ref()?.stored)
     }
 }
 

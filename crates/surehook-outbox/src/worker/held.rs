@@ -39,6 +39,8 @@ impl Drop for Unbuffered {
 #[derive(Debug)]
 pub(super) struct Lease {
     epoch: i64,
+    /// When the statement of the claim started.
+    pub(super) claimed_at: Instant,
     lease_ends: Mutex<Instant>,
     last_seq: AtomicI64,
     lost: AtomicBool,
@@ -71,6 +73,7 @@ impl Held {
     pub(super) fn add(&self, lane: &ClaimedLane, claimed_at: Instant) -> Arc<Lease> {
         let lease = Arc::new(Lease {
             epoch: lane.epoch,
+            claimed_at,
             lease_ends: Mutex::new(claimed_at + lane.lease),
             last_seq: AtomicI64::new(lane.last_seq),
             lost: AtomicBool::new(false),

@@ -2,7 +2,8 @@
 //! sending.
 //!
 //! Its tasks are the fan-out loop, the poller, the claim loop and its helper for contended lanes, one task per active
-//! lane, the feed, the recorder, the tracking of failing endpoints and the heartbeat. [`Worker::stop`] joins them all.
+//! lane, the feed, the recorder, the check of settings, the tracking of failing endpoints and the heartbeat.
+//! [`Worker::stop`] joins them all.
 
 mod assess;
 mod bodies;
@@ -32,6 +33,7 @@ mod recorder;
 mod reports;
 pub(crate) mod schedule;
 mod settings;
+mod settings_checks;
 mod shared;
 mod signals;
 pub mod subscriber;
@@ -85,6 +87,7 @@ impl Worker {
         spawn(&tasks, &shared, "recorder", Box::pin(endpoint_failures::run(Arc::clone(&shared))));
         spawn(&tasks, &shared, "heartbeat", heartbeat::run(Arc::clone(&shared)));
         spawn(&tasks, &shared, "scout", poller::run(Arc::clone(&shared)));
+        spawn(&tasks, &shared, "scout", Box::pin(settings_checks::run(Arc::clone(&shared))));
         spawn(&tasks, &shared, "feed", feed::run(Arc::clone(&shared), requests));
         let link = WorkerLink::new(&shared, &reports, &feed);
         spawn(&tasks, &shared, "fan_out", Box::pin(fan_out::run(Arc::clone(&shared), link.clone())));

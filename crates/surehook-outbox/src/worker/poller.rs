@@ -88,9 +88,9 @@ impl Poller {
         self.workload.subscribe()
     }
 
-    /// An endpoint's settings at the last poll; `None` if it is paused, removed or long idle.
-    pub(super) fn target(&self, endpoint_id: Uuid) -> Option<Arc<Target>> {
-        self.workload.borrow().endpoints.get(&endpoint_id).map(|known| Arc::clone(&known.target))
+    /// Whether an endpoint is in the workload. It is not if it is paused, removed or long idle.
+    pub(super) fn has_endpoint(&self, endpoint_id: Uuid) -> bool {
+        self.workload.borrow().endpoints.contains_key(&endpoint_id)
     }
 }
 
@@ -174,10 +174,11 @@ async fn poll(shared: &Shared, large_settings: &mut LargeSettings) -> Result<(),
             continue;
         }
         let ActiveEndpoint { target, version, due_since, has_suspect } = polled;
-        let target = match before.endpoints.get(&target.endpoint_id).filter(|was| was.version == version) {
-            Some(was) => Arc::clone(&was.target),
-            None => Arc::new(target),
-        };
+        let target =
+            match before.endpoints.get(&target.endpoint_id).filter(|was| was.target.version() == target.version()) {
+                Some(was) => Arc::clone(&was.target),
+                None => Arc::new(target),
+            };
         add(target, version, due_since, has_suspect);
     }
     let admitted = large_settings.admit(&session, large).await;

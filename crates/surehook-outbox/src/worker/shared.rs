@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tokio::runtime::Handle;
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
@@ -17,6 +18,7 @@ use super::orphans::Orphans;
 use super::poller::Poller;
 use super::progress::WorkerProgress;
 use super::settings::WorkerSettings;
+use super::settings_checks::SettingsChecks;
 use super::signals::Signals;
 use super::unrecorded::Unrecorded;
 use crate::http::Sender;
@@ -55,6 +57,9 @@ pub(super) struct Shared {
     pub(super) results: UnstoredResults,
     pub(super) unrecorded: Unrecorded,
     pub(super) poller: Poller,
+    pub(super) settings_checks: SettingsChecks,
+    /// Lanes render one path at a time, because a template occupies a thread and the memory of its event.
+    pub(super) path_rendering: Mutex<()>,
     pub(super) lock_wait: LockWait,
     pub(super) progress: WorkerProgress,
     pub(super) liveness: WorkerLiveness,
@@ -87,6 +92,8 @@ impl Shared {
             results: UnstoredResults::default(),
             unrecorded: Unrecorded::default(),
             poller: Poller::default(),
+            settings_checks: SettingsChecks::default(),
+            path_rendering: Mutex::default(),
             lock_wait: LockWait::default(),
             progress: WorkerProgress::default(),
             liveness: WorkerLiveness {

@@ -19,6 +19,7 @@ use crate::http::Sent;
 use crate::model::delivery::Delivery;
 use crate::model::endpoint::subscriber_name;
 use crate::model::retry::{AttemptResponse, Head};
+use crate::store::lanes::new_paths::PathRenderer;
 
 /// A handler's failure counts as a rejection, not as an outage.
 const FAILED: AttemptResponse = AttemptResponse::Status(500, None);
@@ -69,11 +70,15 @@ where
 
 /// The handlers of a worker, by the names of their endpoints. Cloning shares them.
 #[derive(Clone, Default)]
-pub struct Subscribers(HashMap<String, Arc<dyn Subscriber>>);
+pub struct Subscribers {
+    by_name: HashMap<String, Arc<dyn Subscriber>>,
+    /// It is here because the released `WorkerSettings` cannot gain a field.
+    pub(crate) path_renderer: Option<PathRenderer>,
+}
 
 impl fmt::Debug for Subscribers {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_set().entries(self.0.keys()).finish()
+        formatter.debug_set().entries(self.by_name.keys()).finish()
     }
 }
 
@@ -81,23 +86,30 @@ impl Subscribers {
     /// Adds a handler. Create its endpoint with [`subscribe`](crate::store::endpoints::subscribe).
     #[must_use]
     pub fn with(mut self, name: &str, subscriber: impl Subscriber) -> Self {
-        self.0.insert(name.to_owned(), Arc::new(subscriber));
+        self.by_name.insert(name.to_owned(), Arc::new(subscriber));
         self
     }
 
     pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
-        self.0.keys()
+        self.by_name.keys()
     }
 
     /// Whether this process can deliver to `url`, which requires HTTP or a registered handler.
     pub(crate) fn can_reach(&self, url: &str) -> bool {
-        subscriber_name(url).is_none_or(|name| self.0.contains_key(name))
+        subscriber_name(url).is_none_or(|name| self.by_name.contains_key(name))
     }
 
     /// Calls a handler with a timeout.
-    pub(crate) async fn call(&self, name: &str, delivery: &Delivery, head: &Head, timeout: Duration) -> Sent {
+    pub(crate) async fn call(
+        &self,
+        name: &str,
+        delivery: &Delivery,
+        payload: Bytes,
+        head: &Head,
+        timeout: Duration,
+    ) -> Sent {
         let started = Instant::now();
-        let ended = match self.0.get(name) {
+        let ended = match self.by_name.get(name) {
             None => Err((AttemptResponse::Silence { sent: false }, format!("no subscriber {name} in this process"))),
             Some(subscriber) => {
                 let message = Message {
@@ -106,7 +118,7 @@ impl Subscribers {
                     event_type: delivery.event_type.clone(),
                     aggregate_id: delivery.aggregate_id.clone(),
                     aggregate_name: delivery.aggregate_name.clone(),
-                    payload: delivery.body.clone().unwrap_or_default(),
+                    payload,
                     tried: head.attempts,
                     may_be_repeat: head.may_have_arrived,
                 };

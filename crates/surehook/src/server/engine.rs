@@ -9,10 +9,11 @@ use surehook_alerting::loops::LoopHealth;
 use surehook_alerting::watchdog::{Role, Watchdog};
 use surehook_app::App;
 use surehook_capture::repository::hosted::Storage;
+use surehook_capture::routing::render_path;
 use surehook_core::config::file::Config;
 use surehook_core::model::alerts::problem::LocalProblems;
 use surehook_core::telemetry::metrics::Metrics;
-use surehook_outbox::internal::{Listener, WorkerParts};
+use surehook_outbox::internal::{Listener, WorkerParts, paths};
 use surehook_outbox::{Database, Liveness, Loops, Subscribers, Wake, WorkerBuilder, WorkerHandle, WorkerSettings};
 use surehook_store::installation::leases::Lease;
 use surehook_web::health::Health;
@@ -51,7 +52,7 @@ pub(super) struct Engine {
 
 fn worker_settings(config: &Config, metrics: &Metrics, liveness: &Liveness) -> WorkerSettings {
     let observed = metrics.clone();
-    WorkerSettings {
+    let settings = WorkerSettings {
         poll: Duration::from_millis(config.worker.poll_ms),
         lanes_per_claim: config.worker.lanes_per_claim,
         deliveries_per_read: config.worker.deliveries_per_read,
@@ -64,7 +65,8 @@ fn worker_settings(config: &Config, metrics: &Metrics, liveness: &Liveness) -> W
         subscribers: Subscribers::default(),
         pulse: liveness.clone(),
         stalled_after: Duration::from_secs(config.alerts.worker_stuck_s.into()),
-    }
+    };
+    paths::with_renderer(settings, render_path)
 }
 
 impl Engine {

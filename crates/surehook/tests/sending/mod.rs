@@ -10,6 +10,7 @@ mod on_call;
 mod pagerduty;
 mod requests;
 mod retries;
+mod right_request;
 mod tls;
 
 use crate::world::{SECRET, World};

@@ -2,6 +2,7 @@
 
 mod event_headers;
 mod redactor;
+pub(crate) mod request;
 pub(crate) mod route;
 
 use std::sync::OnceLock;
@@ -12,16 +13,19 @@ use uuid::Uuid;
 
 use self::redactor::Redactor;
 use self::route::Route;
-use crate::model::delivery::Delivery;
 use crate::model::path_keys::PathKeys;
 use crate::model::retry::Policy;
 use crate::model::settings::Settings;
+use crate::model::settings_version::SettingsVersion;
 
 /// The format whose body is the event's payload. Other formats are rendered and stored separately.
 pub const NATIVE: &str = "native";
 
 /// The format of PagerDuty endpoints.
 pub const PAGERDUTY: &str = "pagerduty";
+
+/// The format of the endpoints that can have a URL template.
+pub(crate) const TEMPLATE: &str = "template";
 
 /// The delivery settings of an endpoint.
 #[derive(Clone, Debug)]
@@ -58,14 +62,15 @@ pub struct Target {
 #[derive(Clone, Debug, Default)]
 pub struct Prepared {
     settings: Settings,
+    version: SettingsVersion,
     path_keys: PathKeys,
     route: OnceLock<Result<Route, String>>,
     redactor: OnceLock<Redactor>,
 }
 
 impl Prepared {
-    pub(crate) fn with(settings: Settings, path_keys: PathKeys) -> Self {
-        Self { settings, path_keys, route: OnceLock::new(), redactor: OnceLock::new() }
+    pub(crate) fn with(settings: Settings, version: SettingsVersion, path_keys: PathKeys) -> Self {
+        Self { settings, version, path_keys, route: OnceLock::new(), redactor: OnceLock::new() }
     }
 }
 
@@ -75,9 +80,9 @@ impl Target {
         &self.route.settings
     }
 
-    /// Whether the settings must be read again before this delivery can be decrypted.
-    pub(crate) fn is_older_than(&self, delivery: &Delivery) -> bool {
-        route::stored_path(delivery).is_some_and(|path| self.route.path_keys.are_older_than(&path))
+    /// The version of the row from which all of these settings were read.
+    pub(crate) fn version(&self) -> SettingsVersion {
+        self.route.version
     }
 
     /// The error describes the invalid setting.

@@ -15,6 +15,7 @@ use crate::model::credentials;
 use crate::model::delivery::{Delivery, parse_headers};
 use crate::model::path_keys::PathKeys;
 use crate::model::ranges::AddressRanges;
+use crate::model::settings_version::rendered_for;
 
 /// Sent with every delivery.
 const USER_AGENT: &str = concat!("surehook/", env!("CARGO_PKG_VERSION"));
@@ -24,7 +25,7 @@ const GITHUB_USER_AGENT: &str = concat!("GitHub-Hookshot/surehook-", env!("CARGO
 const GITLAB_USER_AGENT: &str = concat!("GitLab/surehook-", env!("CARGO_PKG_VERSION"));
 
 /// A stored pseudo-header that replaces the path and query of the URL.
-const PATH: &str = ":path";
+pub(crate) const PATH: &str = ":path";
 /// A stored pseudo-header that says why the event could not be rendered.
 const ERROR: &str = ":error";
 
@@ -87,6 +88,7 @@ impl std::hash::Hash for Origin {
 pub(crate) struct Route {
     pub(crate) origin: Origin,
     path: Uri,
+    url_number: i64,
     path_keys: PathKeys,
     headers: HeaderMap,
     secrets: Secrets,
@@ -138,6 +140,7 @@ impl Route {
                 },
             },
             path: Uri::from(path),
+            url_number: target.version().url_number(),
             path_keys: target.route.path_keys.clone(),
             headers,
             secrets: secrets(target)?,
@@ -158,6 +161,9 @@ impl Route {
             headers.append(name, value.clone());
         }
         if delivery.headers != "{}" {
+            if rendered_for(&delivery.headers).is_some_and(|number| number != self.url_number) {
+                return Err("the endpoint's URL has changed since the request was rendered".into());
+            }
             for (name, value) in parse_headers(&delivery.headers) {
                 match name.as_str() {
                     ERROR => return Err(value),

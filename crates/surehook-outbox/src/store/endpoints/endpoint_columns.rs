@@ -1,6 +1,10 @@
 //! The SQL fragments that select an endpoint's settings, with or without the large ones.
 
+use tokio_postgres::Row;
+
 use crate::model::settings::endpoint_options;
+use crate::model::settings_version::SettingsVersion;
+use crate::store::DatabaseError;
 use crate::store::postgres::sql::fragment;
 
 /// Whether the timeout of endpoint `e` adapts. A value other than the default is explicit, however it was stored.
@@ -21,9 +25,9 @@ macro_rules! option_columns {
 
 /// The columns of endpoint `e`. `{LARGE_SETTINGS}` selects those that can be large, or substitutes for them.
 pub(crate) const SETTINGS_TEMPLATE: &str = fragment!(
-    "e.endpoint_id, e.name, e.format, e.updated_at, e.key_id, e.template_secrets, e.url, e.url_credentials,
-     e.secret, e.secret_next, e.aggregate_id, e.aggregate_group, e.allowed_ranges::text[] AS allowed_ranges,
-     e.timeout_fixed, {LARGE_SETTINGS}, {TIMEOUT_MS} AS current_timeout_ms{OPTIONS}",
+    "e.endpoint_id, e.name, e.format, e.updated_at, e.url_changed_at, e.key_id, e.template_secrets, e.url,
+     e.url_credentials, e.secret, e.secret_next, e.aggregate_id, e.aggregate_group,
+     e.allowed_ranges::text[] AS allowed_ranges, e.timeout_fixed, {LARGE_SETTINGS}, {TIMEOUT_MS} AS current_timeout_ms{OPTIONS}",
     TIMEOUT_MS,
     OPTIONS = endpoint_options!(option_columns),
 );
@@ -51,3 +55,8 @@ pub(super) const COLUMNS_WITHOUT_AUTHORITIES: &str = fragment!(
     e.ciphertext, e.headers::text AS headers, NULL::text AS ca_certificates, e.client_certificate, e.client_key,
     array_remove(e.event_types, NULL) AS event_types"
 );
+
+/// Reads a row that has the columns `updated_at` and `url_changed_at` of an endpoint.
+pub(crate) fn read_version(row: &Row) -> Result<SettingsVersion, DatabaseError> {
+    Ok(SettingsVersion { updated_at: row.try_get("updated_at")?, url_changed_at: row.try_get("url_changed_at")? })
+}

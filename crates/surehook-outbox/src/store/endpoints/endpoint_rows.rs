@@ -98,7 +98,7 @@ pub async fn add(
     save(client, (Uuid::new_v4(), name, format), settings, change).await
 }
 
-/// Changes settings, and locks the endpoint until the transaction ends. Workers apply them from their next claim.
+/// Changes settings, and locks the endpoint until the transaction ends. Workers apply them within two seconds.
 pub async fn update(
     transaction: &impl Sql,
     name_or_id: &str,

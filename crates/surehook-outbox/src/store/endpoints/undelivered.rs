@@ -14,7 +14,8 @@ pub struct Undelivered {
     delivery_id: Uuid,
     /// The event that it carries.
     pub event_id: Uuid,
-    event_created_at: Timestamp,
+    /// When that event was created. Only its id and this time together identify it.
+    pub event_created_at: Timestamp,
     /// Whether it is a dead letter.
     pub is_dead: bool,
 }
@@ -50,10 +51,12 @@ pub async fn replace_rendering(
     const SET_RENDERING: &str = "
         SET body = CASE WHEN $1 OR headers ? ':error' THEN $2::bytea ELSE body END,
             headers = CASE WHEN $1 OR headers ? ':error' THEN $3::text::jsonb
-                           ELSE jsonb_strip_nulls(headers || jsonb_build_object(':path', $3::text::jsonb -> ':path')) END";
+                           ELSE jsonb_strip_nulls(headers || jsonb_build_object(
+                               ':path', $3::text::jsonb -> ':path',
+                               ':url_version', $3::text::jsonb -> ':url_version')) END";
     statement!(
         REPLACE_RENDERING = "
-        WITH letter AS (UPDATE outbox_dlq {SET_RENDERING} WHERE delivery_id = $4)
+        WITH letter AS (UPDATE outbox_dlq {SET_RENDERING} WHERE delivery_id = $4 AND event_created_at = $6)
         UPDATE outbox_bodies {SET_RENDERING} WHERE event_id = $5 AND created_at = $6 AND webhook_name = $7",
         SET_RENDERING
     );

@@ -1,33 +1,45 @@
 //! Finds the stored body of a delivery, which is in its event, in a rendering, or in its dead letter.
 
+use bytes::Bytes;
 use jiff::Timestamp;
 use uuid::Uuid;
 
 use crate::model::delivery::Delivery;
 use crate::store::postgres::session::{LARGE_MESSAGE_BYTES, expect_large_message};
 use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
-use crate::store::{DatabaseError, Sql};
+use crate::store::{DatabaseError, Sql, read_row};
 
-/// The body of a delivery: that of the dead letter `{LETTER}`, or else the payload of `{EVENT}` from `{CREATED_AT}`, or
-/// its rendering `{NAME}` in `{FORMAT}`. The values cannot use the aliases `q`, `v` and `b`.
-pub(super) const STORED_BODY: &str = "
-    coalesce((SELECT q.body FROM outbox_dlq AS q WHERE q.delivery_id = {LETTER}),
-             CASE WHEN {FORMAT} = 'native'
-                  THEN (SELECT v.payload FROM outbox_events AS v
-                         WHERE NOT v.is_erased AND v.event_id = {EVENT} AND v.created_at = {CREATED_AT})
-                  ELSE (SELECT b.body FROM outbox_bodies AS b
-                         WHERE b.event_id = {EVENT} AND b.created_at = {CREATED_AT}
-                           AND b.format = {FORMAT} AND b.webhook_name = {NAME}) END)";
+/// A query for the [`StoredWebhook`] of a delivery.
+pub(super) const STORED_WEBHOOK: &str = fragment!(include_str!("sql/body_keys_stored.sql"));
 
-/// [`STORED_BODY`], with the fields of a [`BodyKey`] as `$1` to `$5`.
-const BODY_OF_KEY: &str = fragment!(
-    STORED_BODY,
+/// [`STORED_WEBHOOK`], with the fields of a [`BodyKey`] as `$1` to `$5`.
+const WEBHOOK_OF_KEY: &str = fragment!(
+    STORED_WEBHOOK,
     LETTER = "$1::uuid",
     EVENT = "$2::uuid",
     CREATED_AT = "$3::timestamptz",
     FORMAT = "$4::text",
     NAME = "$5::text"
 );
+
+/// A body, with everything else that its row contributes to a request.
+#[derive(Clone, Debug)]
+pub(crate) struct StoredWebhook {
+    event_type: String,
+    aggregate_name: String,
+    headers: String,
+    body: Bytes,
+}
+
+impl StoredWebhook {
+    /// The only way to the body, so that it cannot be sent with the headers of another read.
+    pub(crate) fn fill(self, delivery: &mut Delivery) {
+        delivery.event_type = self.event_type;
+        delivery.aggregate_name = self.aggregate_name;
+        delivery.headers = self.headers;
+        delivery.body = Some(self.body);
+    }
+}
 
 /// Identifies a stored body. The deliveries of one event to endpoints of one format have the same key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -54,9 +66,10 @@ impl BodyKey {
     /// `None` if the body is no longer stored.
     pub(crate) async fn size(&self, client: &impl Sql) -> Result<Option<usize>, DatabaseError> {
         let Self { letter, event_id, event_created_at, format, webhook_name } = self;
-        statement!(READ_SIZE = "SELECT octet_length({BODY_OF_KEY})", BODY_OF_KEY);
-        let row = client.fetch_one(&READ_SIZE, &[letter, event_id, event_created_at, format, webhook_name]).await?;
-        Ok(row.try_get::<_, Option<i32>>(0)?.map(length))
+        statement!(READ_SIZE = "SELECT octet_length(w.body) FROM ({WEBHOOK_OF_KEY}) AS w", WEBHOOK_OF_KEY);
+        let row =
+            client.fetch_optional(&READ_SIZE, &[letter, event_id, event_created_at, format, webhook_name]).await?;
+        row.map(|row| Ok(length(row.try_get(0)?))).transpose()
     }
 
     /// The whole body, which may have been replaced since it had `expected_bytes`. If this is cancelled, a connection that
@@ -65,7 +78,7 @@ impl BodyKey {
         &self,
         client: &impl Sql,
         expected_bytes: usize,
-    ) -> Result<Option<Vec<u8>>, DatabaseError> {
+    ) -> Result<Option<StoredWebhook>, DatabaseError> {
         if expected_bytes > LARGE_MESSAGE_BYTES {
             expect_large_message(client);
         }
@@ -73,14 +86,25 @@ impl BodyKey {
     }
 
     /// The first `bytes_max` bytes. It takes two copies of them while it runs.
-    pub(crate) async fn load(&self, client: &impl Sql, bytes_max: usize) -> Result<Option<Vec<u8>>, DatabaseError> {
+    pub(crate) async fn load(
+        &self,
+        client: &impl Sql,
+        bytes_max: usize,
+    ) -> Result<Option<StoredWebhook>, DatabaseError> {
         let Self { letter, event_id, event_created_at, format, webhook_name } = self;
         let bytes_max = i32::try_from(bytes_max).unwrap_or(i32::MAX - 1);
-        statement!(LOAD_BODY = "SELECT substr({BODY_OF_KEY}, 1, $6)", BODY_OF_KEY);
+        statement!(
+            LOAD_WEBHOOK = "
+            SELECT w.event_type, w.aggregate_name, w.headers::text, substr(w.body, 1, $6) AS body
+              FROM ({WEBHOOK_OF_KEY}) AS w",
+            WEBHOOK_OF_KEY
+        );
         let row = client
-            .fetch_one(&LOAD_BODY, &[letter, event_id, event_created_at, format, webhook_name, &bytes_max])
+            .fetch_optional(&LOAD_WEBHOOK, &[letter, event_id, event_created_at, format, webhook_name, &bytes_max])
             .await?;
-        Ok(row.try_get(0)?)
+        let Some(row) = row else { return Ok(None) };
+        let body = Bytes::from(row.try_get::<_, Vec<u8>>("body")?);
+        Ok(Some(read_row!(row => StoredWebhook { event_type, aggregate_name, headers; body })))
     }
 }
 

@@ -37,6 +37,7 @@ use crate::model::clock::milliseconds;
 use crate::model::delivery;
 use crate::model::retry::{Conflict, Head, Policy};
 use crate::model::target::{NATIVE, Prepared, Target};
+use crate::store::endpoints::endpoint_columns::read_version;
 use crate::store::endpoints::endpoint_rows::read_settings;
 use crate::store::installation::encryption::EndpointSecrets;
 use crate::store::installation::encryption::template::TemplateSecrets;
@@ -151,6 +152,20 @@ pub async fn target_of(session: &Session, endpoint_id: Uuid) -> Result<Option<Ta
     row.map(|row| target(session, &row)).transpose()
 }
 
+/// When the settings of each of these endpoints last changed, or `None` if it is not active.
+pub(crate) async fn active_versions(
+    session: &Session,
+    endpoint_ids: &[Uuid],
+) -> Result<HashMap<Uuid, Option<Timestamp>>, DatabaseError> {
+    statement!(
+        READ_VERSIONS = "
+        SELECT id, (SELECT updated_at FROM endpoints WHERE endpoint_id = id AND state = 'active')
+          FROM unnest($1::uuid[]) AS id"
+    );
+    let rows = session.fetch_all(&READ_VERSIONS, &[&endpoint_ids]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
 /// How many lanes to take from an endpoint.
 #[derive(Clone, Copy, Debug)]
 pub struct Quota {
@@ -232,8 +247,10 @@ async fn load_bodies(
     format: &str,
 ) -> Result<(), DatabaseError> {
     for delivery in deliveries {
-        if delivery.body.is_none() {
-            delivery.body = BodyKey::new(delivery, format).load(session, usize::MAX).await?.map(Bytes::from);
+        if delivery.body.is_none()
+            && let Some(stored) = BodyKey::new(delivery, format).load(session, usize::MAX).await?
+        {
+            stored.fill(delivery);
         }
     }
     Ok(())
@@ -464,6 +481,6 @@ pub(crate) fn target(session: &impl Sql, row: &Row) -> Result<Target, DatabaseEr
             retry_max_delay: milliseconds(settings.retry_max_delay_ms),
             conflict,
         },
-        route: Prepared::with(settings, TemplateSecrets::from_row(session, row)?.path_keys),
+        route: Prepared::with(settings, read_version(row)?, TemplateSecrets::from_row(session, row)?.path_keys),
     })
 }

@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::body_keys::STORED_BODY;
+use super::body_keys::STORED_WEBHOOK;
 use crate::crash::{self, point};
 use crate::model::clock::milliseconds;
 use crate::model::delivery::Delivery;
@@ -357,7 +357,7 @@ async fn insert_dead_letter(transaction: &Transaction<'_>, letter: &DeadLetter) 
     let delivery = &letter.delivery;
     statement!(
         INSERT_DEAD_LETTER = include_str!("sql/record_dead_letter.sql"),
-        STORED_BODY,
+        STORED_WEBHOOK,
         LETTER = "$1::uuid",
         EVENT = "$2::uuid",
         CREATED_AT = "$15::timestamptz",

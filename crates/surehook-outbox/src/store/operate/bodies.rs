@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::events::{Event, find_event, show_event};
+use super::events::{Event, EventKey, find_by_key, payload_by_key, show_event};
 use super::{DeadLetter, show_dead_letter};
 use crate::model::admission;
 use crate::model::delivery::Delivery;
@@ -32,16 +32,26 @@ pub struct DeliveryExcerpt {
     pub body_bytes: usize,
 }
 
-/// Waits for memory and reads an event's payload; `None` if it has expired. The caller must hold no connection.
+/// Waits for memory and reads an event's payload, for display. It is empty if it was erased, and `None` if it has expired.
+/// The caller must hold no connection.
 pub async fn load_payload(database: &Database, event: &Event) -> Result<Option<Vec<u8>>, DatabaseError> {
     make_room(event.payload_bytes).await?;
-    Ok(show_event(database, event.event_id).await?.map(|(_, bytes)| bytes))
+    if let Some(payload) = payload_by_key(database, event.key()).await? {
+        return Ok(Some(payload));
+    }
+
+    // A staged event has no key until its fan-out.
+    let Some((found, payload)) = show_event(database, event.event_id).await? else { return Ok(None) };
+    let is_same = found.aggregate_id == event.aggregate_id && found.aggregate_name == event.aggregate_name;
+    Ok(is_same.then_some(payload))
 }
 
-/// Like [`load_payload`], for an event that is known only by its id.
-pub async fn load_event(database: &Database, event_id: Uuid) -> Result<Option<(Event, Vec<u8>)>, DatabaseError> {
-    let Some(event) = find_event(database, event_id).await? else { return Ok(None) };
-    Ok(load_payload(database, &event).await?.map(|payload| (event, payload)))
+/// Waits for memory and reads an event that is to be sent; `None` if it has expired or was erased. The caller must hold no
+/// connection.
+pub async fn load_event(database: &Database, key: EventKey) -> Result<Option<(Event, Vec<u8>)>, DatabaseError> {
+    let Some(event) = find_by_key(database, key).await? else { return Ok(None) };
+    make_room(event.payload_bytes).await?;
+    Ok(payload_by_key(database, key).await?.map(|payload| (event, payload)))
 }
 
 /// Like [`load_payload`], for the body of a dead letter.
@@ -60,7 +70,8 @@ pub async fn read_excerpt(
     let Some(mut delivery) = found.into_values().flatten().next() else { return Ok(None) };
     let key = BodyKey::new(&delivery, &range.format);
     let Some(body_bytes) = key.size(session).await? else { return Ok(None) };
-    delivery.body = key.load(session, bytes_max).await?.map(Into::into);
+    let Some(stored) = key.load(session, bytes_max).await? else { return Ok(None) };
+    stored.fill(&mut delivery);
     Ok(Some(DeliveryExcerpt { delivery, body_bytes }))
 }
 

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use super::events::EventKey;
 use super::{Delivery, DeliveryStatus};
 use crate::model::routing::{Webhook, private_name};
 use crate::store::postgres::reader_plans::fetch_planned;
@@ -86,7 +87,7 @@ pub async fn withdraw(client: &impl Sql, delivery_ids: &[Uuid]) -> Result<(), Da
 pub async fn replace_body(
     client: &impl Sql,
     endpoint_id: Uuid,
-    event_id: Uuid,
+    event: EventKey,
     webhook: &Webhook,
 ) -> Result<(), DatabaseError> {
     statement!(REPLACE_BODY = include_str!("sql/event_webhooks_replace_body.sql"));
@@ -95,8 +96,10 @@ pub async fn replace_body(
     let name = &webhook.name;
     let own_name = if *name == subscription.private_name() { name.clone() } else { private_name(name, endpoint_id) };
     let body = &webhook.body[..];
+    let EventKey { event_id, created_at } = event;
+    let format = &subscription.format;
     client
-        .run(&REPLACE_BODY, &[&endpoint_id, &event_id, &subscription.format, name, &own_name, &body, &headers])
+        .run(&REPLACE_BODY, &[&endpoint_id, &event_id, format, name, &own_name, &body, &headers, &created_at])
         .await
         .map(drop)
 }

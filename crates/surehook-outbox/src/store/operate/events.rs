@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use crate::store::endpoints::scoped_events::IS_BUILT_IN;
 use crate::store::postgres::reader_plans::fetch_planned;
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Plan, read_row};
@@ -22,6 +23,21 @@ pub struct Event {
     pub payload_bytes: i32,
     /// The number of deliveries, excluding replays.
     pub deliveries: i64,
+}
+
+/// The whole key of a stored event. An id alone can name several, because an application may use it again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EventKey {
+    /// The event's id.
+    pub event_id: Uuid,
+    /// When it was stored.
+    pub created_at: Timestamp,
+}
+
+impl Event {
+    pub(crate) fn key(&self) -> EventKey {
+        EventKey { event_id: self.event_id, created_at: self.created_at }
+    }
 }
 
 /// Selects events. All conditions that are set must match.
@@ -61,7 +77,40 @@ statement!(
     COLUMNS
 );
 
-/// Returns an event and its payload, or `None` if the id is unknown or expired.
+// The stored event `$1` of the time `$2` unless it is erased, with its payload if `$3`.
+statement!(
+    FIND_BY_KEY = "
+    SELECT {COLUMNS}, CASE WHEN $3 THEN e.payload END AS payload
+      FROM outbox_events AS e WHERE e.event_id = $1 AND e.created_at = $2 AND NOT e.is_erased",
+    COLUMNS
+);
+
+/// Returns an event, or `None` if it has expired or was erased.
+pub async fn find_by_key(database: &Database, key: EventKey) -> Result<Option<Event>, DatabaseError> {
+    let row = database.session().await?.fetch_optional(&FIND_BY_KEY, &[&key.event_id, &key.created_at, &false]).await?;
+    row.as_ref().map(from_row).transpose()
+}
+
+/// Like [`find_by_key`], for the payload.
+pub(super) async fn payload_by_key(database: &Database, key: EventKey) -> Result<Option<Vec<u8>>, DatabaseError> {
+    let row = database.session().await?.fetch_optional(&FIND_BY_KEY, &[&key.event_id, &key.created_at, &true]).await?;
+    row.map(|row| Ok(row.try_get("payload")?)).transpose()
+}
+
+/// The newest push or forge's event with this id. An application's event can have the same id, but not such a type.
+pub async fn find_built_in(database: &Database, event_id: Uuid) -> Result<Option<Event>, DatabaseError> {
+    statement!(
+        FIND_BUILT_IN = "
+        SELECT {COLUMNS} FROM outbox_events AS e WHERE e.event_id = $1 AND {IS_BUILT_IN}
+         ORDER BY e.created_at DESC LIMIT 1",
+        COLUMNS,
+        IS_BUILT_IN
+    );
+    let row = database.session().await?.fetch_optional(&FIND_BUILT_IN, &[&event_id]).await?;
+    row.as_ref().map(from_row).transpose()
+}
+
+/// Returns an event and its payload, or `None` if the id is unknown or expired. Of several with one id, it is the newest.
 pub async fn show_event(database: &Database, event_id: Uuid) -> Result<Option<(Event, Vec<u8>)>, DatabaseError> {
     let row = database.session().await?.fetch_optional(&FIND_EVENT, &[&event_id, &true]).await?;
     row.map(|row| Ok((from_row(&row)?, row.try_get("payload")?))).transpose()

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::dead_letters::{self, COLUMNS, DeadLetter, DeadLetterFilter, DeadLetterSelection, MATCHES_FILTER};
 use super::deliveries::{Delivery, DeliveryFilter, DeliveryStatus};
-use super::events::{Event, EventFilter};
+use super::events::{Event, EventFilter, EventKey};
 use super::history::{self, DeliverySelection};
 use crate::model::endpoint::Endpoint;
 use crate::store::endpoints::scoped_events::{IN_SCOPES, IS_SELECTED};
@@ -69,6 +69,17 @@ pub async fn list_subscribed_events(
     only: Option<Uuid>,
     limit: i64,
 ) -> Result<Vec<Uuid>, DatabaseError> {
+    let keys = list_subscribed_keys(database, endpoint, only, limit).await?;
+    Ok(keys.iter().map(|key| key.event_id).collect())
+}
+
+/// Like [`list_subscribed_events`], with the whole keys.
+pub async fn list_subscribed_keys(
+    database: &Database,
+    endpoint: &Endpoint,
+    only: Option<Uuid>,
+    limit: i64,
+) -> Result<Vec<EventKey>, DatabaseError> {
     let Endpoint { endpoint_id, aggregate_id, .. } = endpoint;
     let mut rows = Vec::new();
     if let Some(event_id) = only {
@@ -108,14 +119,14 @@ pub async fn list_subscribed_events(
             before = since;
         }
     }
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    rows.iter().map(|row| Ok(EventKey { event_id: row.try_get(0)?, created_at: row.try_get(1)? })).collect()
 }
 
 /// A query for the newest `$3` of `{EVENTS}` that satisfy `{CONDITION}`, and to which endpoint `$1` subscribes. `$2` is
 /// its aggregate, if it has one. `OFFSET 0` sorts first, so that subscriptions are evaluated only until the limit is
 /// reached.
 const NEWEST_SUBSCRIBED: &str = "
-    SELECT e.event_id
+    SELECT e.event_id, e.created_at
       FROM (SELECT event_id, event_type, aggregate_id, aggregate_name, created_at, position_in_call
               FROM {EVENTS} AS e
              WHERE ($2::text IS NULL OR aggregate_id = $2) AND {CONDITION}

@@ -22,7 +22,7 @@ pub(crate) mod explain;
 pub(crate) mod head;
 pub mod history;
 mod ids;
-mod lists;
+pub(crate) mod lists;
 pub(crate) mod outdated;
 mod preview;
 pub(crate) mod redeliver;

@@ -8,14 +8,17 @@ use uuid::Uuid;
 use super::batch::{RoutedBatch, audience};
 use super::enqueue::{Enqueued, NewEvent, Rendering};
 use crate::model::routing::{Decision, Event, Subscription};
+use crate::model::target::TEMPLATE;
+use crate::store::endpoints::endpoint_columns::read_version;
 use crate::store::installation::encryption::Cipher;
 use crate::store::installation::encryption::template::{self, TemplateSecrets};
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Sql, Transaction, read_row};
 
 /// The columns of endpoint `e` that [`read_subscription`] reads.
-pub(crate) const COLUMNS: &str =
-    "e.endpoint_id, e.format, e.event_types, e.routing::text, e.key_id, e.template_secrets, e.template_safe";
+pub(crate) const COLUMNS: &str = "
+    e.endpoint_id, e.format, e.event_types, e.routing::text, e.key_id, e.template_secrets, e.template_safe,
+    e.updated_at, e.url_changed_at";
 
 /// Decides which webhooks each event becomes for each routed endpoint.
 pub trait Router: Send + Sync {
@@ -64,9 +67,12 @@ pub async fn set(client: &impl Sql, endpoint_id: Uuid, routing: Option<&str>) ->
             "SELECT {COLUMNS} FROM endpoints AS e WHERE endpoint_id = $1 AND format = $2 FOR NO KEY UPDATE",
         COLUMNS
     );
-    if let Some(row) = client.fetch_optional(&LOCK_TEMPLATE_ENDPOINT, &[&endpoint_id, &template::FORMAT]).await? {
+    if let Some(row) = client.fetch_optional(&LOCK_TEMPLATE_ENDPOINT, &[&endpoint_id, &TEMPLATE]).await? {
         let cipher = Cipher::with_key(client, row.try_get("key_id")?)?;
-        return TemplateSecrets::from_row(client, &row)?.write(client, &cipher, endpoint_id, routing).await;
+        let mut secrets = TemplateSecrets::from_row(client, &row)?;
+        let previous = secrets.reveal(row.try_get("routing")?)?;
+        let is_new_url = template::url_template(previous.as_deref())? != template::url_template(routing)?;
+        return secrets.write(client, &cipher, endpoint_id, routing, is_new_url).await;
     }
     statement!(SET_ROUTING = "UPDATE endpoints SET routing = $2::text::jsonb WHERE endpoint_id = $1");
     client.run(&SET_ROUTING, &[&endpoint_id, &routing]).await?;
@@ -120,5 +126,6 @@ pub(super) fn read_subscription(client: &impl Sql, row: &Row) -> Result<Subscrip
         endpoint_id, format, event_types, template_safe;
         routing: secrets.reveal(row.try_get("routing")?)?,
         path_keys: secrets.into_active_keys(),
+        version: read_version(row)?,
     }))
 }

@@ -1,10 +1,10 @@
 //! Gets a lane the body that its claim or read left in the database.
 
-use std::ops::ControlFlow;
 use std::pin::pin;
 use std::time::Duration;
 
-use super::{LaneRun, Step};
+use super::LaneRun;
+use super::sending::Turn;
 use crate::error::error_chain;
 use crate::model::delivery::Delivery;
 use crate::model::retry::Head;
@@ -19,23 +19,20 @@ const RENEW_EVERY: Duration = Duration::from_secs(2);
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 impl LaneRun {
-    /// Waits for the body of the lane's next delivery. Releases the lane if that fails, or if the lane must yield.
+    /// Waits for the body of a delivery. The error says when to try again, after a failure or if the lane must yield.
     ///
     /// The claim has been committed, so it counts as a crash if loading the body kills the process.
-    pub(super) async fn load_body(&self, delivery: &Delivery, head: Head) -> ControlFlow<Step, SharedBody> {
-        let release = match self.wait_for_body(delivery, head).await {
-            Ok(body) => return ControlFlow::Continue(body),
-            Err(release) => release,
-        };
-        self.release_unless_lost(delivery.seq - 1, head, release);
-        ControlFlow::Break(Step::Released)
-    }
-
-    async fn wait_for_body(&self, delivery: &Delivery, head: Head) -> Result<SharedBody, Release> {
+    pub(super) async fn load_body(&self, delivery: &Delivery, head: Head, turn: Turn) -> Result<SharedBody, Release> {
         let shared = &self.shared;
         let key = BodyKey::new(delivery, &self.target.format);
         let progress = LoadProgress::default();
         let mut loading = pin!(shared.bodies.load(&shared.database, self.target.endpoint_id, &key, &progress));
+
+        // The failed attempt of the head is not reported yet, so the lease cannot be renewed.
+        if matches!(turn, Turn::OutOfTurn) {
+            let body = self.assessment(delivery).bounded("read the body of a later delivery", loading).await;
+            return body.ok_or(Release::Now);
+        }
 
         loop {
             tokio::select! {

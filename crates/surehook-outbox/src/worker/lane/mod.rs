@@ -7,35 +7,33 @@
 mod body;
 mod overtaking;
 mod report;
+mod sending;
 mod withholding;
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
-use std::panic::AssertUnwindSafe;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use futures_util::FutureExt;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use self::report::Attempted;
+use self::sending::{NotSent, Turn};
 use super::Shared;
 use super::feed::{Feed, Prefetched};
 use super::fence::Generation;
 use super::held::Lease;
 use super::log::log;
-use super::reports::Reports;
+use super::reports::{Report, Reports};
+use super::settings_checks::{ClaimedSettings, SettingsState};
 use super::unrecorded::LaneAccount;
 use crate::crash::point;
 use crate::error::error_chain;
-use crate::http::{Details, Sent};
 use crate::model::delivery::Delivery;
-use crate::model::endpoint::subscriber_name;
-use crate::model::retry::{AttemptOutcome, AttemptResponse, DeathReason, Head};
+use crate::model::retry::{AttemptOutcome, DeathReason, Head};
 use crate::model::target::Target;
-use crate::model::target::route::rendering_error;
 use crate::store::lanes::claim::{ClaimedLane, Range};
 use crate::store::lanes::record::Release;
 use crate::store::lanes::workers::Freed;
@@ -157,29 +155,21 @@ impl LaneRun {
 
         while self.wait_for_recorder().await && !self.should_release(sent) {
             let found = match self.next(done).await {
-                // The next claim has the current settings.
-                NextItem::Delivery(delivery) if self.target.is_older_than(&delivery) => break,
                 NextItem::Delivery(delivery) => Some(*delivery),
                 NextItem::Missing => None,
                 NextItem::Nothing => break,
             };
             let _counted = self.shared.held.count_unbuffered(found.as_slice());
 
-            // A delivery without a body waits for its turn once that has been loaded.
-            if found.as_ref().is_some_and(|delivery| delivery.body.is_some()) && !self.may_send().await {
-                break;
-            }
-
             match self.step(done + 1, found, &mut head).await {
-                Some(Step::Continue) => {
+                Step::Continue => {
                     done += 1;
                     sent += 1;
                     // A delivery that is missing was not read.
                     self.read_to = self.read_to.max(done);
                     head = Head::default();
                 }
-                Some(Step::Released) => return,
-                None => break,
+                Step::Released => return,
             }
         }
 
@@ -200,23 +190,22 @@ impl LaneRun {
         shared.stops.graceful.is_cancelled()
             || shared.held.is_draining()
             || self.lease.is_lost()
+            || self.settings_state() == SettingsState::Changed
             || (sent >= 1 && self.lane.crashes > 0)
             || (sent >= QUANTUM && shared.limiter.should_yield(endpoint_id))
             || shared.limiter.is_over(&self.target)
     }
 
-    /// Waits for the rate limit. Returns whether the lease covers another request and the worker is not fenced.
-    async fn may_send(&mut self) -> bool {
-        if let Some(at) = self.shared.limiter.pace(&self.target) {
-            let stop = self.shared.stops.graceful.clone();
-            let pause = pin!(tokio::time::sleep_until(at.into()));
-            tokio::select! {
-                () = self.wait_for(pause) => {}
-                () = stop.cancelled() => return false,
-            }
+    fn settings_state(&self) -> SettingsState {
+        self.shared.settings_checks.state(self.claimed_settings())
+    }
+
+    fn claimed_settings(&self) -> ClaimedSettings {
+        ClaimedSettings {
+            endpoint_id: self.target.endpoint_id,
+            updated_at: self.target.version().updated_at,
+            claimed_at: self.lease.claimed_at,
         }
-        Instant::now() + self.target.timeout < self.lease.lease_ends()
-            && self.shared.fence.generation() == Some(self.generation)
     }
 
     /// Waits for the receiver or its rate limit. Slow lanes together keep at most half of the worker's buffer meanwhile,
@@ -273,11 +262,12 @@ impl LaneRun {
         NextItem::Delivery(Box::new(delivery))
     }
 
-    /// Requests the next deliveries. Returns false if the endpoint is no longer active.
+    /// Requests the next deliveries. Returns false if the endpoint has left the workload, as one with large settings does
+    /// at the end of its turn.
     fn start_prefetch(&mut self, last_seq: i64) -> bool {
-        // The settings may have changed since the claim.
-        let Some(target) = self.shared.poller.target(self.target.endpoint_id) else { return false };
-        self.target = target;
+        if !self.shared.poller.has_endpoint(self.target.endpoint_id) {
+            return false;
+        }
 
         self.read_max = if self.shared.held.body_bytes() < READ_GROWS_BELOW {
             let most = self.shared.settings.deliveries_per_read.saturating_mul(READ_GROWS_TO);
@@ -310,54 +300,27 @@ impl LaneRun {
         self.read_to += i64::try_from(joined).unwrap_or(0);
     }
 
-    /// Handles one delivery. Returns `None` if it was abandoned, which counts no attempt.
-    async fn step(&mut self, seq: i64, found: Option<Delivery>, head: &mut Head) -> Option<Step> {
+    /// Handles one delivery.
+    async fn step(&mut self, seq: i64, found: Option<Delivery>, head: &mut Head) -> Step {
         let Some(mut delivery) = found else {
-            let message = "its row is missing";
-            return Some(self.dead_letter_unsent(missing(seq), seq, *head, DeathReason::RowMissing, message));
+            return self.dead_letter_unsent(missing(seq), seq, *head, DeathReason::RowMissing, "its row is missing");
         };
 
-        if self.may_withhold(&delivery) {
-            if let ControlFlow::Break(step) = Box::pin(self.withhold_unless_requested(&delivery, *head)).await {
-                return Some(step);
-            }
-            if !self.may_send().await {
-                return None;
-            }
+        if self.may_withhold(&delivery)
+            && let ControlFlow::Break(step) = Box::pin(self.withhold_unless_requested(&delivery, *head)).await
+        {
+            return step;
         }
 
         if self.lane.crashes >= CRASHES_MAX && seq == self.lane.done_seq + 1 {
             let message = "three workers crashed while handling it";
-            return Some(self.dead_letter_unsent(delivery, seq, *head, DeathReason::CrashedWorker, message));
-        }
-        if let Some(error) = rendering_error(&delivery) {
-            return Some(self.dead_letter_unsent(delivery, seq, *head, DeathReason::MaxAttempts, &error));
+            return self.dead_letter_unsent(delivery, seq, *head, DeathReason::CrashedWorker, message);
         }
 
-        let mut loaded = None;
-        if delivery.body.is_none() {
-            // Boxed so that this rare path does not enlarge the task of every lane.
-            let body = match Box::pin(self.load_body(&delivery, *head)).await {
-                ControlFlow::Continue(body) => body,
-                ControlFlow::Break(step) => return Some(step),
-            };
-            delivery.body = body.bytes();
-            loaded = Some(body);
-            if delivery.body.is_none() {
-                let message = "its body is missing";
-                return Some(self.dead_letter_unsent(delivery, seq, *head, DeathReason::RowMissing, message));
-            }
-            if !self.may_send().await {
-                return None;
-            }
-        }
-
-        point("send.ready");
-        let (sent, details) = self.attempt(&delivery, head).await?;
-        if loaded.take().is_some() {
-            // The body must not outlive its reservation. A dead letter copies it inside the database.
-            delivery.body = None;
-        }
+        let (sent, details) = match self.send(&mut delivery, head, Turn::Head).await {
+            Ok(result) => result,
+            Err(not_sent) => return self.conclude_unsent(delivery, *head, not_sent),
+        };
         point("send.answered");
 
         let attempted = self.assess(&delivery, *head, sent, details).await;
@@ -365,38 +328,21 @@ impl LaneRun {
         log(&self.target.name, &delivery, &attempted.verdict, &attempted.sent);
 
         if attempted.may_be_overtaken {
-            return Some(Box::pin(self.conclude_or_overtake(delivery, attempted)).await);
+            return Box::pin(self.conclude_or_overtake(delivery, attempted)).await;
         }
-        Some(self.conclude(delivery, attempted))
+        self.conclude(delivery, attempted)
     }
 
-    /// Makes one request. Returns `None` after a hard stop, in which case the request may have arrived.
-    async fn attempt(&mut self, delivery: &Delivery, head: &mut Head) -> Option<(Sent, Details)> {
-        let started = Instant::now();
-        let shared = Arc::clone(&self.shared);
-        let target = Arc::clone(&self.target);
-        let sending = pin!(AssertUnwindSafe(Self::send(&shared, &target, delivery, *head)).catch_unwind());
-
-        tokio::select! {
-            biased;
-            ended = self.wait_for(sending) => Some(ended.unwrap_or_else(|_| {
-                let error = "internal error while sending (this is a bug; please report it)";
-                (Sent::failed(AttemptResponse::Unsendable, error.into(), started), Details::default())
-            })),
-            () = shared.stops.immediate.cancelled() => {
-                head.may_have_arrived = true;
-                None
+    fn conclude_unsent(&self, delivery: Delivery, head: Head, not_sent: NotSent) -> Step {
+        let seq = delivery.seq;
+        match not_sent {
+            NotSent::Dead(reason, message) => return self.dead_letter_unsent(delivery, seq, head, reason, &message),
+            NotSent::Postponed(release) => self.release_unless_lost(seq - 1, head, release),
+            NotSent::Waiting(reason, release) => {
+                self.report(seq - 1, head, Some(reason.into()), Report::default(), Some(release));
             }
         }
-    }
-
-    async fn send(shared: &Shared, target: &Target, delivery: &Delivery, mut head: Head) -> (Sent, Details) {
-        if let Some(name) = subscriber_name(&target.url) {
-            head.may_have_arrived |= delivery.replay;
-            return (shared.settings.subscribers.call(name, delivery, &head, target.timeout).await, Details::default());
-        }
-        let body = delivery.body.clone().unwrap_or_default();
-        shared.sender.attempt(target, delivery, body, shared.clock.now().as_second()).await
+        Step::Released
     }
 
     /// Frees the lane after a panic without waiting for the lease. The next claim counts a crash, so a delivery that

@@ -7,16 +7,14 @@
 
 use std::time::Duration;
 
+use super::sending::Turn;
 use super::{Attempted, LaneRun, Step};
 use crate::error::error_chain;
 use crate::model::delivery::Delivery;
 use crate::model::retry::{Head, Next};
-use crate::model::target::route::rendering_error;
-use crate::store::lanes::body_keys::BodyKey;
 use crate::store::lanes::claim::Range;
 use crate::store::lanes::failing_lanes::{self, Overtaker, Passing};
 use crate::worker::assess::annotate;
-use crate::worker::bodies::LoadProgress;
 
 /// The longest wait of a head that has just been passed. Further deliveries can pass at its next attempt.
 const OVERTAKEN_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -80,26 +78,11 @@ impl LaneRun {
         let range = Range { lane_id: self.lane.lane_id, after_seq: seq - 1, until_seq: seq, format };
         let mut read = self.feed.request(range).await.ok()?;
         let mut delivery = read.deliveries.pop()?;
-        if self.may_withhold(&delivery) || rendering_error(&delivery).is_some() || self.target.is_older_than(&delivery)
-        {
+        if self.may_withhold(&delivery) || self.should_release(0) {
             return None;
         }
-
-        let mut loaded = None;
-        if delivery.body.is_none() {
-            let key = BodyKey::new(&delivery, &self.target.format);
-            let progress = LoadProgress::default();
-            let loading = self.shared.bodies.load(&self.shared.database, self.target.endpoint_id, &key, &progress);
-            let body = self.assessment(&delivery).bounded("read the body of a later delivery", loading).await?;
-            delivery.body = Some(loaded.insert(body).bytes()?);
-        }
-
-        if self.should_release(0) || !self.may_send().await {
-            return None;
-        }
-        let (sent, details) = self.attempt(&delivery, &mut Head::default()).await?;
+        let (sent, details) = self.send(&mut delivery, &mut Head::default(), Turn::OutOfTurn).await.ok()?;
         delivery.body = None;
-        drop(loaded);
 
         // A lost worker may have sent it out of turn too.
         let head = Head { may_have_arrived: self.lane.crashes > 0, ..Head::default() };

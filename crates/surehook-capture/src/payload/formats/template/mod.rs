@@ -125,22 +125,28 @@ fn run(name: &str, source: &str, task: Task<'_>) -> Result<String, String> {
 impl Template {
     /// Renders the request as the webhook `name`.
     pub(crate) fn render(&self, name: &str, context: &Context, safe: SafeText) -> Result<Webhook, String> {
-        let render = |name, source, syntax| run(name, source, Task::Render(syntax, safe, Cow::Borrowed(context)));
         let body = match self.body.as_deref() {
-            Some(source) => render("body", source, self.body_syntax())?,
+            Some(source) => run("body", source, Task::Render(self.body_syntax(), safe, Cow::Borrowed(context)))?,
             None => data::compact(&context.payload).map_err(|error| format!("the payload is not JSON: {error}"))?,
         };
         if self.body.as_deref().is_some_and(|source| !source.is_empty()) {
             self.check_body(&body).map_err(|error| format!("the body is not valid JSON: {error}"))?;
         }
         let mut webhook = Webhook::new(name, body);
-        if let Some(source) = &self.path {
-            webhook = webhook.with_path(check_path(render("url", source.as_str(), Syntax::Url)?.as_bytes())?);
+        if let Some(path) = self.render_path(context, safe)? {
+            webhook = webhook.with_path(path);
         }
         if let Some(content_type) = &self.content_type {
             webhook = webhook.with_header("Content-Type", content_type);
         }
         Ok(webhook)
+    }
+
+    /// Renders the path and query, if the URL has a template.
+    pub(crate) fn render_path(&self, context: &Context, safe: SafeText) -> Result<Option<String>, String> {
+        let Some(source) = &self.path else { return Ok(None) };
+        let path = run("url", source, Task::Render(Syntax::Url, safe, Cow::Borrowed(context)))?;
+        check_path(path.as_bytes()).map(Some)
     }
 
     /// Checks the templates against described sample events, or only their syntax if there are none. Fails if no sample

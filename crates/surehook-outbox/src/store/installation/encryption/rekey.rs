@@ -8,11 +8,12 @@ use uuid::Uuid;
 
 use super::cipher::{Cipher, NO_KEY};
 use super::endpoint::{COLUMNS, EndpointSecrets};
-use super::template::{self, TemplateSecrets};
+use super::template::TemplateSecrets;
 use super::{new_secret, renderings};
 use crate::model::mask;
 use crate::model::path_keys::PathKeys;
 use crate::model::routing::private_name;
+use crate::model::target::TEMPLATE;
 use crate::store::postgres::lock_holders;
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Transaction, column};
@@ -72,10 +73,10 @@ impl Rekey {
             };
             let endpoint_id: Uuid = row.try_get("endpoint_id")?;
             rekey.write(transaction, endpoint_id, secrets).await?;
-            if row.try_get::<_, &str>("format")? == template::FORMAT {
+            if row.try_get::<_, &str>("format")? == TEMPLATE {
                 let routing = template.reveal(row.try_get("routing")?)?;
-                template.write(transaction, &rekey.cipher, endpoint_id, routing.as_deref()).await?;
-                rekey.path_keys.insert(private_name(template::FORMAT, endpoint_id), template.path_keys);
+                template.write(transaction, &rekey.cipher, endpoint_id, routing.as_deref(), false).await?;
+                rekey.path_keys.insert(private_name(TEMPLATE, endpoint_id), template.path_keys);
             }
         }
         if key_id.is_some() {

@@ -9,12 +9,11 @@ use uuid::Uuid;
 use super::cipher::{Cipher, NO_KEY, damaged};
 use crate::model::path_keys::PathKeys;
 use crate::model::routing::HIDDEN_TEMPLATE;
+use crate::model::target::TEMPLATE;
 use crate::store::installation::clock;
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Sql};
 
-/// The format of the endpoints that can have a URL template.
-pub(in crate::store) const FORMAT: &str = "template";
 const POINTER: &str = "/template/path";
 
 /// The contents of `endpoints.template_secrets`. The JSON form is stored, so the names cannot change.
@@ -48,13 +47,14 @@ impl TemplateSecrets {
         if self.template.is_some() { self.path_keys } else { PathKeys::default() }
     }
 
-    /// Stores routing settings, without their template if `cipher` has a key.
+    /// Stores routing settings, without their template if `cipher` has a key. `is_new_url` outdates the stored paths.
     pub(in crate::store) async fn write(
         &mut self,
         client: &impl Sql,
         cipher: &Cipher,
         endpoint_id: Uuid,
         routing: Option<&str>,
+        is_new_url: bool,
     ) -> Result<(), DatabaseError> {
         let mut routing = routing.map(parse).transpose()?;
         let previous = self.template.take();
@@ -73,11 +73,12 @@ impl TemplateSecrets {
         statement!(
             WRITE_ROUTING = "
             UPDATE endpoints SET (routing, template_secrets, key_id, updated_at)
-                               = ($2::text::jsonb, $3, $4, clock_timestamp())
+                               = ($2::text::jsonb, $3, $4, clock_timestamp()),
+                   url_changed_at = CASE WHEN $5 THEN clock_timestamp() ELSE url_changed_at END
              WHERE endpoint_id = $1"
         );
         let routing = routing.as_ref().map(Value::to_string);
-        client.run(&WRITE_ROUTING, &[&endpoint_id, &routing, &stored, &cipher.key_id()]).await.map(drop)
+        client.run(&WRITE_ROUTING, &[&endpoint_id, &routing, &stored, &cipher.key_id(), &is_new_url]).await.map(drop)
     }
 
     pub(super) async fn add_key(&mut self, client: &impl Sql) -> Result<(), DatabaseError> {
@@ -93,7 +94,13 @@ pub async fn has_plain_templates(client: &impl Sql) -> Result<bool, DatabaseErro
         SELECT EXISTS (SELECT FROM endpoints WHERE format = $1 AND key_id <> 'none'
                           AND routing IS NOT NULL AND template_secrets IS NULL)"
     );
-    Ok(client.fetch_one(&HAS_PLAIN_TEMPLATES, &[&FORMAT]).await?.try_get(0)?)
+    Ok(client.fetch_one(&HAS_PLAIN_TEMPLATES, &[&TEMPLATE]).await?.try_get(0)?)
+}
+
+/// The URL template in routing settings.
+pub(in crate::store) fn url_template(routing: Option<&str>) -> Result<Option<String>, DatabaseError> {
+    let Some(routing) = routing else { return Ok(None) };
+    Ok(parse(routing)?.pointer(POINTER).and_then(Value::as_str).map(str::to_owned))
 }
 
 fn parse(routing: &str) -> Result<Value, DatabaseError> {

@@ -77,17 +77,18 @@ pub(super) async fn erase(
     counts.erased = transaction.run(&ERASE_PAYLOADS, &[&ids, &times]).await?.cast_signed();
     match subject {
         PurgeSubject::Endpoint(endpoint_id) => {
-            // Erases the copies of the events `$2` in the settled dead letters of the other endpoints of the owner of
-            // `$1`.
+            // Erases the copies of the events `$2` at the times `$3` in the settled dead letters of the other endpoints
+            // of the owner of `$1`.
             statement!(
                 ERASE_SIBLING_LETTERS = "
                 UPDATE outbox_dlq AS q SET body = NULL, headers = '{}', is_erased = true
                   FROM endpoints AS p
                  WHERE p.owner = (SELECT owner FROM endpoints WHERE endpoint_id = $1) AND p.endpoint_id <> $1
-                   AND q.endpoint_id = p.endpoint_id AND q.event_id = ANY ($2) AND NOT q.is_erased
+                   AND q.endpoint_id = p.endpoint_id AND q.event_id = ANY ($2) AND q.event_created_at = ANY ($3)
+                   AND NOT q.is_erased
                    AND (p.state = 'removed' OR q.state NOT IN ('dead', 'replaying'))"
             );
-            transaction.run(&ERASE_SIBLING_LETTERS, &[&endpoint_id, &ids]).await?;
+            transaction.run(&ERASE_SIBLING_LETTERS, &[&endpoint_id, &ids, &times]).await?;
         }
         // A response can quote the payload. Those of other owners are their own data.
         PurgeSubject::Owner => {

@@ -20,14 +20,14 @@
 --
 -- Partitioned tables must be joined here, and never be read in a scalar subquery or a WITH query. A claim rechecks a
 -- lane that has changed concurrently. In PostgreSQL 18.6, such a subquery then searches the wrong partition for the
--- rest of the statement, and the worker would send a body without its headers.
+-- rest of the statement, and the worker would have to load every rendering again.
 --
 -- Returns the first deliveries whose bodies fit in {BYTES_MAX} together, and at least one, in no order. The steps are
 -- numbered from the innermost query.
 SELECT t.seq, t.delivery_id, t.event_id, t.event_type, t.aggregate_id, t.aggregate_name, t.webhook_name, t.replay,
        t.event_created_at, t.headers,
-       -- A body that alone exceeds the limit is NULL. The worker loads it once it has reserved the memory.
-       -- An erased or missing body is NULL too, and that load then finds nothing.
+       -- A body that alone exceeds the limit is NULL. So is one that is erased or was not found. The worker then
+       -- discards `headers`, and loads both once it has reserved the memory.
        CASE WHEN octet_length(t.body) <= {BYTES_MAX}::bigint THEN t.body END AS body,
        t.before
   FROM (
@@ -50,9 +50,10 @@ SELECT t.seq, t.delivery_id, t.event_id, t.event_type, t.aggregate_id, t.aggrega
                                     WHERE q.delivery_id = d.delivery_id) END,
                         '') AS aggregate_name,
                d.webhook_name, d.replay, d.event_created_at,
-               -- A replay prefers the headers and the body of its dead letter.
+               -- A replay prefers the headers and the body of its dead letter, but never takes only one of them.
                coalesce(CASE WHEN d.replay
-                             THEN (SELECT q.headers::text FROM outbox_dlq AS q WHERE q.delivery_id = d.delivery_id) END,
+                             THEN (SELECT q.headers::text FROM outbox_dlq AS q
+                                    WHERE q.delivery_id = d.delivery_id AND q.body IS NOT NULL) END,
                         {HEADERS}, '{}') AS headers,
                coalesce(CASE WHEN d.replay
                              THEN (SELECT q.body FROM outbox_dlq AS q WHERE q.delivery_id = d.delivery_id) END,

@@ -1,0 +1,180 @@
+//! The only place where a worker starts a request.
+//!
+//! A request is made from one stored row, found by its whole key, and from one current version of the endpoint's
+//! settings. Otherwise it is not sent:
+//!
+//! | Fault | Remedy | If that fails |
+//! |---|---|---|
+//! | The read lacks the body or the event | Headers and body are loaded together | A dead letter |
+//! | The path belongs to another URL | It is rendered again | A dead letter |
+//! | The settings have changed, or are unconfirmed | The lane is claimed again | It waits |
+
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::FutureExt;
+
+use super::LaneRun;
+use crate::crash::point;
+use crate::http::{Details, Sent};
+use crate::model::delivery::Delivery;
+use crate::model::endpoint::subscriber_name;
+use crate::model::retry::{AttemptResponse, DeathReason, Head};
+use crate::model::target::request::{CheckedRequest, Obstacle, PathState};
+use crate::store::lanes::new_paths::{PathUpdate, update_path};
+use crate::store::lanes::record::Release;
+use crate::worker::Shared;
+use crate::worker::settings_checks::SettingsState;
+
+/// The pause of a lane whose path could not be rendered now.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+
+/// Whether a delivery is the first of its lane.
+#[derive(Clone, Copy)]
+pub(super) enum Turn {
+    Head,
+    OutOfTurn,
+}
+
+/// Why no attempt is counted for a delivery.
+pub(super) enum NotSent {
+    /// It stays pending.
+    Postponed(Release),
+    /// It stays pending, and its lane shows this reason.
+    Waiting(&'static str, Release),
+    /// It cannot be sent.
+    Dead(DeathReason, String),
+}
+
+impl From<Obstacle> for NotSent {
+    fn from(obstacle: Obstacle) -> Self {
+        match obstacle {
+            Obstacle::MissingBody => Self::Dead(DeathReason::RowMissing, "its body is missing".into()),
+            Obstacle::FailedRendering(error) => Self::Dead(DeathReason::MaxAttempts, error),
+            Obstacle::OutdatedPath => Self::Waiting(
+                "its URL has changed, and only surehook serve or surehook worker can render the new one",
+                Release::After(RETRY_AFTER),
+            ),
+            // The next claim has the current settings.
+            Obstacle::OutdatedSettings => Self::Postponed(Release::Now),
+        }
+    }
+}
+
+impl LaneRun {
+    /// Makes one attempt. The rare steps are boxed, so that they do not enlarge the task of every lane.
+    pub(super) async fn send(
+        &mut self,
+        delivery: &mut Delivery,
+        head: &mut Head,
+        turn: Turn,
+    ) -> Result<(Sent, Details), NotSent> {
+        let mut loaded = None;
+        if delivery.is_incomplete() {
+            let body = Box::pin(self.load_body(delivery, *head, turn)).await.map_err(NotSent::Postponed)?;
+            let Some(stored) = body.stored() else {
+                let lacking = if delivery.body.is_none() { "body" } else { "event" };
+                return Err(NotSent::Dead(DeathReason::RowMissing, format!("its {lacking} is missing")));
+            };
+            stored.clone().fill(delivery);
+            loaded = Some(body);
+        }
+
+        let result = self.send_complete(delivery, head).await;
+        if loaded.is_some() {
+            // The body must not outlive its reservation. A dead letter copies it inside the database.
+            delivery.body = None;
+        }
+        result
+    }
+
+    async fn send_complete(&mut self, delivery: &mut Delivery, head: &mut Head) -> Result<(Sent, Details), NotSent> {
+        let target = Arc::clone(&self.target);
+        if target.path_state(delivery) != PathState::Current {
+            Box::pin(self.render_path(delivery)).await?;
+        }
+        let request = CheckedRequest::new(&target, delivery)?;
+
+        if !self.may_send().await {
+            return Err(NotSent::Postponed(Release::Now));
+        }
+        point("send.ready");
+        self.attempt(request, head).await.ok_or(NotSent::Postponed(Release::Now))
+    }
+
+    /// A worker that has no renderer leaves the delivery as it is.
+    async fn render_path(&self, delivery: &mut Delivery) -> Result<(), NotSent> {
+        let shared = &self.shared;
+        let Some(renderer) = shared.settings.subscribers.path_renderer else { return Ok(()) };
+
+        let mut updated = delivery.clone();
+        let update = async {
+            let _turn = shared.path_rendering.lock().await;
+            update_path(&shared.database, renderer, &self.target, &mut updated).await
+        };
+        match self.assessment(delivery).bounded("render the path of a delivery", update).await {
+            Some(PathUpdate::Current) => *delivery = updated,
+            Some(PathUpdate::Failed(error)) => {
+                let message = format!("the endpoint's URL has changed, and the new one cannot be rendered: {error}");
+                return Err(NotSent::Dead(DeathReason::MaxAttempts, message));
+            }
+            // The next claim has the current settings.
+            Some(PathUpdate::SettingsChanged) => return Err(NotSent::Postponed(Release::Now)),
+            None => return Err(NotSent::Postponed(Release::After(RETRY_AFTER))),
+        }
+        Ok(())
+    }
+
+    /// Waits for the rate limit. Returns whether the settings are current, the lease covers another request, and the
+    /// worker is not fenced.
+    async fn may_send(&mut self) -> bool {
+        if let Some(at) = self.shared.limiter.pace(&self.target) {
+            let stop = self.shared.stops.graceful.clone();
+            let pause = pin!(tokio::time::sleep_until(at.into()));
+            tokio::select! {
+                () = self.wait_for(pause) => {}
+                () = stop.cancelled() => return false,
+            }
+        }
+
+        if self.settings_state() == SettingsState::Unconfirmed {
+            let check = Box::pin(self.shared.settings_checks.wait_for_check(self.claimed_settings()));
+            self.shared.stops.graceful.run_until_cancelled(check).await;
+        }
+
+        self.settings_state() == SettingsState::Current
+            && Instant::now() + self.target.timeout < self.lease.lease_ends()
+            && self.shared.fence.generation() == Some(self.generation)
+    }
+
+    /// Returns `None` after a hard stop, in which case the request may have arrived.
+    async fn attempt(&mut self, request: CheckedRequest<'_>, head: &mut Head) -> Option<(Sent, Details)> {
+        let started = Instant::now();
+        let shared = Arc::clone(&self.shared);
+        let sending = pin!(AssertUnwindSafe(exchange(&shared, request, *head)).catch_unwind());
+
+        tokio::select! {
+            biased;
+            ended = self.wait_for(sending) => Some(ended.unwrap_or_else(|_| {
+                let error = "internal error while sending (this is a bug; please report it)";
+                (Sent::failed(AttemptResponse::Unsendable, error.into(), started), Details::default())
+            })),
+            () = shared.stops.immediate.cancelled() => {
+                head.may_have_arrived = true;
+                None
+            }
+        }
+    }
+}
+
+async fn exchange(shared: &Shared, request: CheckedRequest<'_>, mut head: Head) -> (Sent, Details) {
+    let (target, delivery, body) = request.into_parts();
+    if let Some(name) = subscriber_name(&target.url) {
+        head.may_have_arrived |= delivery.replay;
+        let sent = shared.settings.subscribers.call(name, delivery, body, &head, target.timeout).await;
+        return (sent, Details::default());
+    }
+    shared.sender.attempt(target, delivery, body, shared.clock.now().as_second()).await
+}
