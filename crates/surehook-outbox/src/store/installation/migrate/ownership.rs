@@ -3,12 +3,16 @@
 //! An object that belongs to a login cannot be read by the next login or by a dump, and `DROP OWNED` removes it. So a
 //! migration acts as the owner. An object that has another owner nevertheless is a *stray*, and is handed over by the
 //! first process whose role can do that. The SQL function `outbox_align_partition` does the same for new partitions.
+//!
+//! The owner can read the endpoints' secrets, so a new installation belongs to the login. The one exception is an empty
+//! schema that an administrator has created, and that `--schema` names. The database's owner is never chosen for being
+//! that: on managed services it is the application's role, and other logins are its members.
 
 use std::collections::BTreeSet;
 
 use super::{Component, Migration, OUTBOX, is_built_in, statements};
 use crate::store::postgres::sql::{RunStatement as _, Statement, fragment, statement};
-use crate::store::{Database, DatabaseError, Sql};
+use crate::store::{Database, DatabaseError, Schema, Sql};
 
 const FOREIGN_OBJECTS: &str = fragment!(include_str!("sql/ownership_foreign_objects.sql"));
 
@@ -107,9 +111,9 @@ impl OwnedObjects {
         })
     }
 
-    /// The statement that acts as the owner. With `may_be_new`, a new installation gets the owner of its schema.
-    pub(super) fn become_owner(&self, may_be_new: bool) -> Statement {
-        become_owner(self, may_be_new)
+    /// The statement that acts as the owner. A new installation can get the owner of `named_schema`.
+    pub(super) fn become_owner(&self, named_schema: Option<&Schema>) -> Statement {
+        become_owner(self, &named_schema.map_or("NULL".to_owned(), |name| format!("'{name}'")))
     }
 
     /// The statement that repairs the strays, as far as the role and the locks allow.
@@ -142,12 +146,12 @@ fn created_names(sql: &str) -> Vec<&str> {
 }
 
 statement! {
-    fn become_owner(objects: &OwnedObjects, may_be_new: bool) = include_str!("sql/ownership_become_owner.sql"),
+    fn become_owner(objects: &OwnedObjects, named_schema: &str) = include_str!("sql/ownership_become_owner.sql"),
         FOREIGN_OBJECTS,
         MAIN_TABLE = objects.main_table,
         NAMES = objects.names,
-        MAY_BE_NEW = may_be_new;
-    shapes = [become_owner(&OwnedObjects::example(), true)];
+        NAMED_SCHEMA = named_schema;
+    shapes = [become_owner(&OwnedObjects::example(), "'hooks'")];
 }
 
 statement! {

@@ -46,7 +46,7 @@ pub(super) fn enter(schema: Option<&Schema>, components: &[Component<'_>]) -> St
     }
 
     if let Some(objects) = OwnedObjects::of(components, &[]) {
-        sql.push_str(&format!("{}\n", objects.become_owner(are_built_in).text()));
+        sql.push_str(&format!("{}\n", objects.become_owner(schema.filter(|_| are_built_in)).text()));
     }
 
     // CREATE SCHEMA IF NOT EXISTS needs the CREATE privilege on the database even if the schema exists.
