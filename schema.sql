@@ -92,6 +92,7 @@
 --  75. crates/surehook-outbox/migrations/m0177_kept_events.sql
 --  76. crates/surehook-outbox/migrations/m0184_alert_follow_ups.sql
 --  77. crates/surehook-outbox/migrations/m0185_short_fan_out.sql
+--  78. crates/surehook-outbox/migrations/m0186_partition_grants.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -893,6 +894,19 @@ CREATE TABLE outbox_master_key (
     CONSTRAINT outbox_master_key_singleton_check CHECK (singleton)
 );
 
+-- Internal. The origin of each grant on a partition, which PostgreSQL does not record.
+CREATE TABLE outbox_partition_grants (
+    -- The partition's name in regclass format.
+    partition text NOT NULL,
+    -- The role's name in regrole format, or PUBLIC. It is text, so that a dump can be restored without the role.
+    grantee text NOT NULL,
+    -- The privilege, such as SELECT.
+    privilege text NOT NULL,
+    -- Whether it follows the table's grant. Otherwise it is an administrator's, and stays.
+    is_copy boolean NOT NULL,
+    CONSTRAINT outbox_partition_grants_pkey PRIMARY KEY (partition, grantee, privilege)
+);
+
 -- The retention state of individual partitions.
 CREATE TABLE outbox_partition_notes (
     -- The partition's name in regclass format.
@@ -1303,7 +1317,8 @@ BEGIN
     END;
 END $function$;
 
--- Internal. Gives a partition the owner and the privileges of its table, if the caller's role can.
+-- Internal. Gives a partition the owner of its table, and its grants unless it has row security, if the caller's role
+-- can. Grants that were made on the partition stay.
 CREATE OR REPLACE FUNCTION outbox_align_partition(child regclass, parent regclass)
  RETURNS void
  LANGUAGE plpgsql
@@ -1311,39 +1326,96 @@ CREATE OR REPLACE FUNCTION outbox_align_partition(child regclass, parent regclas
 AS $function$
 DECLARE
     owner regrole := (SELECT relowner FROM pg_class WHERE oid = parent);
-    command text;
+    is_new boolean := (SELECT NOT relispartition FROM pg_class WHERE oid = child);
+    item record;
+    follows_table boolean;
 BEGIN
     -- This also changes the owner of its indexes.
     IF (SELECT relowner <> owner FROM pg_class WHERE oid = child) THEN
         EXECUTE format('ALTER TABLE %s OWNER TO %s', child, owner);
     END IF;
 
-    FOR command IN
+    FOR item IN
         WITH wanted AS (
-            SELECT a.grantee, a.privilege_type FROM pg_class AS c, aclexplode(c.relacl) AS a WHERE c.oid = parent
+            -- The table's policies do not apply to a query that names the partition.
+            SELECT DISTINCT g.grantee, g.privilege, true AS is_wanted FROM pg_class AS c, outbox_list_grants(c.relacl) AS g
+             WHERE c.oid = parent AND NOT c.relrowsecurity AND g.grantee <> owner::text
         ), held AS (
-            SELECT a.grantee, a.privilege_type FROM pg_class AS c, aclexplode(c.relacl) AS a
-             WHERE c.oid = child AND a.grantor = owner
+            SELECT g.grantee, g.privilege, true AS is_held FROM pg_class AS c, outbox_list_grants(c.relacl) AS g
+             WHERE c.oid = child AND g.grantor = owner
         ), by_default AS (
             -- An administrator has asked for these on every new table.
-            SELECT a.grantee, a.privilege_type FROM pg_class AS c, pg_default_acl AS d, aclexplode(d.defaclacl) AS a
+            SELECT DISTINCT g.grantee, g.privilege, true AS is_default
+              FROM pg_class AS c, pg_default_acl AS d, outbox_list_grants(d.defaclacl) AS g
              WHERE c.oid = child AND d.defaclrole = owner AND d.defaclobjtype = 'r'
                AND d.defaclnamespace IN (0, c.relnamespace)
-        ), changes (template, grantee, privilege_type) AS (
-            SELECT 'GRANT %s ON %s TO %s', * FROM (SELECT * FROM wanted EXCEPT SELECT * FROM held) AS missing
-            UNION ALL
-            SELECT 'REVOKE %s ON %s FROM %s CASCADE', *
-              FROM (SELECT * FROM held EXCEPT SELECT * FROM wanted EXCEPT SELECT * FROM by_default) AS surplus
+        ), recorded AS (
+            SELECT grantee, privilege, is_copy FROM outbox_partition_grants WHERE partition = child::text
         )
-        SELECT format(template, string_agg(privilege_type, ', '), child,
-                      CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END)
-          FROM changes WHERE grantee <> owner GROUP BY template, grantee
+        SELECT grantee, privilege, is_copy, is_wanted IS TRUE AS is_wanted, is_held IS TRUE AS is_held,
+               is_default IS TRUE AS is_default
+          FROM wanted FULL JOIN held USING (grantee, privilege) FULL JOIN recorded USING (grantee, privilege)
+          LEFT JOIN by_default USING (grantee, privilege)
     LOOP
-        EXECUTE command;
+        -- A grant without a record is an administrator's, unless the table has it too, as after GRANT ON ALL TABLES.
+        -- Nobody has granted anything on a new partition, which has only the default privileges of its creator.
+        follows_table := is_new OR NOT item.is_held OR coalesce(item.is_copy, item.is_wanted);
+
+        IF follows_table AND NOT item.is_wanted AND NOT (item.is_held AND item.is_default) THEN
+            IF item.is_held THEN
+                EXECUTE format('REVOKE %s ON %s FROM %s CASCADE', item.privilege, child, item.grantee);
+            END IF;
+            DELETE FROM outbox_partition_grants
+             WHERE partition = child::text AND grantee = item.grantee AND privilege = item.privilege;
+            CONTINUE;
+        END IF;
+
+        IF NOT item.is_held THEN
+            EXECUTE format('GRANT %s ON %s TO %s', item.privilege, child, item.grantee);
+        END IF;
+        IF item.is_copy IS DISTINCT FROM follows_table THEN
+            INSERT INTO outbox_partition_grants (partition, grantee, privilege, is_copy)
+            VALUES (child::text, item.grantee, item.privilege, follows_table)
+                ON CONFLICT (partition, grantee, privilege) DO UPDATE SET is_copy = excluded.is_copy;
+        END IF;
     END LOOP;
 EXCEPTION WHEN insufficient_privilege THEN
     -- The partition works nevertheless, and `doctor` prints the statement for an administrator.
     RETURN;
+END $function$;
+
+-- Internal. Calls outbox_align_partition for the partitions of these tables that have grants or another owner.
+CREATE OR REPLACE FUNCTION outbox_align_partitions(parents regclass[])
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    child regclass;
+    parent regclass;
+BEGIN
+    -- A worker with privileges on single tables can change no partition, and may not read the records.
+    IF NOT (SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = 'outbox_partition_grants'::regclass) THEN
+        RETURN;
+    END IF;
+    DELETE FROM outbox_partition_grants WHERE partition NOT IN (SELECT p.partition FROM outbox_partitions AS p);
+
+    -- Waiting to change an owner blocks inserts, so those partitions come last, and the first that is in use ends this
+    -- call. The random order keeps it from ending every call.
+    FOR child, parent IN
+        SELECT c.oid, p.oid FROM pg_class AS p
+          JOIN pg_inherits AS i ON i.inhparent = p.oid JOIN pg_class AS c ON c.oid = i.inhrelid
+         WHERE p.oid = ANY (parents::oid[]) AND pg_has_role(c.relowner, 'USAGE')
+           AND (c.relowner <> p.relowner OR p.relacl IS NOT NULL OR c.relacl IS NOT NULL)
+         ORDER BY c.relowner <> p.relowner, random()
+    LOOP
+        BEGIN
+            PERFORM outbox_align_partition(child, parent);
+        EXCEPTION WHEN OTHERS THEN
+            -- No failure here may undo the caller's work. The next call tries again, and `doctor` reports a wrong owner
+            -- and a grant that bypasses row security.
+            EXIT;
+        END;
+    END LOOP;
 END $function$;
 
 -- Records one event for one idle lane, and claims that lane. Unused since 0.10.0.
@@ -1757,8 +1829,8 @@ BEGIN
     RETURN QUERY SELECT * FROM outbox_fan_out($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, NULL);
 END $function$;
 
--- Creates missing weekly partitions and returns their number. It also gives all partitions the owner and the privileges
--- of their tables.
+-- Creates missing weekly partitions and returns their number. It also gives all partitions the owner of their tables,
+-- and the grants of those without row security.
 CREATE OR REPLACE FUNCTION outbox_ensure_partitions(weeks_ahead integer DEFAULT 8)
  RETURNS integer
  LANGUAGE plpgsql
@@ -1777,7 +1849,7 @@ DECLARE
 BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended('outbox_ensure_partitions', 0));
 
-    -- Step 1: fill the parts of each week that no partition covers. A default partition has no bounds.
+    -- Fill the parts of each week that no partition covers. A default partition has no bounds.
     FOREACH parent_table IN ARRAY parents LOOP
         SELECT coalesce(range_agg(tstzrange(p.starts_at, p.ends_at)), '{}') INTO covered FROM outbox_partitions AS p
          WHERE p.parent = parent_table::text AND num_nonnulls(p.starts_at, p.ends_at) > 0;
@@ -1799,22 +1871,7 @@ BEGIN
         END LOOP;
     END LOOP;
 
-    -- Step 2: align the partitions that differ from their table. Waiting for one blocks inserts, so the first that is in
-    -- use ends this call. The random order keeps it from ending every call.
-    FOR child, parent_table IN
-        SELECT c.oid::regclass::text, p.oid FROM pg_class AS p
-          JOIN pg_inherits AS i ON i.inhparent = p.oid JOIN pg_class AS c ON c.oid = i.inhrelid
-         WHERE p.oid = ANY (parents::oid[]) AND pg_has_role(c.relowner, 'USAGE')
-           AND (c.relowner <> p.relowner OR c.relacl IS DISTINCT FROM p.relacl)
-         ORDER BY random()
-    LOOP
-        BEGIN
-            PERFORM outbox_align_partition(child::regclass, parent_table);
-        EXCEPTION WHEN OTHERS THEN
-            -- No failure here may undo the new partitions. The next call tries again, and `doctor` reports a wrong owner.
-            EXIT;
-        END;
-    END LOOP;
+    PERFORM outbox_align_partitions(parents);
     RETURN made;
 END $function$;
 
@@ -2496,6 +2553,16 @@ DECLARE
 BEGIN
     RETURN least(events_max, ceil(comparisons_max / greatest(endpoints, 1)));
 END $function$;
+
+-- Internal. The grants in an access control list, except the owner's own.
+CREATE OR REPLACE FUNCTION outbox_list_grants(acl aclitem[])
+ RETURNS TABLE(grantor oid, grantee text, privilege text)
+ LANGUAGE sql
+ STABLE ROWS 10
+AS $function$
+    SELECT a.grantor, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END, a.privilege_type
+      FROM aclexplode(acl) AS a WHERE a.grantee <> a.grantor
+$function$;
 
 -- The endpoints with a list of scopes that includes an aggregate. Internal.
 CREATE OR REPLACE FUNCTION outbox_listed_endpoints(aggregate_id text, aggregate_name text)
@@ -3587,6 +3654,7 @@ END $function$;
 --  72. crates/surehook-store/migrations/m0181_build_records.sql
 --  73. crates/surehook-store/migrations/m0182_build_counts.sql
 --  74. crates/surehook-store/migrations/m0183_alert_facts.sql
+--  75. crates/surehook-store/migrations/m0189_fork_pipelines.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -3785,7 +3853,7 @@ CREATE TABLE build_endings (
     -- The endpoint.
     endpoint_id uuid NOT NULL,
     -- ref_deleted, closed, draft, unfollowed, excluded (by expect_pull_requests), no_new_commits, out_of_scope,
-    -- skip_requested, filtered or declined (by the CI server). For an unconfirmed build: no_precedent,
+    -- skip_requested, filtered, declined (by the CI server) or built_in_fork. For an unconfirmed build: no_precedent,
     -- unknown_precedent, usually_unbuilt, may_hide_push, awaits_approval or doubtful_build.
     reason text NOT NULL,
     CONSTRAINT build_endings_pkey PRIMARY KEY (event_id, endpoint_id),
@@ -3794,7 +3862,8 @@ CREATE TABLE build_endings (
     CONSTRAINT build_endings_reason_check CHECK (reason = ANY (ARRAY['ref_deleted'::text, 'closed'::text,
         'draft'::text, 'unfollowed'::text, 'excluded'::text, 'no_new_commits'::text, 'out_of_scope'::text,
         'skip_requested'::text, 'filtered'::text, 'declined'::text, 'no_precedent'::text, 'unknown_precedent'::text,
-        'usually_unbuilt'::text, 'may_hide_push'::text, 'awaits_approval'::text, 'doubtful_build'::text]))
+        'usually_unbuilt'::text, 'may_hide_push'::text, 'awaits_approval'::text, 'doubtful_build'::text,
+        'built_in_fork'::text]))
 );
 
 -- Internal. The keys of the updates whose builds have never started, and those that alone have started builds. They
@@ -4005,6 +4074,9 @@ CREATE TABLE expected_builds (
     deciding_status_id bigint,
     -- Whether its pull request could not be merged at the last read after its deadline.
     has_conflict boolean NOT NULL DEFAULT false,
+    -- Whether the fork of its pull request has a pipeline with a matching context. It is then dismissed instead of
+    -- missing, unless it has started.
+    is_built_in_fork boolean NOT NULL DEFAULT false,
     -- default_branch, tags or other. Set by a trigger when the build becomes missing.
     ref_class text,
     -- For a missing build: when the last build of its repository and endpoint began that has worked, and has expired

@@ -23,6 +23,7 @@ const KEPT: &[&str] = &[
     "outbox_identity",
     "outbox_kept_events",
     "outbox_master_key",
+    "outbox_partition_grants",
     "outbox_partition_notes",
     "outbox_restored_aggregates",
     "outbox_retention",

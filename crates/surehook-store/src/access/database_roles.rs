@@ -10,16 +10,24 @@ pub async fn exposed_roles(database: &Database) -> Result<Vec<(String, String)>,
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
-/// The login that owns the whole installation, if it is a member of the role that owns the schema or database, and the
-/// statements that give that role everything. Releases before 0.10.0 installed as the login, which may be a rotated one.
+/// Each role that can bypass a table's row security through its partitions, with the statement that revokes those grants.
+pub async fn roles_bypassing_row_security(database: &Database) -> Result<Vec<(String, String)>, DatabaseError> {
+    statement!(LIST_BYPASSING_ROLES = include_str!("sql/database_roles_bypassing.sql"));
+    let rows = database.session().await?.fetch_all(&LIST_BYPASSING_ROLES, &[&crate::table_names()]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
+/// The login that owns the whole installation, if it may be a rotated one: it is a member of the role that owns the schema
+/// or database. Also returns the statements that give everything to `NEW_OWNER`. They name no real role, because that of
+/// the database can be the application's.
 pub async fn owning_login(database: &Database) -> Result<Option<(String, String)>, DatabaseError> {
     // The schema comes first, because a role can be given only the objects of a schema in which it may create them.
     statement!(
         FIND_OWNING_LOGIN = "
         SELECT c.relowner::regrole::text,
-               concat(CASE WHEN n.nspowner = c.relowner
-                           THEN format('ALTER SCHEMA %I OWNER TO %s; ', n.nspname, home.owner::regrole) END,
-                      format('REASSIGN OWNED BY %s TO %s;', c.relowner::regrole, home.owner::regrole))
+               format(CASE WHEN n.nspowner = c.relowner THEN 'ALTER SCHEMA %I OWNER TO NEW_OWNER; '
+                           ELSE 'GRANT USAGE, CREATE ON SCHEMA %I TO NEW_OWNER; ' END, n.nspname)
+                   || format('REASSIGN OWNED BY %s TO NEW_OWNER;', c.relowner::regrole)
           FROM pg_class AS c JOIN pg_roles AS r ON r.oid = c.relowner JOIN pg_namespace AS n ON n.oid = c.relnamespace
           JOIN pg_database AS d ON d.datname = current_database(),
                coalesce(nullif(nullif(n.nspowner, c.relowner), 'pg_database_owner'::regrole), d.datdba) AS home (owner)

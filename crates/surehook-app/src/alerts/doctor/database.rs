@@ -46,6 +46,7 @@ pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose
     findings.extend(check_privileges(database).await?);
     if purpose == Purpose::Report {
         findings.extend(check_owning_login(database).await?);
+        findings.extend(check_row_security(database).await?);
     }
     findings.extend(duplicate_ids::check(database).await?);
     Ok(findings)
@@ -55,7 +56,23 @@ pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose
 async fn check_owning_login(database: &Database) -> Result<Option<Finding>, AppError> {
     let Some((login, statements)) = database_roles::owning_login(database).await? else { return Ok(None) };
     let found = format!("surehook's tables belong to the login {login}, so DROP OWNED would destroy them with it");
-    let advice = format!("Before you replace that login, run as it: {statements}");
+    let advice = format!(
+        "Before you replace that login, choose a role that it and its successors are members of. That role can read the \
+         endpoints' secrets, so it must not be your application's. Then run as the login: {statements}"
+    );
+    Ok(Some(Finding::warn("database", found, advice)))
+}
+
+/// An administrator can grant a partition on purpose, so this opens no alert.
+async fn check_row_security(database: &Database) -> Result<Option<Finding>, AppError> {
+    let (roles, statements): (Vec<_>, Vec<_>) =
+        database_roles::roles_bypassing_row_security(database).await?.into_iter().unzip();
+    if roles.is_empty() {
+        return Ok(None);
+    }
+
+    let found = format!("grants on partitions let these roles bypass their table's row security: {}", roles.join(", "));
+    let advice = format!("Unless that is intended, run: {}", statements.join(" "));
     Ok(Some(Finding::warn("database", found, advice)))
 }
 

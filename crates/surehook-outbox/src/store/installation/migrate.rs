@@ -106,6 +106,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0177_kept_events",
     "m0184_alert_follow_ups",
     "m0185_short_fan_out",
+    "m0186_partition_grants",
 ];
 
 /// From this migration on, `functions.sql` applies.

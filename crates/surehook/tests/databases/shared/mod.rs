@@ -3,6 +3,7 @@
 mod copies;
 mod migrations;
 mod ownership;
+mod partition_grants;
 mod privileges;
 mod schemas;
 

@@ -68,6 +68,11 @@ impl Installation {
         )
     }
 
+    /// Creates a schema for the owner, as an administrator does who rotates the logins.
+    async fn create_schema(&self, name: &str) {
+        execute(&self.world, &format!("CREATE SCHEMA {name} AUTHORIZATION {}", self.owner)).await;
+    }
+
     /// Installs as the owner, with an endpoint whose events wait.
     async fn install(&self) {
         self.run_as(&self.owner, 0, &["migrate"]);
@@ -102,6 +107,8 @@ async fn a_login_that_installs_and_runs_a_worker_can_be_dropped() {
     }
     let site = Installation::new().await;
     let Installation { world, old_login, new_login, backup, owner } = &site;
+    site.create_schema("hooks").await;
+    site.create_schema("inbox").await;
     site.run_as(old_login, 0, &["migrate"]);
     site.run_as(old_login, 0, &["migrate", "--receiver", "--schema", "inbox"]);
     site.add_paused_endpoint().await;
@@ -130,8 +137,50 @@ async fn a_login_that_installs_and_runs_a_worker_can_be_dropped() {
     assert_eq!(world.count("SELECT count(*) FROM hooks.outbox_deliveries").await, 1);
 
     let copy = Installation::new().await;
+    copy.create_schema("hooks").await;
     copy.run_as(&copy.old_login, 0, &["restore", "--paused", &saved]);
     assert_eq!(copy.owned_by(&copy.old_login).await, 0);
+}
+
+#[tokio::test]
+async fn the_owner_of_the_database_gets_no_new_installation() {
+    for (schema, preparation) in [
+        (None, ""),
+        (Some("hooks"), ""),
+        (Some("public"), "ALTER SCHEMA public OWNER TO APPLICATION"),
+        (Some("shop"), "CREATE SCHEMA shop AUTHORIZATION APPLICATION CREATE TABLE orders ()"),
+    ] {
+        let mut site = Installation::new().await;
+        site.world.environment.retain(|(name, _)| *name != "SUREHOOK_SCHEMA");
+        site.world.environment.extend(schema.map(|schema| ("SUREHOOK_SCHEMA", schema.into())));
+        let Installation { world, owner: application, old_login: login, .. } = &site;
+        execute(world, &preparation.replace("APPLICATION", application)).await;
+        let owned_before = site.owned_by(application).await;
+
+        site.run_as(login, 0, &["migrate"]);
+        assert_eq!(site.owned_by(application).await, owned_before, "{schema:?}");
+        let secrets = format!("SELECT secret FROM {}.endpoints", schema.unwrap_or("public"));
+        assert_denied(&connect_as(world, application).await, &secrets).await;
+    }
+}
+
+#[tokio::test]
+async fn the_owner_of_the_database_gets_no_restored_or_printed_installation() {
+    if !prerequisite::programs(&["pg_dump", "pg_restore"]) {
+        return;
+    }
+    let original = Installation::new().await;
+    let script = original.run_as(&original.old_login, 0, &["migrate", "--print"]);
+    connect_as(&original.world, &original.old_login).await.batch_execute(&script).await.unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let saved = directory.path().join("backup").display().to_string();
+    original.run_as(&original.old_login, 0, &["backup", &saved]);
+
+    let copy = Installation::new().await;
+    copy.run_as(&copy.old_login, 0, &["restore", "--paused", &saved]);
+    for site in [copy, original] {
+        assert_denied(&connect_as(&site.world, &site.owner).await, "SELECT secret FROM hooks.endpoints").await;
+    }
 }
 
 #[tokio::test]
@@ -181,19 +230,22 @@ async fn doctor_prints_the_repair_that_its_role_cannot_make() {
 
 #[tokio::test]
 async fn doctor_warns_of_a_login_that_has_installed_everything() {
-    let site = Installation::new().await;
-    let Installation { world, old_login, new_login, owner, .. } = &site;
-    site.install().await;
-    let database = world.database.name();
-    execute(world, &format!("REASSIGN OWNED BY {owner} TO {old_login}; ALTER DATABASE {database} OWNER TO {owner}"))
-        .await;
+    for schema in ["hooks", "public"] {
+        let mut site = Installation::new().await;
+        site.world.environment.push(("SUREHOOK_SCHEMA", schema.into()));
+        let Installation { world, old_login, new_login, owner: application, .. } = &site;
+        site.run_as(old_login, 0, &["migrate"]);
+        let group = create_role(world, "group", &format!("GRANT ROLE TO {old_login}, {new_login}")).await;
 
-    let (result, advice) = site.doctor_as(old_login).expect("doctor reports the owner");
-    assert_eq!(result, "warn");
-    connect_as(world, old_login).await.batch_execute(&advice[advice.find("ALTER SCHEMA").unwrap()..]).await.unwrap();
+        let (result, advice) = site.doctor_as(old_login).expect("doctor reports the owner");
+        assert_eq!(result, "warn");
+        let repair = advice.rsplit_once(": ").unwrap().1.replace("NEW_OWNER", &group);
+        connect_as(world, old_login).await.batch_execute(&repair).await.unwrap();
 
-    assert_eq!(site.owned_by(old_login).await, 0);
-    assert_eq!(site.doctor_as(new_login), None);
+        assert_eq!(site.owned_by(old_login).await, 0);
+        assert_eq!(site.doctor_as(new_login), None);
+        assert_denied(&connect_as(world, application).await, &format!("SELECT secret FROM {schema}.endpoints")).await;
+    }
 }
 
 #[tokio::test]

@@ -14,7 +14,8 @@ DECLARE
     -- A role that may insert rows needs no privilege to change their sequence.
     sequence_checks text[] := ARRAY['outbox_check_sequence', 'outbox_check_staged_id'];
     internal text[] := ARRAY[
-        'outbox_advance_sequence', 'outbox_align_partition', 'outbox_scope_omits_pushes',
+        'outbox_advance_sequence', 'outbox_align_partition', 'outbox_align_partitions', 'outbox_list_grants',
+        'outbox_scope_omits_pushes',
         'outbox_append_claimed', 'outbox_choose_staged', 'outbox_deduplicate_events', 'outbox_extend_lanes', 'outbox_fit_staged',
         'outbox_insert_deliveries', 'outbox_insert_events', 'outbox_match_events', 'outbox_move_staged',
         'outbox_payload_json', 'outbox_reset_for_tests',
