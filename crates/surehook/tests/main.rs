@@ -26,6 +26,7 @@ mod receive_kills;
 mod receiver_world;
 #[cfg(feature = "crash-points")]
 mod relay;
+mod request_audit;
 mod routing;
 mod sending;
 mod serve;

@@ -1,7 +1,7 @@
 //! Several workers on one backlog: killed, paused, cut off from the database, with clocks that are wrong.
 
 pub(crate) mod clocks;
-mod fleet;
+pub(crate) mod fleet;
 #[cfg(feature = "crash-points")]
 mod loops;
 mod notifications;

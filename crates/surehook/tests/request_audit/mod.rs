@@ -1,0 +1,105 @@
+//! Checks every request that leaves an installation, while its endpoints are changed and its workers are killed.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `profiles` | The endpoints: their formats, owners and events |
+//! | `settings` | One version of an endpoint's settings |
+//! | `site` | The processes and the API |
+//! | `receivers` | The hosts, which log what arrives |
+//! | `traffic` | Pushes and published events |
+//! | `operator` | The commands that one endpoint gets, in a seeded order |
+//! | `database_faults` | Expired history, and lanes that change during a claim |
+//! | `record` | What the test did, and when |
+//! | `oracle` | Compares the arrivals with the record |
+//!
+//! The seed determines the commands and the amount of work, but not the timing. The audit uses only what release 0.10.0
+//! has too, so `TEST_SUREHOOK` can name that release.
+
+mod database_faults;
+mod operator;
+mod oracle;
+mod profiles;
+mod receivers;
+mod record;
+mod settings;
+mod site;
+mod traffic;
+
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use surehook_testkit::rng::{SeededRng, fresh_seed};
+
+use self::operator::{Operator, erase_and_register_again};
+use self::profiles::PROFILES;
+use self::site::Site;
+
+const STANDARD_SEED: u64 = 1;
+const LONG_AUDIT_DEFAULT: Duration = Duration::from_mins(2);
+
+#[tokio::test]
+async fn every_request_is_right() {
+    audit(number_in("SUREHOOK_SEED").unwrap_or(STANDARD_SEED)).await;
+}
+
+#[tokio::test]
+#[ignore = "long: repeats the audit for AUDIT_SECONDS"]
+async fn every_request_is_right_with_new_seeds() {
+    if let Some(seed) = number_in("SUREHOOK_SEED") {
+        return audit(seed).await;
+    }
+    let end = Instant::now() + number_in("AUDIT_SECONDS").map_or(LONG_AUDIT_DEFAULT, Duration::from_secs);
+    loop {
+        audit(fresh_seed()).await;
+        if Instant::now() >= end {
+            return;
+        }
+    }
+}
+
+fn number_in(variable: &str) -> Option<u64> {
+    let text = std::env::var(variable).ok()?;
+    Some(text.parse().unwrap_or_else(|_| panic!("{variable} is not a number")))
+}
+
+/// Runs one audit in a new installation.
+async fn audit(seed: u64) {
+    println!("SUREHOOK_SEED={seed}");
+    let mut rng = SeededRng::new(seed);
+    let site = Site::start().await;
+    let mut operators = Vec::new();
+    for profile in PROFILES {
+        operators.push(Operator::add_endpoint(&site, profile, rng.split()).await);
+    }
+
+    // Every endpoint starts with deliveries that are weeks old, so that retention has work.
+    join_all(operators.iter_mut().map(Operator::send_events)).await;
+    site.until_idle().await;
+    join_all(operators.iter_mut().map(Operator::pause)).await;
+    join_all(operators.iter_mut().map(Operator::send_events)).await;
+    site.expire_history().await;
+
+    site.receivers.set_troubled(true);
+    tokio::join!(join_all(operators.iter_mut().map(Operator::operate)), erase_and_register_again(&site, rng.split()));
+
+    site.receivers.set_troubled(false);
+    deliver_the_rest(&site, &mut operators).await;
+    site.record_dead_letters().await;
+
+    let record = site.record.borrow();
+    let arrivals = site.receivers.arrivals();
+    println!("{} requests for {record}", arrivals.len());
+    let findings = oracle::examine(&record, &arrivals);
+    assert!(findings.is_empty(), "SUREHOOK_SEED={seed}\n{findings}");
+    assert!(record.is_complete(), "SUREHOOK_SEED={seed} left a part of the audit untested: {record}");
+}
+
+/// Replays dead letters until none is left. The oracle reports those that keep failing as lost.
+async fn deliver_the_rest(site: &Site, operators: &mut [Operator<'_>]) {
+    const REPLAYS_MAX: usize = 3;
+    site.until_idle().await;
+    for _ in 0..REPLAYS_MAX {
+        join_all(operators.iter_mut().map(Operator::repair_and_replay)).await;
+        site.until_idle().await;
+    }
+}

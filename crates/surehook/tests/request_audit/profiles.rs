@@ -1,0 +1,139 @@
+//! The endpoints of the audit, with the properties that no command changes.
+
+use serde_json::{Value, json};
+
+pub(super) const REPOSITORIES: [&str; 3] = ["team/app", "team/lib", "dune/site"];
+pub(super) const ORDER_TYPE: &str = "order.placed";
+pub(super) const ALERT_TYPE: &str = "surehook.alert";
+pub(super) const ALERT_AGGREGATE: &str = "pages/1";
+
+/// Enough due lanes to keep both workers claiming.
+const MANY_LANES: usize = 120;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Format {
+    Native,
+    Github,
+    Gitea,
+    Gitlab,
+    Slack,
+    Pagerduty,
+    /// The native body, sent to a URL that is always a template.
+    UrlTemplate,
+    /// A body template. The URL changes between a template and a plain one, unless the endpoint has an owner.
+    BodyTemplate,
+    /// Like [`Self::BodyTemplate`], but some versions of the template fail for some events.
+    FailingTemplate,
+}
+
+/// The events that an endpoint subscribes to.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Source {
+    Pushes(&'static [&'static str]),
+    /// An application's events for the aggregates `GROUP/0`, `GROUP/1` and so on.
+    Orders {
+        group: &'static str,
+        lanes: usize,
+    },
+    Alerts,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Profile {
+    pub(super) name: &'static str,
+    pub(super) format: Format,
+    pub(super) source: Source,
+    pub(super) owner: Option<&'static str>,
+    /// A slow receiver has a backlog, so its lane stays claimed while the commands run.
+    pub(super) is_slow: bool,
+}
+
+pub(super) const PROFILES: [Profile; 13] = [
+    Profile::new("native", Format::Native, Source::Pushes(&["team/lib", "dune/site"])),
+    Profile::new("github", Format::Github, Source::Pushes(&["team/app"])).slow(),
+    Profile::new("gitea", Format::Gitea, Source::Pushes(&["dune/site"])).owned_by("dune"),
+    Profile::new("gitlab", Format::Gitlab, Source::Pushes(&["team/lib"])).owned_by("team"),
+    Profile::new("slack", Format::Slack, Source::Pushes(&["team/lib"])),
+    Profile::new("pagerduty", Format::Pagerduty, Source::Alerts),
+    Profile::new("jenkins", Format::UrlTemplate, Source::Pushes(&["team/app"])).slow(),
+    Profile::new("deploy", Format::BodyTemplate, Source::Orders { group: "shop", lanes: 1 }).slow(),
+    Profile::new("fragile", Format::FailingTemplate, Source::Orders { group: "depot", lanes: 2 }),
+    Profile::new("fleet", Format::BodyTemplate, Source::Orders { group: "fleet", lanes: MANY_LANES }),
+    Profile::customer("acme", Format::Native).slow(),
+    Profile::customer("bolt", Format::Native),
+    Profile::customer("cask", Format::BodyTemplate),
+];
+
+/// The customer that is erased.
+pub(super) const LEAVER: Profile = Profile::customer("leaver", Format::Native).slow();
+
+impl Profile {
+    const fn new(name: &'static str, format: Format, source: Source) -> Self {
+        Self { name, format, source, owner: None, is_slow: false }
+    }
+
+    const fn customer(name: &'static str, format: Format) -> Self {
+        Self::new(name, format, Source::Orders { group: name, lanes: 1 }).owned_by(name)
+    }
+
+    const fn owned_by(self, owner: &'static str) -> Self {
+        Self { owner: Some(owner), ..self }
+    }
+
+    const fn slow(self) -> Self {
+        Self { is_slow: true, ..self }
+    }
+
+    pub(super) fn is_customer(&self) -> bool {
+        self.owner.is_some() && matches!(self.source, Source::Orders { .. })
+    }
+
+    pub(super) fn has_many_lanes(&self) -> bool {
+        matches!(self.source, Source::Orders { lanes: MANY_LANES, .. })
+    }
+
+    pub(super) fn has_body_template(&self) -> bool {
+        matches!(self.format, Format::BodyTemplate | Format::FailingTemplate)
+    }
+
+    pub(super) fn may_have_url_template(&self) -> bool {
+        self.format == Format::UrlTemplate || (self.has_body_template() && self.owner.is_none())
+    }
+
+    pub(super) fn subscribes_to(&self, aggregate: &str) -> bool {
+        match self.source {
+            Source::Pushes(repositories) => repositories.contains(&aggregate),
+            Source::Orders { group, .. } => aggregate.split('/').next() == Some(group),
+            Source::Alerts => aggregate == ALERT_AGGREGATE,
+        }
+    }
+
+    /// The request that creates the endpoint, without the settings that have versions.
+    pub(super) fn creation(&self) -> Value {
+        let mut settings = match self.source {
+            Source::Pushes(repositories) => json!({ "repositories": repositories, "event_types": ["push"] }),
+            Source::Orders { .. } if self.owner.is_some() => json!({ "event_types": [ORDER_TYPE] }),
+            Source::Orders { group, .. } => json!({ "repository": format!("{group}/*"), "event_types": [ORDER_TYPE] }),
+            Source::Alerts => json!({}),
+        };
+        settings["owner"] = json!(self.owner);
+        settings["allow_private"] = json!(true);
+        // One rejection makes a dead letter. Transient failures make none, and no request times out.
+        settings["max_attempts"] = json!(1);
+        settings["max_unanswered"] = json!(100_000);
+        settings["retry_max_delay_ms"] = json!(100);
+        settings["timeout_ms"] = json!(120_000);
+
+        let format = match self.format {
+            Format::Native => "native",
+            Format::Github => "github",
+            Format::Gitea => "gitea",
+            Format::Gitlab => "gitlab",
+            Format::Slack => "slack",
+            Format::Pagerduty => "pagerduty",
+            Format::UrlTemplate | Format::BodyTemplate | Format::FailingTemplate => "template",
+        };
+        let is_for_alerts = matches!(self.source, Source::Alerts);
+        json!({ "name": self.name, "format": format, "alerts": is_for_alerts, "settings": settings })
+    }
+}

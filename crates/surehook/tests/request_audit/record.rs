@@ -1,0 +1,143 @@
+//! What the test did, and when. The oracle knows nothing else, apart from the requests that arrived.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::time::Instant;
+
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::profiles::Profile;
+use super::settings::Settings;
+
+/// Every body has the mark of its event, which is this prefix and the event's index.
+const MARK_PREFIX: &str = "mark-";
+
+/// A command takes effect at an unknown moment between these two.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Span {
+    pub(super) started: Instant,
+    pub(super) returned: Instant,
+}
+
+#[derive(Default)]
+pub(super) struct Record {
+    pub(super) endpoints: Vec<Endpoint>,
+    /// The events of one aggregate are in the order in which they must arrive.
+    pub(super) events: Vec<Event>,
+    /// The start of each `endpoint test`, by the webhook id that it reported.
+    pub(super) tests: HashMap<String, Instant>,
+    pub(super) redeliveries: Vec<Redelivery>,
+    /// What the API listed in the end, by webhook id. The oracle demands a reason for each in the test's own actions.
+    pub(super) dead_letters: HashMap<String, DeadLetter>,
+}
+
+pub(super) struct Endpoint {
+    pub(super) profile: Profile,
+    /// Oldest first. The commands of one endpoint never overlap.
+    pub(super) versions: Vec<Version>,
+    /// An erasure counts as a pause that never ends.
+    pub(super) pauses: Vec<Pause>,
+    pub(super) is_erased: bool,
+}
+
+pub(super) struct Version {
+    pub(super) command: Span,
+    pub(super) settings: Settings,
+}
+
+/// The period in which an endpoint was certainly paused.
+pub(super) struct Pause {
+    pub(super) returned: Instant,
+    pub(super) resume_started: Option<Instant>,
+}
+
+pub(super) struct Event {
+    pub(super) mark: String,
+    /// For a push, the repository's name.
+    pub(super) aggregate: String,
+    pub(super) content: Content,
+    /// A time before it was pushed or published.
+    pub(super) started: Instant,
+    /// The indexes of the endpoints that must get it. No other may.
+    pub(super) recipients: Vec<usize>,
+}
+
+pub(super) enum Content {
+    Push { branch: String, before: String, after: String },
+    Order { event_id: Uuid, note: Option<String> },
+    Alert,
+}
+
+pub(super) struct Redelivery {
+    pub(super) original_id: String,
+    /// The id under which it is sent, which can be a new one.
+    pub(super) id: String,
+    pub(super) started: Instant,
+}
+
+pub(super) struct DeadLetter {
+    pub(super) reason: String,
+    pub(super) error: String,
+}
+
+impl Record {
+    /// The mark of the event that has this index.
+    pub(super) fn mark(index: usize) -> String {
+        format!("{MARK_PREFIX}{index}")
+    }
+
+    /// The index of the event whose mark is in the body. Returns `None` unless there is exactly one.
+    pub(super) fn event_in(&self, body: &[u8]) -> Option<usize> {
+        let text = String::from_utf8_lossy(body);
+        let number = |rest: &str| rest.split(|c: char| !c.is_ascii_digit()).next()?.parse::<usize>().ok();
+        let mut indexes = Vec::from_iter(text.split(MARK_PREFIX).skip(1).filter_map(number));
+        indexes.dedup();
+        match indexes[..] {
+            [index] if index < self.events.len() => Some(index),
+            _ => None,
+        }
+    }
+
+    /// Adds an event that is about to be pushed or published, and returns its index.
+    pub(super) fn add_event(&mut self, aggregate: &str, content: Content) -> usize {
+        let index = self.events.len();
+        let is_recipient = |index: &usize| {
+            let endpoint = &self.endpoints[*index];
+            !endpoint.is_erased && endpoint.profile.subscribes_to(aggregate)
+        };
+        let recipients = (0..self.endpoints.len()).filter(is_recipient).collect();
+        let aggregate = aggregate.to_owned();
+        self.events.push(Event { mark: Self::mark(index), aggregate, content, started: Instant::now(), recipients });
+        index
+    }
+
+    /// Whether each of the commands that can be refused has succeeded at least once.
+    pub(super) fn is_complete(&self) -> bool {
+        !self.tests.is_empty() && !self.redeliveries.is_empty() && !self.dead_letters.is_empty()
+    }
+}
+
+impl fmt::Display for Record {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let versions: usize = self.endpoints.iter().map(|endpoint| endpoint.versions.len()).sum();
+        write!(
+            formatter,
+            "{} events, {versions} versions of settings, {} tests, {} redeliveries and {} dead letters",
+            self.events.len(),
+            self.tests.len(),
+            self.redeliveries.len(),
+            self.dead_letters.len()
+        )
+    }
+}
+
+impl Event {
+    /// The payload of an order or alert.
+    pub(super) fn payload(&self) -> Value {
+        match &self.content {
+            Content::Order { note: Some(note), .. } => json!({ "mark": self.mark, "note": note }),
+            _ => json!({ "mark": self.mark }),
+        }
+    }
+}
