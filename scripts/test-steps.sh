@@ -5,11 +5,11 @@
 build_steps='build-main build'
 # The steps of ./test, and those that ./test --full adds. They share one queue, so the longest come first.
 main_steps='build-main main-tests demo'
-remaining_steps='build upgrade interop other-tests browser watch-follow limits clippy drill ownership rust-api api readme site schema reference lint-scripts doc-tests dependencies format licences units'
+remaining_steps='build upgrade interop other-tests postgres-18 browser watch-follow limits clippy drill ownership rust-api api readme site schema reference lint-scripts doc-tests dependencies format licences units'
 # These only compute, and would wait for each other's lock on the target directory. They run one by one beside the queue,
 # at a low priority, and so use the time in which the tests wait.
 background_steps='clippy rust-api'
-long_steps='pooled slow properties fuzz kills drills failover naive newest git-defaults postgres-upgrade upgrade-between rolling-upgrade interop-long schemathesis timeouts capacity first-run benches package lint-release install container'
+long_steps='pooled slow properties fuzz kills audits drills failover naive newest git-defaults postgres-upgrade upgrade-between rolling-upgrade interop-long schemathesis timeouts capacity first-run benches package lint-release install container'
 # Each of these consists of several jobs of the queue.
 gate_steps='upgrade upgrade-between'
 # These need an optimized binary, which takes long to build.
@@ -330,9 +330,46 @@ print(f"the naive sender lost {lost} events")
 sys.exit(lost == 0)'
 }
 
+# conda_postgres MAJOR: installs that PostgreSQL, and prints its bin directory. The one of 18 also has the newest git.
+conda_postgres() {
+    if [ "$1" = 18 ]; then
+        conda_tools newest postgresql=18 git
+    else
+        conda_tools "postgres-$1" "postgresql=$1"
+    fi
+}
+
+# The tests that PostgreSQL 18's rechecks can fail. The other standard steps use the system's PostgreSQL.
+step_postgres_18() {
+    if ! TEST_POSTGRES_BIN=$(conda_postgres 18); then
+        skip postgres-18 "micromamba, to install PostgreSQL 18"
+        return
+    fi
+    export TEST_POSTGRES_BIN
+    "$TEST_POSTGRES_BIN/postgres" --version
+    # Cargo would wait for the lock of a step in the background.
+    [ -s "$scratch/binaries" ] || build_tests
+    run_binary outbox claim::
+    run_binary product request_audit::
+}
+
+# The audit of every request, with new seeds, on each supported PostgreSQL.
+step_audits() {
+    export AUDIT_SECONDS="${AUDIT_SECONDS:-300}"
+    for major in 15 16 17 18; do
+        if ! TEST_POSTGRES_BIN=$(conda_postgres "$major"); then
+            skip "audits on PostgreSQL $major" "micromamba, to install it"
+            continue
+        fi
+        export TEST_POSTGRES_BIN
+        "$TEST_POSTGRES_BIN/postgres" --version
+        cargo_tests --test product -- --ignored --nocapture request_audit::
+    done
+}
+
 # The suites on PostgreSQL 18 and the newest git.
 step_newest() {
-    if ! bin=$(conda_tools newest postgresql=18 git); then
+    if ! bin=$(conda_postgres 18); then
         skip newest "micromamba, to install PostgreSQL 18 and git"
         return
     fi
