@@ -16,7 +16,7 @@ use crate::store::retention::compaction::{self, Compacted};
 use crate::store::retention::pins::{self, Pins};
 use crate::store::retention::removal::{self, Stepped};
 use crate::store::retention::rows::{self, Page};
-use crate::store::retention::summaries::Summarizer;
+use crate::store::retention::summaries::{FAILURE_PREFIX, Summarizer};
 use crate::store::retention::{self, Horizons, LeaseOutcome, PARENTS, Partition, PartitionRange, merging};
 use crate::store::{Database, DatabaseError, Session};
 use crate::supervision::loops::LoopProgress;
@@ -157,12 +157,26 @@ pub async fn run_once(
     if retention::hold(&session, id).await? == LeaseOutcome::HeldByOther {
         return Ok(RunSummary { held_by_other: true, ..RunSummary::default() });
     }
-    let summary = RunSummary::default();
-    let mut run =
-        Run { database, id, stop, progress, renewed: Instant::now(), settings, summary, compactable: Vec::new() };
-    let result = run.work(&mut session).await;
+
+    let mut run = Run {
+        database,
+        id,
+        stop,
+        progress,
+        renewed: Instant::now(),
+        settings,
+        summary: RunSummary::default(),
+        compactable: Vec::new(),
+        summarizer_error: None,
+    };
+    let mut result = run.work(&mut session).await;
+    let mut message = result.as_ref().err().map(|error| error_chain(error));
+    if let Some(error) = run.summarizer_error {
+        message = Some(format!("{FAILURE_PREFIX}{}", error_chain(&error)));
+        result = Err(error);
+    }
+
     let finished = matches!(result, Ok(Proceed::Yes)) && run.summary.busy.is_empty();
-    let message = result.as_ref().err().map(|error| error_chain(error));
     // This also fails if the connection broke, so the first error takes precedence.
     let released = retention::release(&session, id, settings.published_days, finished, message.as_deref()).await;
     result?;
@@ -197,6 +211,8 @@ struct Run<'a, Progress> {
     summary: RunSummary,
     /// The pinned weeks, except those that a backfill needs whole.
     compactable: Vec<PartitionRange>,
+    /// Why the expired weeks are left to a later run. This run fails with it after its other steps.
+    summarizer_error: Option<DatabaseError>,
 }
 
 /// Returns from the function if the run was interrupted.
@@ -283,6 +299,10 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
         {
             return Ok(Proceed::No);
         }
+        if self.summarizer_error.is_some() {
+            return Ok(Proceed::Yes);
+        }
+
         self.compactable = weeks.iter().copied().filter(|week| found.hold_attempts(*week)).collect();
         self.summary.pinned = self.compactable.len();
         self.compactable.retain(|week| !found.hold_whole(*week));

@@ -1,4 +1,4 @@
-//! Retention summarizes only what kept rows need, and frees space even if it cannot.
+//! Retention summarizes only what kept rows need, and frees space even if that keeps failing.
 
 use surehook_outbox::internal::event_webhooks::outdating_event;
 use surehook_outbox::internal::failures::{self, Undelivered};
@@ -6,7 +6,7 @@ use surehook_outbox::store::operate::{ReplaySettings, Replayed, redeliver, repla
 use uuid::Uuid;
 
 use super::compaction::{deliver, expire};
-use super::fixture::DeliveryState;
+use super::fixture::{DeliveryState, turn};
 use crate::common::Outbox;
 
 const BY_REF: ReplaySettings = ReplaySettings { subject_of: Some(ref_of), new_id: false };
@@ -60,11 +60,51 @@ async fn expire_both_weeks(outbox: &Outbox) {
     expire(outbox).await;
 }
 
+/// Moves the start of the current failures into the past.
+async fn prolong_failure(outbox: &Outbox, time: &str) {
+    let sql = format!("UPDATE outbox_retention SET failed_at = failed_at - interval '{time}'");
+    outbox.sql.batch_execute(&sql).await.unwrap();
+}
+
+/// Runs retention at the start of a fault, and again when it has lasted for this time.
+async fn turn_after_failing_for(outbox: &Outbox, time: &str) {
+    turn(&outbox.database).await.unwrap_err();
+    prolong_failure(outbox, time).await;
+    outbox.turn().await;
+}
+
 /// The newer delivery for which a replay is refused.
 fn outdated_by(outcome: Replayed) -> Uuid {
     match outcome {
         Replayed::Outdated { by, .. } => by,
         other => panic!("not refused as outdated: {other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn a_fault_that_passes_outdates_no_letter() {
+    for (error, time) in [("lock_not_available", "23 hours"), ("disk_full", "5 minutes")] {
+        let outbox = Outbox::new().await;
+        let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
+        let only_push = add_push(&outbox, ci, DeliveryState::Dead).await;
+        let outdated = add_push(&outbox, ci, DeliveryState::Dead).await;
+        push_after(&outbox, outdated, "'main'", 1).await;
+        deliver(&outbox, "true").await;
+        expire_both_weeks(&outbox).await;
+        let other_failure = "UPDATE outbox_retention SET failed_at = now() - interval '9 days', error = 'another step'";
+        outbox.sql.batch_execute(other_failure).await.unwrap();
+        outbox.sql.batch_execute(&FILL_DISK.replace("disk_full", error)).await.unwrap();
+
+        let first = turn(&outbox.database).await;
+        prolong_failure(&outbox, time).await;
+        let second = turn(&outbox.database).await;
+        outbox.sql.batch_execute("DROP FUNCTION refuse CASCADE").await.unwrap();
+        outbox.turn().await;
+
+        assert_eq!(replay(&outbox.database, only_push, &BY_REF).await.unwrap().skip_word(), None, "{error}");
+        assert_ne!(outdated_by(replay(&outbox.database, outdated, &BY_REF).await.unwrap()), Uuid::nil(), "{error}");
+        assert!(first.is_err() && second.is_err(), "{error}");
+        assert_eq!(outbox.partitions().await, [21], "{error}");
     }
 }
 
@@ -81,7 +121,10 @@ async fn space_is_freed_without_a_summary_and_an_old_push_then_needs_force() {
     let recent = add_push(&outbox, ci, DeliveryState::Dead).await;
     outbox.sql.batch_execute(FILL_DISK).await.unwrap();
 
-    outbox.turn().await;
+    // The time counts from the first of the failed runs.
+    turn(&outbox.database).await.unwrap_err();
+    prolong_failure(&outbox, "6 minutes").await;
+    turn_after_failing_for(&outbox, "6 minutes").await;
     assert_eq!(outbox.partitions().await, [21]);
 
     // The missing history does not come back with the space.
@@ -104,7 +147,7 @@ async fn without_a_summary_an_old_push_is_not_rescued_and_a_later_failure_is_new
     deliver(&outbox, "true").await;
     expire_both_weeks(&outbox).await;
     outbox.sql.batch_execute(FILL_DISK).await.unwrap();
-    outbox.turn().await;
+    turn_after_failing_for(&outbox, "11 minutes").await;
 
     let session = outbox.database.session().await.unwrap();
     let event_id = outbox.sql.query_one("SELECT event_id FROM outbox_dlq", &[]).await.unwrap().get(0);
@@ -192,7 +235,7 @@ async fn space_is_freed_although_each_summary_ends_its_connection() {
     let disconnect = FILL_DISK.replace("RAISE disk_full", "PERFORM pg_terminate_backend(pg_backend_pid()); RETURN NEW");
     outbox.sql.batch_execute(&disconnect).await.unwrap();
 
-    outbox.turn().await;
+    turn_after_failing_for(&outbox, "25 hours").await;
     assert_eq!(outbox.partitions().await, [21]);
 
     // This rule is only for pushes and pull requests, with or without a summary.
@@ -213,7 +256,7 @@ async fn an_expired_push_that_awaits_compaction_is_not_redelivered() {
                     CREATE EVENT TRIGGER refuse ON ddl_command_start WHEN TAG IN ('CREATE TABLE') EXECUTE FUNCTION refuse()";
     outbox.sql.batch_execute(no_space).await.unwrap();
 
-    assert!(super::fixture::turn(&outbox.database).await.is_err());
+    assert!(turn(&outbox.database).await.is_err());
     assert_eq!(outbox.partitions().await, [21]);
     outdated_by(redeliver(&outbox.database, delivered, &BY_REF).await.unwrap());
 }

@@ -79,7 +79,8 @@ pub async fn hold(session: &Session, run_id: Uuid) -> Result<LeaseOutcome, Datab
     Ok(if held == 0 { LeaseOutcome::HeldByOther } else { LeaseOutcome::Mine })
 }
 
-/// Releases the lease and records whether the run finished, and its error if any.
+/// Releases the lease and records whether the run finished, and its error if any. If the summaries have failed again,
+/// the time of their first failure stays.
 pub async fn release(
     session: &Session,
     run_id: Uuid,
@@ -92,10 +93,14 @@ pub async fn release(
         UPDATE outbox_retention
            SET held_by = NULL, held_until = NULL, published_days = $2,
                succeeded_at = CASE WHEN $3 THEN clock_timestamp() ELSE succeeded_at END,
-               failed_at = CASE WHEN $4::text IS NOT NULL THEN clock_timestamp() END, error = $4
+               failed_at = CASE WHEN starts_with($4::text, $5::text) AND starts_with(error, $5)
+                                THEN least(failed_at, clock_timestamp())
+                                WHEN $4 IS NOT NULL THEN clock_timestamp() END,
+               error = $4
          WHERE held_by = $1"
     );
-    session.run(&RELEASE_LEASE, &[&run_id, &i32::from(published_days), &finished, &error]).await?;
+    let days = i32::from(published_days);
+    session.run(&RELEASE_LEASE, &[&run_id, &days, &finished, &error, &summaries::FAILURE_PREFIX]).await?;
     Ok(())
 }
 

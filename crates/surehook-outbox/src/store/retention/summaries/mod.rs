@@ -3,12 +3,13 @@
 //!
 //! A [`Summarizer`] works through the [`Stage`]s, one page and one transaction at a time. Two cursors in
 //! `outbox_retention` record how far the events and the attempts have been read, so that no later run reads them again.
-//! If a page keeps failing, [`Summarizer::give_up`] records that instead, and the history is removed nevertheless.
+//! If a page fails for long, [`Summarizer::give_up`] records that instead, and the history is removed nevertheless.
 
 mod subjects;
 mod successes;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -21,6 +22,10 @@ use super::pins::{self, Pins};
 use crate::store::postgres::reader_plans::disable_jit;
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Plan, Session, Transaction};
+
+/// Starts `outbox_retention.error` after a run whose summaries have failed. While such runs follow each other,
+/// `failed_at` keeps the time of the first.
+pub(crate) const FAILURE_PREFIX: &str = "cannot summarize the expired history: ";
 
 /// A part of the work, with the rows that remain.
 #[derive(Clone, Copy, Debug)]
@@ -105,6 +110,18 @@ impl Summarizer {
             self.stages.push_front(rest);
         }
         Ok(())
+    }
+
+    /// Whether the summaries have failed in every run for `wait`, or an earlier run has given up the same weeks.
+    pub(crate) async fn may_give_up(&self, session: &Session, wait: Duration) -> Result<bool, DatabaseError> {
+        statement!(
+            FIND_LASTING_FAILURE = "
+            SELECT FROM outbox_retention
+             WHERE starts_with(error, $1) AND failed_at <= now() - $2 * interval '1 second' OR unsummarized_until >= $3"
+        );
+        let found =
+            session.fetch_optional(&FIND_LASTING_FAILURE, &[&FAILURE_PREFIX, &wait.as_secs_f64(), &self.until]).await?;
+        Ok(found.is_some())
     }
 
     /// Records that the summaries are incomplete. It changes only the row of the lease, and so needs no free space.
