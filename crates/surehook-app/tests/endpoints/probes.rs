@@ -4,43 +4,81 @@ use serde_json::{Value, json};
 use surehook_app::deliveries;
 use surehook_app::endpoints::probe::{self, TestReport, TestSubject};
 use surehook_test_app::{TestApp, view};
-use surehook_testkit::receiver::{MockResponse, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 
-/// What a faulty receiver does to a body before it verifies the signature.
 type Mistake = fn(&str) -> String;
 
-const MISTAKES: [(&str, Mistake); 4] = [
-    ("encodes it again", |body| serde_json::from_str::<Value>(body).unwrap().to_string()),
+/// What a faulty receiver does to a body before it verifies the signature.
+const MISTAKES: [(&str, Mistake); 6] = [
+    ("removes the spaces", |body| body.replace("\": ", "\":").replace(", \"", ",\"").replace("{ ", "{")),
+    ("adds spaces", |body| body.replace("\":\"", "\": \"").replace(",\"", ", \"")),
+    ("sorts the keys", |body| serde_json::from_str::<Value>(body).unwrap().to_string()),
     ("indents it", |body| format!("{:#}", serde_json::from_str::<Value>(body).unwrap())),
     ("reads it as Latin-1", |body| body.bytes().map(char::from).collect()),
     ("escapes HTML", |body| body.replace('&', "\\u0026")),
 ];
+const ENQUEUE: &str = r#"SELECT outbox_enqueue('OrderSent', 'order-17', '{"order":"17","shop":"Bar"}')"#;
 const PUBLISH: &str = r#"SELECT outbox_publish('OrderPaid', 'order-17', '{"order": 17, "shop": "Café & Co"}')"#;
 
 async fn ping(site: &TestApp, name: &str) -> TestReport {
     probe::send(&site.app, name, TestSubject::Ping).await.unwrap()
 }
 
-#[tokio::test]
-async fn a_mistake_that_breaks_the_signature_of_a_real_event_breaks_that_of_a_test() {
-    let (site, receiver) = (TestApp::new().await, Receiver::accepting().await);
-    site.add_endpoint("shop", &receiver.url("/shop"), json!({ "repository": "*", "event_types": ["OrderPaid"] })).await;
-    let _worker = site.start_worker();
-    site.execute(PUBLISH).await;
-    let real = receiver.wait_for(1).await.remove(0);
-    assert_eq!(real.text(), r#"{"shop": "Café & Co", "order": 17}"#, "as jsonb spells it");
+/// The mistakes that change none of these bodies, and so go unnoticed.
+fn harmless_mistakes(requests: &[Request]) -> Vec<&'static str> {
+    let is_harmless = |apply: Mistake| requests.iter().all(|request| apply(request.text()) == request.text());
+    MISTAKES.into_iter().filter(|(_, apply)| is_harmless(*apply)).map(|(name, _)| name).collect()
+}
 
+#[tokio::test]
+async fn a_mistake_breaks_the_signature_of_a_test_exactly_if_it_breaks_that_of_a_real_webhook() {
+    let site = TestApp::new().await;
     site.create_repository("app").await;
-    ping(&site, "shop").await;
-    for format in ["native", "github", "gitea", "gitlab"] {
-        site.add_endpoint(format, &receiver.url("/"), json!({ "repository": "app", "format": format })).await;
-        ping(&site, format).await;
+    let mut endpoints = Vec::new();
+    for (name, webhooks, mut settings) in [
+        ("pushes", 1, json!({ "repository": "app" })),
+        ("github", 1, json!({ "repository": "app", "format": "github" })),
+        ("gitea", 1, json!({ "repository": "app", "format": "gitea" })),
+        ("gitlab", 1, json!({ "repository": "app", "format": "gitlab" })),
+        ("template", 1, json!({ "repository": "app", "format": "template", "body_template": "{{ event }}" })),
+        ("published", 1, json!({ "event_types": ["OrderPaid"] })),
+        ("enqueued", 1, json!({ "event_types": ["OrderSent"] })),
+        ("compact", 2, json!({ "event_types": ["OrderSent", "push"] })),
+        ("all", 3, json!({})),
+    ] {
+        let receiver = Receiver::accepting().await;
+        settings.as_object_mut().unwrap().entry("repository").or_insert("*".into());
+        site.add_endpoint(name, &receiver.url("/"), settings).await;
+        endpoints.push((name, webhooks, receiver));
     }
 
-    for request in receiver.wait_for(6).await {
-        for (mistake, apply) in MISTAKES {
-            assert_ne!(apply(request.text()), request.text(), "accepted by a receiver that {mistake}");
-        }
+    let _worker = site.start_worker();
+    let work = site.checkout("app").await;
+    work.commit("Café & Co", "text").await;
+    site.push(&work, "HEAD:refs/heads/main").await;
+    site.execute(PUBLISH).await;
+    site.execute(ENQUEUE).await;
+
+    for (name, webhooks, receiver) in endpoints {
+        let real = receiver.wait_for(webhooks).await;
+        ping(&site, name).await;
+        assert_eq!(harmless_mistakes(&receiver.requests()[webhooks..]), harmless_mistakes(&real), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn before_the_first_event_the_event_types_decide_the_encoding_of_a_test() {
+    let site = TestApp::new().await;
+    for (name, event_types, harmless) in [
+        ("default", json!(null), &["removes the spaces"][..]),
+        ("alerts", json!(["surehook.alert"]), &["removes the spaces"]),
+        ("application", json!(["Order*"]), &["adds spaces"]),
+        ("both", json!(["push", "OrderPaid"]), &[]),
+    ] {
+        let receiver = Receiver::accepting().await;
+        site.add_endpoint(name, &receiver.url("/"), json!({ "repository": "*", "event_types": event_types })).await;
+        ping(&site, name).await;
+        assert_eq!(harmless_mistakes(&receiver.requests()), harmless, "{name}");
     }
 }
 

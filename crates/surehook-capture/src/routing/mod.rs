@@ -5,6 +5,7 @@
 pub mod configure;
 mod event_types;
 pub mod explain;
+mod native_ping;
 mod paths;
 pub mod preview;
 mod rule;

@@ -16,6 +16,7 @@ use surehook_store::repositories::identity;
 use uuid::Uuid;
 
 use super::configure::is_for_alerts;
+use super::native_ping;
 use super::rule::Rule;
 use super::site_headers::SiteHeaderCache;
 use super::source::{Identities, Source};
@@ -37,17 +38,9 @@ pub async fn ping(database: &Database, endpoint: &StoredEndpoint) -> Result<Webh
 
     let rule = Rule::new(&subscription);
     Ok(match Format::parse(&endpoint.format) {
-        Some(Format::Native) => {
-            let body = json!({
-                "event_type": PING_EVENT,
-                "event_id": Uuid::new_v4(),
-                "endpoint": endpoint.name,
-                "message": sample::TEXT,
-            });
-            with_unusual_spacing(Webhook::new(PING_EVENT, body.to_string()))
-        }
+        Some(Format::Native) => native_ping::render(database, endpoint).await?,
         Some(Format::Forge(forge)) => {
-            let mut webhook = with_unusual_spacing(forge.test_request(endpoint, push));
+            let mut webhook = forge.test_request(endpoint, push);
             webhook.headers.extend(latest_site_headers(database, endpoint, forge).await?);
             webhook
         }
@@ -62,17 +55,6 @@ pub async fn ping(database: &Database, endpoint: &StoredEndpoint) -> Result<Webh
         }
         None => rule.unsupported(),
     })
-}
-
-/// Adds a space that no JSON encoder writes, after the opening brace.
-///
-/// Real bodies are spelled by `jsonb`, a forge or an application, so a receiver that verifies the signature over
-/// re-encoded JSON rejects some of them. It must reject the test too.
-fn with_unusual_spacing(mut webhook: Webhook) -> Webhook {
-    if let Some(fields) = webhook.body.strip_prefix(b"{") {
-        webhook.body = [b"{ ", fields].concat().into();
-    }
-    webhook
 }
 
 /// The headers by which the endpoint's newest event names its forge. A receiver may choose its secret by them.
