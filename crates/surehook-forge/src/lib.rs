@@ -89,13 +89,15 @@ pub struct CommitResults {
     pub is_partial: bool,
 }
 
-/// The build of a pull request that has run in its fork.
+/// The build of a pull request from a fork that the results of its head lack.
 #[derive(Debug)]
 pub struct ForkBuild {
     /// The head that was built. The pull request can have a newer one.
     pub sha: String,
     /// Its pipeline, and its jobs if the credential can see the fork.
     pub statuses: Vec<ForgeStatus>,
+    /// It ran in the fork, whose author controls its statuses. Otherwise the target repository has built a merge.
+    pub is_in_fork: bool,
 }
 
 /// The API of one connection. Clones share their connections, cached responses and rate limit.

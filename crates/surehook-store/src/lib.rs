@@ -100,6 +100,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0181_build_records",
     "m0182_build_counts",
     "m0183_alert_facts",
+    "m0189_fork_pipelines",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

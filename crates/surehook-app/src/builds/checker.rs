@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::builds::{BuildTarget, QueueEntry};
+use surehook_core::model::builds::{BuildTarget, Ending, QueueEntry};
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::internal::feed_cursor_at;
 use surehook_outbox::store::operate::history::{self, FeedPage, RecordedAttempt};
@@ -254,12 +254,17 @@ impl Checker {
                 Box::pin(learning::record_build(&self.database, build, &reports.update(&build.push))).await?;
             }
 
+            let as_overdue = || {
+                let update = reports.update(&build.push);
+                Overdue { build, update, deadline, reports: &reports, coverage, missing: next }
+            };
             if build.expectation.becomes_missing(next) && queues.is_none() {
                 overdue.push(build.clone());
             } else if build.expectation.becomes_missing(next) {
-                let update = reports.update(&build.push);
-                let overdue = Overdue { build, update, deadline, reports: &reports, coverage, missing: next };
-                Box::pin(overdue.settle(&self.database, check)).await?;
+                Box::pin(as_overdue().settle(&self.database, check)).await?;
+            } else if build.is_spared_by_fork(next) {
+                // It is missing already, and the fork's pipeline has come late.
+                Box::pin(as_overdue().dismiss(&self.database, Ending::BuiltInFork)).await?;
             } else if next != build.expectation {
                 expected::save(&self.database, build, next, coverage, None).await?;
             }

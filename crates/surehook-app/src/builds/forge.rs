@@ -7,18 +7,19 @@ use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join_all, join3};
-use surehook_core::model::builds::{ExpectationState, Reports};
-use surehook_forge::Client;
+use surehook_core::model::builds::{ContextGlob, ExpectationState, Reports};
+use surehook_forge::{Client, ForkBuild};
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::forge_statuses::{self, DueRead};
 use surehook_store::builds::status_reads::{self, ForgeSource};
-use surehook_store::builds::{demands, facts, rescues};
+use surehook_store::builds::{demands, expected, facts, rescues};
 use surehook_store::{forges, installation};
 use uuid::Uuid;
 
 use super::reader::{
-    DatabaseClock, ExtraRead, READ_TIME_MAX, ReadError, Reader, client_of, fork_number, read_head_now, read_now,
+    DatabaseClock, ExtraRead, READ_TIME_MAX, ReadError, Reader, client_of, fork_number, has_matching_run,
+    read_head_now, read_now,
 };
 use super::rescue::may_be_rescued;
 use super::{evidence, read_reports, survey};
@@ -224,7 +225,10 @@ async fn read_own_commits(
 ) -> Result<Reports, ReadError> {
     let push = &read.build.push;
     let updates = if push.is_pull_request() { facts::updates(database, &[push.event_id]).await? } else { Vec::new() };
-    reader.read_head(&read.source, &push.commit_sha, updates.first().and_then(fork_number)).await?;
+    let number = updates.first().and_then(fork_number);
+    if let Some(in_fork) = reader.read_head(&read.source, &push.commit_sha, number).await? {
+        record_fork_build(database, read, deadline, &in_fork).await?;
+    }
 
     let mut reports = read_reports(database, &[push], deadline).await?;
     if let Some(earlier) = reports.earlier_commit(push) {
@@ -236,4 +240,23 @@ async fn read_own_commits(
         reports = read_reports(database, &[push], deadline).await?;
     }
     Ok(reports)
+}
+
+/// Records a matching pipeline of the build's head, or of a later head of its pull request. The forge names only the newest.
+async fn record_fork_build(
+    database: &Database,
+    read: &DueRead,
+    deadline: &BuildDeadline,
+    in_fork: &ForkBuild,
+) -> Result<(), DatabaseError> {
+    let is_matching = ContextGlob::parse(&deadline.context).is_ok_and(|glob| has_matching_run(in_fork, &glob));
+    if read.build.is_built_in_fork || !is_matching {
+        return Ok(());
+    }
+
+    let push = &read.build.push;
+    if in_fork.sha == push.commit_sha || forge_statuses::later_commits(database, push).await?.contains(&in_fork.sha) {
+        expected::record_fork_build(database, &read.build).await?;
+    }
+    Ok(())
 }

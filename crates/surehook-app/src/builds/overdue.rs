@@ -5,7 +5,7 @@ use surehook_core::model::builds::rescue::RescueObstacle;
 use surehook_core::model::builds::verdict::{
     BuildStart, OverdueBuild, Precedent, Proof, RescueFacts, Verdict, WebhookState,
 };
-use surehook_core::model::builds::{Coverage, Expectation, ExpectationState, Reports, Update};
+use surehook_core::model::builds::{Coverage, Ending, Expectation, ExpectationState, Reports, Update};
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::deadline_checks::BuildCheck;
@@ -64,10 +64,8 @@ impl Overdue<'_> {
         };
         match verdict {
             Verdict::Rescue | Verdict::Wait => Ok(()),
-            Verdict::Dismiss(ending) => {
-                let dismissed = Expectation { state: ExpectationState::Dismissed, ..missing };
-                expected::save(database, build, dismissed, Coverage { ending: Some(ending), ..coverage }, None).await
-            }
+            Verdict::Dismiss(ending) => self.dismiss(database, ending).await,
+            Verdict::Miss(_) if build.is_spared_by_fork(missing) => self.dismiss(database, Ending::BuiltInFork).await,
             Verdict::Miss(obstacle) => {
                 if let Some(keys) = keys.filter(|_| facts.start == BuildStart::Unreported) {
                     self.learn_from_miss(database, keys).await?;
@@ -79,6 +77,11 @@ impl Overdue<'_> {
                 expected::save(database, build, missing, coverage, obstacle).await
             }
         }
+    }
+
+    pub(super) async fn dismiss(&self, database: &Database, ending: Ending) -> Result<(), DatabaseError> {
+        let dismissed = Expectation { state: ExpectationState::Dismissed, ..self.missing };
+        expected::save(database, self.build, dismissed, Coverage { ending: Some(ending), ..self.coverage }, None).await
     }
 
     /// A reason against a rescue that needs no further facts.

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::pull_request::{PullRequestChange, number_in};
 use surehook_core::model::builds::status::{AWAITS_APPROVAL, StatusOrigin, Trigger};
-use surehook_core::model::builds::{BuildTarget, Update};
+use surehook_core::model::builds::{BuildTarget, ContextGlob, Update};
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
-use surehook_forge::{Client, LatestRuns};
+use surehook_forge::{Client, ForkBuild, LatestRuns};
 use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::builds::forge_statuses::{self, ReadStatus};
 use surehook_store::builds::missing;
@@ -79,6 +79,11 @@ pub(super) fn fork_number(update: &Update) -> Option<i64> {
     number_in(&update.target.ref_name).filter(|_| update.is_from_fork)?.parse().ok()
 }
 
+/// Whether a fork's pipeline has a matching context, and has not failed to start.
+pub(super) fn has_matching_run(build: &ForkBuild, glob: &ContextGlob) -> bool {
+    build.statuses.iter().any(|status| status.origin.start_failure.is_none() && glob.matches(&status.context))
+}
+
 /// Reads one commit outside the schedule, within the budget for that.
 ///
 /// Only the client's limit for each request applies. One for the whole read would also count its pages, its waits for
@@ -93,7 +98,7 @@ pub(super) async fn read_now(
     read_head_now(database, client, source, sha, None, interval).await
 }
 
-/// Like [`read_now`], with the build in the fork of the pull request that has this number.
+/// Like [`read_now`], for the head of the pull request from a fork that has this number.
 pub(super) async fn read_head_now(
     database: &Database,
     client: Client,
@@ -110,7 +115,7 @@ pub(super) async fn read_head_now(
     };
     let mut reader = Reader::new(database, client, DatabaseClock { as_of, started });
     match Box::pin(reader.read_head(source, sha, fork_number)).await {
-        Ok(()) => status_reads::finish(database, source.repository_id, sha, as_of).await.map(|()| ExtraRead::Stored),
+        Ok(_) => status_reads::finish(database, source.repository_id, sha, as_of).await.map(|()| ExtraRead::Stored),
         Err(ReadError::Database(error)) => Err(error),
         Err(ReadError::Forge(_)) => Ok(ExtraRead::Failed),
     }
@@ -178,20 +183,23 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Like [`Self::read_commit`]. With the number of a pull request from a fork, it also stores a build that ran there.
+    /// Like [`Self::read_commit`]. With the number of a pull request from a fork, it also stores the repository's build
+    /// of the merge. A build that ran in the fork is only returned, because every stored status can decide a result.
     pub(super) async fn read_head(
         &mut self,
         source: &ForgeSource,
         sha: &str,
         fork_number: Option<i64>,
-    ) -> Result<(), ReadError> {
+    ) -> Result<Option<ForkBuild>, ReadError> {
         self.read_commit(source, sha).await?;
-        if let Some(number) = fork_number
-            && let Some(build) = self.client.fork_build(source.upstream_id, number).await?
-        {
-            self.store(source, &build.sha, build.statuses).await?;
+
+        let Some(number) = fork_number else { return Ok(None) };
+        let Some(build) = self.client.fork_build(source.upstream_id, number).await? else { return Ok(None) };
+        if build.is_in_fork {
+            return Ok(Some(build));
         }
-        Ok(())
+        self.store(source, &build.sha, build.statuses).await?;
+        Ok(None)
     }
 
     /// Reads a repository's newest runs once, because the forge's list for a commit can lag. Later reads include them,

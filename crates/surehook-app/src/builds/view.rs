@@ -37,6 +37,8 @@ pub(crate) enum BuildState {
     Missing,
     /// By an operator.
     Dismissed,
+    /// See [`Ending::BuiltInFork`].
+    BuiltInFork,
     /// The CI server or the author wants no build, or it is unconfirmed.
     Excused(Ending),
     /// Its ref or pull request ended before a result.
@@ -261,6 +263,7 @@ impl<'a> BuildFacts<'a> {
         if view.state == BuildState::Dismissed {
             match self.endings.get(&key).copied() {
                 Some(ending @ (Ending::Declined | Ending::SkipRequested)) => view.state = BuildState::Excused(ending),
+                Some(Ending::BuiltInFork) => view.state = BuildState::BuiltInFork,
                 Some(ending) if ending.is_unconfirmed() => view.state = BuildState::Excused(ending),
                 _ => {}
             }

@@ -6,7 +6,7 @@ use surehook_app::pushes::progress::{self, CommitQuery, ProgressResult};
 use surehook_core::model::builds::status::{StartFailure, StatusOrigin};
 use surehook_store::builds::facts;
 use surehook_test_app::ForgeSite;
-use surehook_testkit::forge::RunOutcome::{NoSteps, Passed, Queued};
+use surehook_testkit::forge::RunOutcome::{Failed, InvalidFile, NoSteps, Passed, Queued, Skipped};
 use surehook_testkit::forge::{Dialect, Fault, Run, TokenKind};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
@@ -16,6 +16,7 @@ use crate::forges::new_site;
 const APP: &str = "acme/app";
 const FORK: &str = "bob/app";
 const PUSH: Run<'_> = Run { workflow: "Test", event: "push", branch: "main" };
+const UPGRADE: &str = include_str!("../../../surehook-store/migrations/m0189_fork_pipelines.sql");
 const UNFILTERED: &str = "/actions/runs?per_page";
 
 /// Follows `acme/app`, whose endpoint expects any status within an hour.
@@ -61,6 +62,21 @@ fn open_from_fork(site: &ForgeSite, fork_id: i64, head: &str, age: SignedDuratio
         pull.branch = Some(head.into());
     });
     number
+}
+
+/// Creates the fork, and opens merge requests from it that surehook then finds. Returns their heads.
+async fn open_several_from_fork<const COUNT: usize>(site: &ForgeSite) -> [String; COUNT] {
+    let fork_id = site.mock.create(FORK);
+    let heads: [String; COUNT] = std::array::from_fn(|index| format!("{:040}", index + 1));
+    for head in &heads {
+        open_from_fork(site, fork_id, head, SignedDuration::from_mins(10));
+    }
+    site.test.compare_pull_requests().await;
+    heads
+}
+
+fn merge_request_options() -> Value {
+    json!({ "format": "gitlab", "event_types": ["pull_request"], "expect_result_within_s": 7200 })
 }
 
 fn unfiltered_reads(site: &ForgeSite) -> usize {
@@ -122,32 +138,66 @@ async fn a_run_that_the_index_lacks_is_found_before_a_verdict() {
 }
 
 #[tokio::test]
-async fn a_merge_request_is_built_in_its_fork() {
+async fn a_pipeline_in_a_fork_spares_the_page_and_supplies_no_result() {
     for is_fork_hidden in [false, true] {
         let receiver = Receiver::accepting().await;
-        let options = json!({ "format": "gitlab", "event_types": ["pull_request"] });
-        let site = prepare(Dialect::Gitlab, &receiver, options).await;
+        let site = prepare(Dialect::Gitlab, &receiver, merge_request_options()).await;
         let ForgeSite { test, mock, .. } = &site;
         let _worker = test.start_worker();
         let mut check = test.start_deadline_check().await;
-        let fork_id = mock.create(FORK);
-        let [passed, running, lost, outdated, earlier] = [1, 2, 3, 4, 5].map(|head| format!("{head:040}"));
-        for head in [&passed, &running, &lost, &outdated] {
-            open_from_fork(&site, fork_id, head, SignedDuration::from_mins(10));
-        }
-        test.compare_pull_requests().await;
+        let heads = open_several_from_fork(&site).await;
+        let [passed, running, skipped, unstarted, lost, outdated, hung] = &heads;
         mock.update(FORK, |fork| fork.is_hidden = is_fork_hidden);
 
-        mock.add_run(FORK, &passed, Run { branch: &passed, ..PUSH }, Passed);
-        let run = Run { event: "merge_request_event", branch: "refs/merge-requests/2/head", ..PUSH };
-        let id = mock.add_run(FORK, &running, run, Queued);
-        mock.add_run(FORK, &earlier, Run { branch: &outdated, ..PUSH }, Passed);
-        assert_eq!(check.states_after(2).await, "finished running missing missing");
+        for (head, outcome) in [(passed, Passed), (running, Queued), (skipped, Skipped), (hung, Passed)] {
+            mock.add_run(FORK, head, Run { branch: head, ..PUSH }, outcome);
+        }
+        mock.add_run(FORK, unstarted, Run { branch: unstarted, ..PUSH }, InvalidFile);
+        mock.add_run(FORK, &"e".repeat(40), Run { branch: outdated, ..PUSH }, Passed);
+        mock.add_status(APP, hung, "jenkins/test", "pending");
+        assert_eq!(check.states_after(3).await, "dismissed dismissed dismissed missing missing missing missing");
+        for head in &heads {
+            assert_eq!(result_of(&site, head).await, ProgressResult::Failure, "{head}");
+        }
 
-        assert_eq!(result_of(&site, &running).await, ProgressResult::Pending);
-        mock.rerun(FORK, id, Passed);
-        assert_eq!(result_of(&site, &running).await, ProgressResult::Success);
+        // A late pipeline in the fork ends the page, and a late build in the project supplies the result.
+        mock.add_run(FORK, lost, Run { branch: lost, ..PUSH }, Failed);
+        mock.add_status(APP, running, "jenkins/test", "success");
+        assert_eq!(result_of(&site, running).await, ProgressResult::Success);
+        assert_eq!(check.states_after(3).await, "dismissed finished dismissed missing dismissed missing missing");
+
+        let contexts = "SELECT array_agg(DISTINCT context) FROM commit_statuses";
+        assert_eq!(test.sql.query_one(contexts, &[]).await.unwrap().get::<_, Vec<&str>>(0), ["jenkins/test"]);
     }
+}
+
+#[tokio::test]
+async fn the_upgrade_withdraws_only_the_results_that_came_from_forks() {
+    let receiver = Receiver::accepting().await;
+    let site = prepare(Dialect::Gitlab, &receiver, merge_request_options()).await;
+    let ForgeSite { test, mock, .. } = &site;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let [own, of_fork] = &open_several_from_fork(&site).await;
+    for (head, branch) in [(own, "refs/merge-requests/1/head"), (of_fork, "refs/merge-requests/2/head")] {
+        mock.add_run(APP, head, Run { event: "merge_request_event", branch, ..PUSH }, Passed);
+    }
+    assert_eq!(check.states_after(3).await, "finished finished");
+
+    // Release 0.10.0 stored a fork's pipeline like the project's, except for its link.
+    let as_released = format!(
+        "UPDATE commit_statuses SET target_url = 'https://gitlab.example.com/'
+                || CASE sha WHEN '{own}' THEN '{APP}' ELSE '{FORK}' END || '/-/pipelines/1';
+         ALTER TABLE expected_builds DROP COLUMN is_built_in_fork"
+    );
+    test.execute(&as_released).await;
+    test.execute(UPGRADE).await;
+
+    let builds = test.builds(json!({})).await;
+    assert_eq!(Vec::from_iter(builds.iter().rev().map(|build| &build["state"])), ["finished", "dismissed"]);
+    let counted = "SELECT array_agg(DISTINCT sha) FROM commit_statuses JOIN status_origins USING (status_id)
+                    WHERE trigger <> 'unrelated'";
+    assert_eq!(test.sql.query_one(counted, &[]).await.unwrap().get::<_, Vec<&str>>(0), [own]);
 }
 
 #[tokio::test]

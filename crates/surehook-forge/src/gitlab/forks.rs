@@ -27,7 +27,8 @@ pub(super) async fn read(client: &Client, project_id: i64, number: i64) -> Resul
     let route = format!("/projects/{project_id}/merge_requests/{number}");
     let page = if_visible(client.api.get(&route, |fields| Some(head_pipeline(fields))).await)?;
     let Some(found) = page.and_then(|page| page.body) else { return Ok(None) };
-    if found.project_id == project_id && !found.is_of_merge {
+    let is_in_fork = found.project_id != project_id;
+    if !is_in_fork && !found.is_of_merge {
         return Ok(None);
     }
     let Some(sha) = built_head(client, project_id, &found).await? else { return Ok(None) };
@@ -41,7 +42,7 @@ pub(super) async fn read(client: &Client, project_id: i64, number: i64) -> Resul
         status.origin.source = if is_pipeline { pipelines::source(&ref_name) } else { ref_name.clone() };
         status.origin.branch = None;
     }
-    Ok(Some(ForkBuild { sha, statuses }))
+    Ok(Some(ForkBuild { sha, statuses, is_in_fork }))
 }
 
 /// `None` for a merge that does not contain the current head.

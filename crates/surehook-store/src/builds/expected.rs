@@ -18,10 +18,11 @@ use super::statuses::read_state;
 
 /// Whether the build `b` is open. This is the condition of the index `expected_builds_open`.
 pub(crate) const IS_OPEN: &str = "b.state IN ('expected', 'running', 'missing')";
-/// Whether the build `b` was dismissed as unconfirmed. See [`Ending::is_unconfirmed`].
+/// Whether the build `b` was dismissed although it may still start. See [`Ending::is_unconfirmed`].
 pub(crate) const IS_UNCONFIRMED: &str = "b.state = 'dismissed'
     AND (SELECT reason FROM build_endings AS e WHERE e.event_id = b.event_id AND e.endpoint_id = b.endpoint_id)
-        IN ('no_precedent', 'unknown_precedent', 'usually_unbuilt', 'may_hide_push', 'awaits_approval', 'doubtful_build')";
+        IN ('no_precedent', 'unknown_precedent', 'usually_unbuilt', 'may_hide_push', 'awaits_approval', 'doubtful_build',
+            'built_in_fork')";
 /// Whether the server of the storage `$1` checks the repository `r`.
 pub(crate) const IS_CHECKED_HERE: &str = "(r.storage_id = $1
     OR NOT EXISTS (SELECT FROM storage_leases AS l WHERE l.storage_id = r.storage_id AND l.expires_at > now()))";
@@ -47,11 +48,18 @@ pub struct ExpectedBuild {
     pub is_on_forge: bool,
     pub(crate) forge_read_at: Option<Timestamp>,
     pub forge_error: Option<String>,
+    /// See [`Ending::BuiltInFork`].
+    pub is_built_in_fork: bool,
     pub push: BuildTarget,
     pub expectation: Expectation,
 }
 
 impl ExpectedBuild {
+    /// Whether it is dismissed instead of getting the state `next`. A fork does not excuse a build that hangs.
+    pub fn is_spared_by_fork(&self, next: Expectation) -> bool {
+        self.is_built_in_fork && next.state == ExpectationState::Missing && next.started_at.is_none()
+    }
+
     /// The time up to which its statuses are known. A later deadline cannot have been missed yet.
     pub fn known_until(&self, now: Timestamp) -> Timestamp {
         if self.is_on_forge && !self.expectation.is_past_deadline() {
@@ -176,6 +184,15 @@ pub async fn save(
     database.session().await?.run(&SAVE_BUILD, params).await.map(drop)
 }
 
+/// Records that the fork of the build's pull request has a pipeline. Idempotent.
+pub async fn record_fork_build(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
+    statement!(
+        RECORD_FORK_BUILD =
+            "UPDATE expected_builds SET is_built_in_fork = true WHERE event_id = $1 AND endpoint_id = $2"
+    );
+    database.session().await?.run(&RECORD_FORK_BUILD, &[&build.push.event_id, &build.endpoint_id]).await.map(drop)
+}
+
 /// Why surehook dismissed the builds of these events, by event and endpoint.
 pub async fn endings(database: &Database, event_ids: &[Uuid]) -> Result<HashMap<(Uuid, Uuid), Ending>, DatabaseError> {
     // The subquery looks up each build by its key. A join could start with all dismissed builds.
@@ -288,7 +305,7 @@ pub async fn count_missing(database: &Database, event_ids: &[Uuid]) -> Result<Ha
 pub(super) const BUILD_COLUMNS: &str = "
     b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha, b.sequence,
     b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions, b.forge_read_at,
-    b.forge_error, b.is_sent, b.rescued_at, b.rescue_obstacle";
+    b.forge_error, b.is_sent, b.rescued_at, b.rescue_obstacle, b.is_built_in_fork";
 
 pub(crate) fn from_row(row: &Row) -> Result<ExpectedBuild, DatabaseError> {
     let ref_name = String::from_utf8_lossy(row.try_get("ref")?).into_owned();
@@ -299,7 +316,7 @@ pub(crate) fn from_row(row: &Row) -> Result<ExpectedBuild, DatabaseError> {
     let rescue_obstacle = row.try_get::<_, Option<&str>>("rescue_obstacle")?.and_then(|name| name.parse().ok());
     Ok(read_row!(row => ExpectedBuild {
         endpoint_id, delivery_id, delivered_at, is_sent, rescued_at, repository, interruptions, is_on_forge,
-        forge_read_at, forge_error;
+        forge_read_at, forge_error, is_built_in_fork;
         push, expectation, rescue_obstacle
     }))
 }

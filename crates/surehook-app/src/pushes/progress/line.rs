@@ -273,7 +273,7 @@ impl EndpointProgress {
                 (ProgressState::Running, format!("{reason}; {ahead} no result yet{deadline}"))
             }
             BuildState::Running if build.status.is_some() => (ProgressState::Running, format!("{reason}{deadline}")),
-            BuildState::Missing => (ProgressState::Missing, reason.clone()),
+            BuildState::Missing | BuildState::BuiltInFork => (ProgressState::Missing, reason.clone()),
             BuildState::Dismissed => (ProgressState::Missing, format!("{reason}; dismissed by an operator")),
             BuildState::Expected | BuildState::Running => {
                 (ProgressState::Waiting, format!("{webhook}; {reason}{deadline}"))
@@ -334,6 +334,7 @@ fn build_reason(build: &BuildView, is_withheld: bool) -> String {
         ) => reported(status),
         (BuildState::Superseded, Some(status)) => format!("the CI built {:.7}, which replaced this commit", status.sha),
         (BuildState::Excused(ending) | BuildState::Ended(ending), _) => ending.describe().to_owned(),
+        (BuildState::BuiltInFork, _) => Ending::BuiltInFork.describe().to_owned(),
         (BuildState::Missing | BuildState::Dismissed, Some(status)) => {
             format!("the build started, but reported no result in time ({})", reported(status))
         }

@@ -59,7 +59,7 @@ pub enum PushResult {
     Running,
     /// A webhook is paused, blocked or being retried.
     Delayed,
-    /// An operator dismissed the missing build.
+    /// An operator dismissed the missing build, or only a fork has built it.
     Dismissed,
     Superseded,
     Cancelled,
@@ -130,7 +130,9 @@ fn result_at(line: &EndpointProgress) -> PushResult {
         ProgressState::Passed => PushResult::Passed,
         ProgressState::Failed => PushResult::Failed,
         ProgressState::Superseded => PushResult::Superseded,
-        ProgressState::Missing if line.build == Some(BuildState::Dismissed) => PushResult::Dismissed,
+        ProgressState::Missing if matches!(line.build, Some(BuildState::Dismissed | BuildState::BuiltInFork)) => {
+            PushResult::Dismissed
+        }
         ProgressState::Missing => PushResult::Missing,
     }
 }

@@ -95,6 +95,9 @@ pub enum Ending {
     AwaitsApproval,
     /// See [`Reports::has_doubtful_build`].
     DoubtfulBuild,
+    /// Only the fork of the pull request has a pipeline. Its author controls that, so it spares the page, but the build
+    /// is not unconfirmed: like a missing one, it fails a wait for its result.
+    BuiltInFork,
 }
 
 impl Ending {
@@ -131,6 +134,7 @@ impl Ending {
             Self::MayHidePush => "the last commit asks to skip CI, but an earlier one may have been pushed separately",
             Self::AwaitsApproval => "the build waits for a person's approval",
             Self::DoubtfulBuild => "the commit's only build seems to be that of another ref",
+            Self::BuiltInFork => "only the fork has a pipeline, which never counts as a result",
         }
     }
 }

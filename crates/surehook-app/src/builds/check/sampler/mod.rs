@@ -11,6 +11,7 @@ mod history;
 mod pull_requests;
 mod workflows;
 
+use std::collections::HashSet;
 use std::mem::discriminant;
 
 use surehook_core::model::alerts::problem::Cause;
@@ -26,7 +27,7 @@ use surehook_store::builds::status_reads::{self, ForgeSource};
 use surehook_store::builds::{excuses, facts, precedents, records, statuses};
 
 use super::CheckRun;
-use crate::builds::reader::{ReadError, Reader};
+use crate::builds::reader::{ReadError, Reader, has_matching_run};
 
 /// Why a repository's results could not all be read.
 pub(super) enum Gap {
@@ -87,6 +88,8 @@ struct Sampler<'a> {
     /// Present together with `forge`.
     reader: Option<Reader<'a>>,
     heads: Vec<SampledHead>,
+    /// The pull requests whose heads have a matching pipeline in their forks. They are no findings, and teach nothing.
+    built_in_forks: HashSet<i64>,
     workflows: Vec<ListedWorkflow>,
     gap: Option<Gap>,
     /// Why its check runs cannot be read.
@@ -106,6 +109,7 @@ pub(super) async fn read(
         forge: None,
         reader: None,
         heads: Vec::new(),
+        built_in_forks: HashSet::new(),
         workflows: Vec::new(),
         gap: None,
         unreadable_runs: None,
@@ -223,7 +227,10 @@ impl Sampler<'_> {
         let head = &mut self.heads[index];
         let repository_id = self.repository.repository_id;
         if let (Some((_, source)), Some(reader)) = (&self.forge, &mut self.reader) {
-            Box::pin(reader.read_head(source, &head.commit, fork_number)).await?;
+            let in_fork = Box::pin(reader.read_head(source, &head.commit, fork_number)).await?;
+            if in_fork.is_some_and(|build| build.sha == head.commit && has_matching_run(&build, &self.run.glob)) {
+                self.built_in_forks.extend(fork_number);
+            }
             self.unreadable_runs = reader.note(repository_id).map(String::from);
             head.is_partial = reader.is_partial(&head.commit);
         }

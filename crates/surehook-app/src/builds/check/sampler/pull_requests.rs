@@ -121,6 +121,9 @@ impl Sampler<'_> {
         index: usize,
         usual: &UsualBuilds,
     ) -> Result<Option<Timestamp>, ReadError> {
+        if self.built_in_forks.contains(&pull.number) {
+            return Ok(None);
+        }
         if self.latest_runs().is_none() && self.lacks_usual_build(index, usual) {
             Box::pin(self.read_latest_runs()).await?;
         }
