@@ -104,7 +104,8 @@ def add_workflows(site: Installation, address: str) -> None:
 
     for _ in range(MISSES_TO_STOP):
         push_and_report(site, address, LINT)
-    site.wait_for_rows(1, f"{RECORD} AND summary -> 'usual_ci' -> 'classes' <> '[]'")
+        # The first push starts the record from the branch's history, which must not have a later push yet.
+        site.wait_for_rows(1, f"{RECORD} AND summary -> 'usual_ci' -> 'classes' <> '[]'")
     accepted, unrecognized = (push_and_report(site, address, context) for context in (ACCEPTED, UNRECOGNIZED))
     site.credentials["unrecognized commit"] = unrecognized
 
