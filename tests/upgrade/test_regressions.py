@@ -1,16 +1,19 @@
-"""The binary in SUREHOOK_BINARY does what 0.8.0 did, in the cases that 0.9.0 broke. No recording has those cases."""
+"""The binary in SUREHOOK_BINARY handles the cases that once worked and that a release broke. No recording has them."""
 
+import hmac
 import itertools
 import json
 import os
 import shutil
 import unittest
 
+import forge
 import formats
 import scenario_3
+from forks import GitlabWithFork
 from installation import Installation, wait_for
 from scenario import SERVE
-from scenario_1 import add_endpoint
+from scenario_1 import SECRET, add_endpoint
 from scenario_2 import wait_for_push
 
 REPOSITORY = "ci/app"
@@ -24,6 +27,11 @@ class WithServer(unittest.TestCase):
         site.start_receiver()
         shutil.copy(formats.directory(8) / "surehook.toml", site.root)
         self.address = site.start(SERVE)[1]
+
+    def wait_for_result(self, commit: str) -> tuple[int, str]:
+        """The exit code and the result of `status --wait`."""
+        status = self.site.attempt(*self.site.command(f"status {commit} --wait --timeout 1m --json"))
+        return status.returncode, json.loads(status.stdout)["result"]
 
 
 class UsualBuildsOfAnyContext(WithServer):
@@ -49,11 +57,6 @@ class UsualBuildsOfAnyContext(WithServer):
             scenario_3.status_api(self.site, self.address, f"repos/{REPOSITORY}/statuses/{commit}", status)
         return commit
 
-    def wait_for_result(self, commit: str) -> tuple[int, str]:
-        """The exit code and the result of `status --wait`."""
-        status = self.site.attempt(*self.site.command(f"status {commit} --wait --timeout 1m --json"))
-        return status.returncode, json.loads(status.stdout)["result"]
-
     def test_a_failed_check_fails_the_build_whatever_its_name(self) -> None:
         self.assertEqual(self.wait_for_result(self.push_and_report({"test": "success"})), (0, "success"))
 
@@ -75,6 +78,86 @@ class UsualBuildsOfAnyContext(WithServer):
 
         page = json.loads(wait_for("the page", lambda: site.receiver.received("alerts"))[0]["body"])
         self.assertEqual((page["kind"], page["name"]), ("build_missing", "ci"))
+
+
+class MergeRequestsFromForks(WithServer):
+    """The endpoint `chat` expects no build. It would pass the gate alone if `ci` merely stopped counting."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        site = self.site
+        site.receiver.forge = GitlabWithFork(site.root)
+        scenario_3.create_upstream(site, "lab/app")
+        (site.root / "forge-token").write_text(forge.TOKEN)
+        added = site.cli(f"forge add lab --kind gitlab --org lab --url {site.receiver.url} --token-file forge-token")
+        site.credentials["lab hook id"] = added["hook_url"].rpartition("/")[2]
+        site.credentials["lab hook secret"] = added["hook_secret"]
+        # A webhook that precedes the mirror names no repository, and so expects no build.
+        site.wait_for_rows(1, "repository_refs")
+
+        events = "--repo lab/* --format gitlab --event-type pull_request"
+        add_endpoint(site, "chat", events)
+        add_endpoint(site, "ci", f"{events} --expect-status jenkins/* --expect-within 1s")
+        site.wait_for_rows(1, "build_checks WHERE cardinality(endpoint_ids) = 1")
+
+    def open_merge_request(self, head: str, state_in_fork: str) -> None:
+        """Returns when the deadline check has decided its build."""
+        site = self.site
+        project = scenario_3.subject(site, "lab/app")
+        fields = site.receiver.forge.open_merge_request(project["project"]["id"], head, "jenkins/test", state_in_fork)
+        attributes = fields | {"action": "open", "last_commit": {"id": head}}
+        body = {"object_kind": "merge_request", "object_attributes": attributes, **project}
+        self.assertEqual(scenario_3.send_hook(site, self.address, "lab", "Merge Request Hook", head, body), 202)
+        site.wait_for_rows(1, f"expected_builds WHERE commit_sha = '{head}' AND state <> 'expected'")
+
+    def test_a_pipeline_that_passes_in_the_fork_spares_the_page_but_fails_the_gate(self) -> None:
+        head = "a" * 40
+        self.open_merge_request(head, "success")
+
+        self.assertEqual(self.wait_for_result(head), (1, "failure"))
+        self.assertEqual(self.site.cli("build list --state missing"), [])
+
+    def test_a_pipeline_that_fails_in_the_fork_does_not_fail_the_build_of_the_project(self) -> None:
+        head = "b" * 40
+        with self.site.receiver.forge.edit() as state:
+            state["statuses"][head] = [{"id": 1, "name": "jenkins/test", "status": "success"}]
+        self.open_merge_request(head, "failed")
+
+        self.assertEqual(self.wait_for_result(head), (0, "success"))
+
+
+class ReceiversThatEncodeAgain(WithServer):
+    def verifies(self, request: dict) -> bool:
+        """Whether a receiver accepts it that computes the signature over compact JSON, as JSON.stringify writes it."""
+        encoded = json.dumps(json.loads(request["body"]), separators=(",", ":"), ensure_ascii=False)
+        signature = hmac.digest(SECRET.encode(), encoded.encode(), "sha256").hex()
+        return any(signature in value for value in request["headers"].values())
+
+    def verdicts(self, endpoint: str) -> list[bool]:
+        """What that receiver makes of the endpoint's only real webhook, and then of a test."""
+        wait_for("the webhook", lambda: self.site.receiver.received(endpoint))
+        self.site.cli(f"endpoint test {endpoint}")
+        return [self.verifies(request) for request in self.site.receiver.received(endpoint)]
+
+    def test_one_that_accepts_the_pushes_accepts_the_test(self) -> None:
+        site = self.site
+        site.cli(f"repo create {REPOSITORY}")
+        site.credentials["admin"] = site.cli("token create --admin")["token"]
+        # The format of Gitea is indented.
+        is_accepted = {"native": True, "github": True, "gitea": False}
+        for name in is_accepted:
+            add_endpoint(site, name, f"--repo * --format {name}")
+        scenario_3.push_hosted(site, self.address, REPOSITORY, "main")
+
+        for name, expected in is_accepted.items():
+            with self.subTest(name):
+                self.assertEqual(self.verdicts(name), [expected, expected])
+
+    def test_one_that_rejects_the_events_of_an_application_rejects_the_test(self) -> None:
+        add_endpoint(self.site, "shop", "--repo *")
+        self.site.sql("""SELECT outbox_publish('OrderPaid', 'order-17', '{"order": 17}')""")
+
+        self.assertEqual(self.verdicts("shop"), [False, False])
 
 
 class WritableRepositories(WithServer):
