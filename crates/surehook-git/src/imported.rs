@@ -1,7 +1,7 @@
 //! Checks whether an existing repository can be imported, and makes the few changes that an import needs.
 //!
 //! It adds a reflog setting, an id and hooks, all as the repository's owner. Existing settings and
-//! hooks are never replaced, so [`ImportedRepository::release`] restores the original state.
+//! hooks are never replaced, so [`ImportedRepository::release`] restores them. It deletes no reflog.
 
 pub mod reflogs;
 
@@ -167,7 +167,7 @@ impl ImportedRepository {
         let git = &self.git;
         let path = &self.path;
         reflogs::enable_for_branches(self).await?;
-        reflogs::record_with_hooks(self).await?;
+        self.record_with_hooks().await?;
         let is_limited = (scope == RefScope::BranchesAndTags).to_string();
         for (key, value) in
             [(SCOPE_KEY, is_limited), (WATCHED_BY_KEY, storage_id.to_string()), (ID_KEY, id.to_string())]
@@ -176,7 +176,7 @@ impl ImportedRepository {
                 git.set_config_value(path, key, &value).await?;
             }
         }
-        Ok(())
+        reflogs::repair(self, false).await
     }
 
     /// The storage that last watched the repository.
@@ -185,15 +185,14 @@ impl ImportedRepository {
     }
 
     /// Installs the `post-receive` hook, unless another one exists. If there is a `post-receive.d` directory, as in
-    /// Gitea, the hook goes there, and the hooks that record the pusher are installed too. A repository without
-    /// reflogs also gets those. Idempotent.
+    /// Gitea, the hook goes there, and the hooks that record the pusher are installed too. A shared repository
+    /// also gets those, and reflogs if Git may not run them. Idempotent.
     ///
     /// # Errors
     /// As [`Self::adopt`].
     pub async fn install_hook(&self, id: Uuid, notify_command: &NotifyCommand) -> Result<Hook, ImportedError> {
-        if !keeps_logs(&self.git, &self.path).await {
-            reflogs::record_with_hooks(self).await?;
-        }
+        reflogs::try_hooks(self).await;
+        reflogs::repair(self, false).await?;
 
         let elsewhere = self.git.config_value(&self.path, "core.hooksPath").await?;
         let hook = self.path.join("hooks").join(POST_RECEIVE);
@@ -241,7 +240,7 @@ impl ImportedRepository {
         });
         removed.map_err(failed("removing surehook's files from", path))?;
         reflogs::withdraw(self).await?;
-        for key in [HOOKS_ADDED_KEY, SCOPE_KEY, WATCHED_BY_KEY] {
+        for key in [HOOKS_ADDED_KEY, SCOPE_KEY, WATCHED_BY_KEY, reflogs::OTHER_ACCOUNTS_KEY] {
             git.unset_config_value(path, key).await?;
         }
         // Without the id, no capture writes these files again, and the detach can no longer be retried.
@@ -253,6 +252,11 @@ impl ImportedRepository {
             Ok(())
         });
         removed.map_err(failed("removing surehook's files from", path))
+    }
+
+    async fn record_with_hooks(&self) -> Result<(), ImportedError> {
+        self.create_hooks_directory().await?;
+        self.install_recording_hooks()
     }
 
     async fn create_hooks_directory(&self) -> Result<(), ImportedError> {

@@ -6,7 +6,7 @@
 use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, chownat, fstat, openat};
 use rustix::process::{Gid, Uid, geteuid};
@@ -58,6 +58,11 @@ impl Owner {
     /// The account's name, or its id if it has none.
     pub fn name(self) -> String {
         self.account().map_or_else(|| format!("user {}", self.user), |account| account.name)
+    }
+
+    /// The account's home directory, if `/etc/passwd` has it.
+    pub(crate) fn home(self) -> Option<PathBuf> {
+        self.account()?.home
     }
 
     fn account(self) -> Option<Entry> {
@@ -157,6 +162,8 @@ struct Entry {
     id: u32,
     /// The id of an account's primary group, or the names of a group's other members.
     membership: String,
+    /// Only for an account.
+    home: Option<PathBuf>,
 }
 
 fn read_entries(path: &str) -> Vec<Entry> {
@@ -166,7 +173,8 @@ fn read_entries(path: &str) -> Vec<Entry> {
 fn parse_entries(text: &str) -> Vec<Entry> {
     let parse = |line: &str| {
         let [name, _, id, membership, ..] = Vec::from_iter(line.split(':'))[..] else { return None };
-        Some(Entry { name: name.to_owned(), id: id.parse().ok()?, membership: membership.to_owned() })
+        let home = line.split(':').nth(5).map(PathBuf::from);
+        Some(Entry { name: name.to_owned(), id: id.parse().ok()?, membership: membership.to_owned(), home })
     };
     text.lines().filter_map(parse).collect()
 }

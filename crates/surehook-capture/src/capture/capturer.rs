@@ -106,7 +106,7 @@ pub enum Baseline {
 
 /// Captures the repositories of one storage.
 pub struct Capturer {
-    pub(super) database: Database,
+    pub(crate) database: Database,
     pub(super) storage_root: PathBuf,
     /// Set in a server.
     lease: Option<Lease>,

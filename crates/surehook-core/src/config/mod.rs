@@ -141,6 +141,11 @@ pub fn git_program(configured: &str) -> PathBuf {
     if program.components().count() > 1 { std::path::absolute(&program).unwrap_or(program) } else { program }
 }
 
+/// A variable with which Git finds its configuration files, such as `HOME`.
+pub fn git_variable(name: &str) -> Option<std::ffi::OsString> {
+    std::env::var_os(name)
+}
+
 /// `PATH` for git and its hooks: that of this process, then the system directories.
 ///
 /// Relative entries are dropped, because hooks run inside the repository.

@@ -4,6 +4,7 @@
 //! them. Forgejo runs only the `NAME.d` directories, and its repositories look like any other, so all but gitolite's
 //! also get hooks there.
 
+pub mod recording;
 pub mod records;
 
 use std::fs::{self, File, Permissions};
@@ -20,8 +21,9 @@ use crate::sharing::acl::FileAccess;
 /// Notifies the server of a push to an imported repository.
 pub(super) const POST_RECEIVE: &str = "post-receive";
 const PRE_RECEIVE: &str = "pre-receive";
+const REFERENCE_TRANSACTION: &str = "reference-transaction";
 /// Only the first gets the push options, and only the second runs for updates that are not pushes.
-const RECORDING_HOOKS: [&str; 2] = [PRE_RECEIVE, "reference-transaction"];
+const RECORDING_HOOKS: [&str; 2] = [PRE_RECEIVE, REFERENCE_TRANSACTION];
 /// Record pushes in Forgejo. `post-receive.d/surehook` is the hook of an import.
 const FORGEJO_HOOKS: [&str; 2] = ["hooks/pre-receive.d/surehook", "hooks/post-receive.d/surehook-record"];
 /// Marks a `NAME.d` directory that we created.

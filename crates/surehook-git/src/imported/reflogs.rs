@@ -1,25 +1,18 @@
-//! Enables the reflogs of an imported repository where they [lock out nobody](crate::sharing), and withdraws them.
-//!
-//! Git appends to an existing reflog even without the setting, and `git gc` rewrites it with its caller's umask.
-//! Withdrawing the setting is therefore not enough. If Git's configuration then asks for no reflogs:
-//!
-//! | The directory `logs` | Result |
-//! |---|---|
-//! | Was created because of surehook | It is deleted |
-//! | May be older, and locks out a pusher | It is renamed to `surehook-reflogs-ID` |
-//! | May be older, and locks out nobody | It stays |
+//! Enables and withdraws the reflogs of an imported repository. `state` has the rule, and `set_aside` handles the
+//! files that remain after a withdrawal.
 
-use std::fs;
-use std::io;
+mod set_aside;
+mod state;
+
 use std::path::Path;
 
 use surehook_core::blocking;
-use surehook_core::files::if_exists;
-use uuid::Uuid;
 
-use super::{ImportedError, ImportedRepository, LOG_ALWAYS, LOG_KEY, failed, keeps_logs, logs_branches, open};
+pub use self::state::Unrecorded;
+use self::state::{Change, ReflogState};
+use super::{ImportedError, ImportedRepository, LOG_ALWAYS, LOG_KEY, failed, logs_branches, open};
+use crate::sharing::SharedRepository;
 use crate::sharing::obsolete_acl::ObsoleteAcl;
-use crate::sharing::{SharedRepository, log_entries};
 
 /// A value of `core.logAllRefUpdates` that surehook can add.
 struct Setting {
@@ -33,75 +26,84 @@ const ALL_REFS: Setting = Setting { value: LOG_ALWAYS, pattern: "^always$", mark
 const BRANCHES: Setting = Setting { value: "true", pattern: "^true$", marker: "surehook.addedBranchReflogs" };
 /// Whether `logs` was missing when surehook added a setting. Unset if 0.9.0 or an earlier release added it.
 const LOGS_ADDED_KEY: &str = "surehook.addedLogsFolder";
+/// The ids of the other accounts that have written to the repository. `git gc` replaces the files that show them.
+pub(super) const OTHER_ACCOUNTS_KEY: &str = "surehook.otherAccounts";
 
-/// Whether [`repair`] has anything to do. Blocking. For a repository that is not shared, it reads no configuration.
+/// Whether [`try_hooks`] or [`repair`] has anything to do. Blocking; it starts no process.
 pub fn needs_repair(git_dir: &Path) -> bool {
-    let is_harmful = may_lock_out(git_dir, None);
-    if !is_harmful && ObsoleteAcl::find(git_dir).is_none() {
-        return false;
-    }
-
-    let Ok(repository) = open(git_dir) else { return false };
-    let is_set = |key: &str| repository.config_snapshot().string(key).is_some();
-    (is_set(ALL_REFS.marker) || is_set(BRANCHES.marker)) && (is_harmful || !is_set(LOGS_ADDED_KEY))
+    ReflogState::read(git_dir).is_some_and(|state| state.change.is_some() || state.has_new_account || state.needs_hooks)
 }
 
-/// Installs the hooks that record each ref update in place of the reflogs. Idempotent.
-pub async fn record_with_hooks(repository: &ImportedRepository) -> Result<(), ImportedError> {
-    repository.create_hooks_directory().await?;
-    repository.install_recording_hooks()
-}
-
-/// Withdraws surehook's reflogs if they can lock out a pusher, and removes the ACL of 0.9.0. Idempotent.
+/// Installs the recording hooks if they should replace the reflogs. Idempotent.
 ///
-/// First call [`record_with_hooks`], and then capture the repository, so that no update is lost with the reflogs.
-pub async fn repair(repository: &ImportedRepository) -> Result<(), ImportedError> {
-    let ImportedRepository { git, path, .. } = repository;
-    let obsolete = find_obsolete_acl(repository).await?;
-
-    if blocking::in_place(|| may_lock_out(path, obsolete.as_ref())) {
-        tracing::warn!(path = %path.display(), "turning off reflogs that can lock out a pusher; see surehook doctor");
-        return withdraw(repository).await;
+/// A failure is no error: the reflogs then stay, or the repository is reported as [`Unrecorded`].
+pub async fn try_hooks(repository: &ImportedRepository) {
+    let path = &repository.path;
+    let is_needed = |state: ReflogState| state.needs_hooks || matches!(state.change, Some(Change::Withdraw));
+    if blocking::in_place(|| ReflogState::read(path)).is_some_and(is_needed)
+        && let Err(error) = repository.record_with_hooks().await
+    {
+        tracing::debug!(path = %path.display(), error = &error as &dyn std::error::Error, "cannot install the hooks");
     }
-
-    if let Some(obsolete) = obsolete {
-        let has_created_logs = obsolete.has_created_logs();
-        let remove = || repository.owner.act(|| obsolete.remove());
-        blocking::in_place(remove).map_err(failed("removing an ACL from the reflogs of", path))?;
-        git.set_config_value(path, LOGS_ADDED_KEY, &has_created_logs.to_string()).await?;
-    }
-    Ok(())
 }
 
-/// Enables the reflogs of all refs, unless they can lock out a pusher.
+/// Makes the reflogs follow the rule, and removes the ACL of 0.9.0. Idempotent.
+///
+/// First call [`try_hooks`]. Reflogs are withdrawn only if the repository `is_captured` since, so that no update is lost.
+pub async fn repair(repository: &ImportedRepository, is_captured: bool) -> Result<(), ImportedError> {
+    let ImportedRepository { git, path, .. } = repository;
+    let Some(state) = blocking::in_place(|| ReflogState::read(path)) else { return Ok(()) };
+
+    if state.has_new_account {
+        let ids = Vec::from_iter(state.other_accounts.iter().map(u32::to_string));
+        git.set_config_value(path, OTHER_ACCOUNTS_KEY, &ids.join(" ")).await?;
+    }
+
+    match state.change {
+        Some(Change::Enable { is_watched }) => enable(repository, if is_watched { &BRANCHES } else { &ALL_REFS }).await,
+        Some(Change::Withdraw) if is_captured => {
+            tracing::warn!(path = %path.display(), "turning off reflogs that can lock out a pusher; see surehook doctor");
+            withdraw(repository).await
+        }
+        Some(Change::RemoveAcl(obsolete)) => {
+            let has_created_logs = obsolete.has_created_logs();
+            let remove = || repository.owner.act(|| obsolete.remove());
+            blocking::in_place(remove).map_err(failed("removing an ACL from the reflogs of", path))?;
+            Ok(git.set_config_value(path, LOGS_ADDED_KEY, &has_created_logs.to_string()).await?)
+        }
+        Some(Change::Withdraw) | None => Ok(()),
+    }
+}
+
+/// Enables the reflogs of all refs. If they can lock out a pusher, [`repair`] decides once the hooks are installed.
 pub(super) async fn enable_for_all_refs(repository: &ImportedRepository) -> Result<(), ImportedError> {
     let value = repository.git.config_value(&repository.path, LOG_KEY).await?;
     if value.is_some_and(|value| value.eq_ignore_ascii_case(LOG_ALWAYS)) {
         return Ok(());
     }
-    enable(repository, &ALL_REFS).await
+    enable_if_harmless(repository, &ALL_REFS).await
 }
 
-/// Enables the reflogs of branches, unless they can lock out a pusher. Narrows the setting of an earlier import.
+/// Like [`enable_for_all_refs`], for branches. Narrows the setting of an earlier import.
 pub(super) async fn enable_for_branches(repository: &ImportedRepository) -> Result<(), ImportedError> {
     let ImportedRepository { git, path, .. } = repository;
     if repository.setting(ALL_REFS.marker)?.is_none() {
-        return if logs_branches(&open(path)?) { Ok(()) } else { enable(repository, &BRANCHES).await };
+        return if logs_branches(&open(path)?) { Ok(()) } else { enable_if_harmless(repository, &BRANCHES).await };
     }
 
-    // In a shared repository, `repair` withdraws the new setting once the reflogs are captured.
     git.remove_config_value(path, LOG_KEY, ALL_REFS.pattern).await?;
+    let set_aside = || repository.owner.act(|| set_aside::pull_request_reflogs(path));
+    let moved = blocking::in_place(set_aside).map_err(failed("moving the reflogs of pull requests in", path));
+
+    // In a shared repository, `repair` withdraws the new setting once the reflogs are captured.
     if !logs_branches(&open(path)?) {
         add(repository, &BRANCHES).await?;
     }
     git.unset_config_value(path, ALL_REFS.marker).await?;
-
-    let logs = path.join("logs/refs/pull");
-    repository.owner.act(|| if_exists(fs::remove_dir_all(&logs))).map_err(failed("removing", &logs))?;
-    Ok(())
+    moved
 }
 
-/// Removes the settings that surehook added, and what they have caused. Idempotent.
+/// Removes the settings that surehook added, and keeps the reflogs from locking out a pusher. Idempotent.
 pub(super) async fn withdraw(repository: &ImportedRepository) -> Result<(), ImportedError> {
     let ImportedRepository { git, path, .. } = repository;
     let added = added_settings(repository).await?;
@@ -110,14 +112,18 @@ pub(super) async fn withdraw(repository: &ImportedRepository) -> Result<(), Impo
     }
 
     if !added.is_empty() {
-        let obsolete = find_obsolete_acl(repository).await?;
-        let is_ours = git.config_value(path, LOGS_ADDED_KEY).await?.is_some_and(|value| value == "true")
+        let logs_added = git.config_value(path, LOGS_ADDED_KEY).await?;
+        let obsolete = if logs_added.is_none() { ObsoleteAcl::find(path) } else { None };
+        let has_created_logs = logs_added.is_some_and(|value| value == "true")
             || obsolete.as_ref().is_some_and(ObsoleteAcl::has_created_logs);
-        let is_wanted = keeps_logs(git, path).await || open(path).is_ok_and(|opened| logs_branches(&opened));
 
+        let clean_up = || {
+            let removed = obsolete.as_ref().map_or(Ok(()), ObsoleteAcl::remove);
+            set_aside::harmful_reflogs(path, has_created_logs)?;
+            removed
+        };
         // Another account's files can be out of the owner's reach, which must not prevent a detach.
-        let clean_up = || repository.owner.act(|| clean_up(path, obsolete.as_ref(), is_ours, is_wanted));
-        if let Err(error) = blocking::in_place(clean_up) {
+        if let Err(error) = blocking::in_place(|| repository.owner.act(clean_up)) {
             tracing::warn!(path = %path.display(), %error, "cannot clean up the reflogs; check logs and surehook-reflogs-*");
         }
     }
@@ -129,16 +135,15 @@ pub(super) async fn withdraw(repository: &ImportedRepository) -> Result<(), Impo
     Ok(())
 }
 
-fn may_lock_out(git_dir: &Path, ignored: Option<&ObsoleteAcl>) -> bool {
-    SharedRepository::detect(git_dir).is_some_and(|shared| !shared.shares_new_reflogs(ignored))
+async fn enable_if_harmless(repository: &ImportedRepository, setting: &Setting) -> Result<(), ImportedError> {
+    if blocking::in_place(|| SharedRepository::at_risk(&repository.path, None)).is_some() {
+        return Ok(());
+    }
+    enable(repository, setting).await
 }
 
 async fn enable(repository: &ImportedRepository, setting: &Setting) -> Result<(), ImportedError> {
     let ImportedRepository { git, path, .. } = repository;
-    if blocking::in_place(|| may_lock_out(path, None)) {
-        return Ok(());
-    }
-
     if added_settings(repository).await?.is_empty() {
         let is_missing = path.join("logs").symlink_metadata().is_err();
         git.set_config_value(path, LOGS_ADDED_KEY, &is_missing.to_string()).await?;
@@ -161,37 +166,4 @@ async fn added_settings(repository: &ImportedRepository) -> Result<Vec<Setting>,
         }
     }
     Ok(added)
-}
-
-/// If a later release than 0.9.0 enabled the reflogs, even an identical ACL is an administrator's.
-async fn find_obsolete_acl(repository: &ImportedRepository) -> Result<Option<ObsoleteAcl>, ImportedError> {
-    if repository.git.config_value(&repository.path, LOGS_ADDED_KEY).await?.is_some() {
-        return Ok(None);
-    }
-    Ok(ObsoleteAcl::find(&repository.path))
-}
-
-/// Applies the table in the header. Blocking; call it as the owner.
-fn clean_up(git_dir: &Path, obsolete: Option<&ObsoleteAcl>, is_ours: bool, is_wanted: bool) -> io::Result<()> {
-    let logs = git_dir.join("logs");
-    // Renaming works even if the owner cannot delete the contents.
-    let renamed = git_dir.join(format!("surehook-reflogs-{}", Uuid::new_v4()));
-    let delete = || fs::rename(&logs, &renamed).and_then(|()| fs::remove_dir_all(&renamed));
-    if is_ours && !is_wanted {
-        return if_exists(delete()).map(drop);
-    }
-
-    if let Some(obsolete) = obsolete {
-        obsolete.remove()?;
-    }
-
-    if is_wanted || !SharedRepository::detect(git_dir).is_some_and(|shared| shared.has_exclusive_reflog()) {
-        return Ok(());
-    }
-    // An unreadable directory only looks empty, but cannot be deleted either.
-    if log_entries(git_dir).all(|(_, metadata)| metadata.is_dir()) {
-        return delete();
-    }
-    tracing::warn!(path = %renamed.display(), "setting aside reflogs that lock out a pusher; you can delete them");
-    fs::rename(&logs, &renamed)
 }

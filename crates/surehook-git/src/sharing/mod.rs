@@ -25,7 +25,7 @@ use crate::owner::{Owner, git_command, quoted};
 
 const SETGID: u32 = 0o2000;
 const ROOT: Writer = Writer::User(0);
-/// The most reflogs and directories that one check inspects.
+/// The most files and directories that one check inspects in one tree.
 const INSPECTED_MAX: usize = 10_000;
 
 /// A repository that more than one account can push to.
@@ -52,19 +52,38 @@ impl SharedRepository {
         has_others.then(|| Self { git_dir: git_dir.to_owned(), owner, pushers })
     }
 
-    /// Whether a pusher cannot write to an existing reflog, or to one of their directories.
-    pub fn has_exclusive_reflog(&self) -> bool {
-        log_entries(&self.git_dir).take(INSPECTED_MAX).any(|(path, _)| !self.admits_all(&writers(&path)))
+    /// `None` unless a new reflog can lock out a pusher. `ignored` counts as removed.
+    pub(crate) fn at_risk(git_dir: &Path, ignored: Option<&ObsoleteAcl>) -> Option<Self> {
+        Self::detect(git_dir).filter(|shared| !shared.shares_new_reflogs(ignored))
     }
 
-    /// Whether every pusher can create a reflog, and the others can then write to it. `ignored` counts as removed.
-    pub(crate) fn shares_new_reflogs(&self, ignored: Option<&ObsoleteAcl>) -> bool {
+    /// The accounts besides the owner and root that own a branch, tag, reflog or, if `checks_objects`, object.
+    pub(crate) fn other_writers(&self, checks_objects: bool) -> BTreeSet<u32> {
+        // Packs are listed separately, so that many loose objects cannot hide them.
+        let objects: &[&str] = if checks_objects { &["objects/pack", "objects"] } else { &[] };
+        let trees = ["refs/heads", "refs/tags", "packed-refs", "logs"].iter().chain(objects);
+        let files = trees.flat_map(|name| entries(&self.git_dir.join(name)).take(INSPECTED_MAX));
+        files.map(|(_, metadata)| metadata.uid()).filter(|user| ![self.owner.user, 0].contains(user)).collect()
+    }
+
+    /// Whether every pusher can write to a file or directory.
+    pub(crate) fn can_write(&self, path: &Path) -> bool {
+        self.admits_all(&writers(path))
+    }
+
+    /// Whether a pusher cannot write to an existing reflog, or to one of their directories.
+    pub fn has_exclusive_reflog(&self) -> bool {
+        log_entries(&self.git_dir).take(INSPECTED_MAX).any(|(path, _)| !self.can_write(&path))
+    }
+
+    /// Whether every pusher can create a reflog, and the others can then write to it.
+    fn shares_new_reflogs(&self, ignored: Option<&ObsoleteAcl>) -> bool {
         let granted = Acl::of_mode(self.shared_mode());
         let shares_new_files = |directory: &Path, metadata: &Metadata| {
             let default = Acl::read(directory, DEFAULT).filter(|acl| !ignored.is_some_and(|ignored| ignored.is(acl)));
             let group = (metadata.mode() & SETGID != 0).then_some(metadata.gid());
             let inherited = default.as_ref().unwrap_or(&granted).writers(None, group);
-            self.admits_all(&writers(directory)) && self.admits_all(&inherited)
+            self.can_write(directory) && self.admits_all(&inherited)
         };
 
         if !self.git_dir.join("logs").is_dir() {
@@ -127,9 +146,13 @@ impl SharedRepository {
     }
 }
 
-/// The directory `logs` and its contents, each directory before its entries. Links are left out.
-pub(crate) fn log_entries(git_dir: &Path) -> impl Iterator<Item = (PathBuf, Metadata)> {
-    let mut unvisited = vec![git_dir.join("logs")];
+fn log_entries(git_dir: &Path) -> impl Iterator<Item = (PathBuf, Metadata)> {
+    entries(&git_dir.join("logs"))
+}
+
+/// `root` and its contents, each directory before its entries. Links are left out.
+pub(crate) fn entries(root: &Path) -> impl Iterator<Item = (PathBuf, Metadata)> + use<> {
+    let mut unvisited = vec![root.to_owned()];
     std::iter::from_fn(move || {
         loop {
             let path = unvisited.pop()?;

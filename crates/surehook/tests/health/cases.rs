@@ -221,6 +221,12 @@ pub(super) const CASES: &[Case] = &[
         repair: "rm ../imported.git/refs/heads/main.lock",
     },
     Case {
+        kind: "updates_unrecorded",
+        details: "imported has no reflogs",
+        provoke: "git -C ../imported.git config core.logAllRefUpdates false",
+        repair: "git -C ../imported.git config core.logAllRefUpdates always",
+    },
+    Case {
         kind: "capture_failing",
         details: "the index is corrupt",
         provoke: "reject INSERT repository_refs true; git push --quiet ../imported.git HEAD:refs/heads/new",

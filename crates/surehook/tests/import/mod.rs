@@ -6,6 +6,7 @@ mod hook_socket;
 mod kills;
 mod links;
 mod owners;
+mod reflogs;
 mod rejections;
 mod scan;
 mod ssh;

@@ -135,6 +135,8 @@ impl Finding {
 fn level(kind: Kind) -> Level {
     match kind {
         Kind::Drift | Kind::DiskLow | Kind::DatabasePrivileges | Kind::RetentionFailing => Level::Warn,
+        // A running server still captures nearly every push.
+        Kind::UpdatesUnrecorded => Level::Warn,
         _ if kind.severity().is_none() => Level::Warn,
         _ => Level::Fail,
     }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_git::command::{Git, GitSettings};
+use surehook_git::imported::reflogs::Unrecorded;
 use surehook_git::imported::{has_notify_hook, keeps_logs};
 use surehook_git::owner::git_command;
 use surehook_git::sharing::SharedRepository;
@@ -68,6 +69,22 @@ pub(super) fn enable_reflogs_command(git_dir: &Path, value: &str) -> String {
         Some(shared) => format!("{} && {enable}", shared.repair_command()),
         None => enable,
     }
+}
+
+/// Reports an imported or watched repository whose updates neither reflogs nor hooks record. Blocking.
+pub(super) fn unrecorded_updates(repository: &Repository, git_dir: &Path, is_watched: bool) -> Option<Finding> {
+    let Unrecorded { obstacle, is_repairable } = Unrecorded::find(git_dir)?;
+    let Repository { repository_id, name, .. } = repository;
+    let details = format!("{name} has no reflogs, and {obstacle}");
+    let problem = Problem::new(Kind::UpdatesUnrecorded, repository_id, name, details);
+
+    let advice = if is_repairable {
+        "The server's next scan turns the reflogs on. If it does not, see its log.".to_owned()
+    } else {
+        let command = enable_reflogs_command(git_dir, if is_watched { "true" } else { "always" });
+        format!("To turn them on, run as root: {command}")
+    };
+    Some(Finding::problem(Problem { is_tentative: is_repairable, ..problem }).with_advice(advice))
 }
 
 /// Warns if the reflogs of an imported or watched repository make Git reject a push. Blocking.

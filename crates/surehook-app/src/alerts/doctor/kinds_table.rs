@@ -95,6 +95,7 @@ impl Waits {
             Kind::CaptureSuspended => (REPOSITORY, scan + alert, "the last crash"),
             Kind::RepositoryUnfinished => (REPOSITORY, 10 * MINUTE_S + health, "the operation starts"),
             Kind::WatchSkipped => (REPOSITORY, WATCH_TEST_EVERY_S + health, ""),
+            Kind::UpdatesUnrecorded => (REPOSITORY, scan + health, ""),
             Kind::PushesFailing => (REPOSITORY, health, "the push"),
             Kind::CaptureFailing => (REPOSITORY, scan + CAPTURE_EXAMINED_S + capture_stall + health, ""),
             Kind::RefLocked => (REPOSITORY, locks::AGE.as_secs() + health, "the lock is taken"),

@@ -60,7 +60,10 @@ async fn check_storage(
             "Check that its volume is mounted. Until then, its repositories are not served and send no webhooks. \
              If it is lost for good: surehook storage forget {id}"
         );
-        return Ok(vec![Finding::fail("storage", found, advice), Finding::unchecked(&[Kind::RefLocked])]);
+        return Ok(vec![
+            Finding::fail("storage", found, advice),
+            Finding::unchecked(&[Kind::RefLocked, Kind::UpdatesUnrecorded]),
+        ]);
     }
     let mut findings = vec![Finding::ok("storage", found)];
     let mut watched = HashSet::new();
@@ -74,7 +77,8 @@ async fn check_storage(
     for repository in repositories::list_of_storage(database, storage.storage_id).await? {
         let git_dir = repository.git_dir(root);
         let is_external = repository.origin == Origin::Imported && repository.state.is_followed();
-        if is_external && !watched.contains(&repository.repository_id) {
+        let is_watched = watched.contains(&repository.repository_id);
+        if is_external && !is_watched {
             findings.extend(imported::check(&repository, &git_dir).await?);
         }
         if is_external && purpose == Purpose::Report {
@@ -84,7 +88,14 @@ async fn check_storage(
         }
 
         let path = git_dir.clone();
-        findings.extend(on_disk(&path, move || locks::check(&repository, &git_dir)).await?);
+        let check = move || {
+            let mut found = Vec::from_iter(locks::check(&repository, &git_dir));
+            if is_external {
+                found.extend(imported::unrecorded_updates(&repository, &git_dir, is_watched));
+            }
+            found
+        };
+        findings.extend(on_disk(&path, check).await?);
     }
     Ok(findings)
 }

@@ -1,6 +1,7 @@
 //! Neither watching a repository nor following surehook's advice changes who can push. Needs root.
 
 mod site;
+mod without_hooks;
 
 use std::process::Command;
 
@@ -14,7 +15,7 @@ use self::site::{BY_GROUP, BY_GUEST_ACL, COMMANDS, MEMBER, OBSOLETE_ACL, OUTSIDE
 const IS_WITHDRAWN: &str = "! grep -qi addedLog config && ! grep -qi addedBranch config";
 
 #[tokio::test]
-async fn every_pusher_keeps_access_and_gets_events_and_nothing_stays_behind() {
+async fn every_pusher_keeps_access_and_gets_events_and_only_reflogs_stay_behind() {
     let shared = "chmod -R g+w .; set_key core.sharedRepository";
     let setgid = "find . -type d -exec chmod g+s {} +";
     for (command, sharing, other, has_reflogs) in [
@@ -42,6 +43,7 @@ async fn every_pusher_keeps_access_and_gets_events_and_nothing_stays_behind() {
         site.remove(command);
         site.assert_events(4).await;
         assert_eq!(site.state(), before, "{command} after {sharing}");
+        assert_eq!(site.has("logs/refs/heads/main"), has_reflogs, "{command} after {sharing}");
     }
 }
 
@@ -136,6 +138,7 @@ async fn hooks_replace_the_reflogs_of_a_repository_that_becomes_shared() {
 
         site.remove(command);
         site.assert_events(10).await;
+        assert_eq!(site.in_repository("cat surehook-reflogs-*/refs/heads/main | wc -l"), "2\n");
     }
 }
 
@@ -159,7 +162,21 @@ async fn the_server_and_a_detach_remove_the_acl_of_0_9_0() {
         site.remove(command);
         site.assert_events(8).await;
         assert_eq!(site.state(), before);
+        assert_eq!((site.has("logs"), site.named_in_acls().as_str()), (false, ""));
+        let lines = site.in_repository("cat surehook-reflogs-*/refs/heads/main | wc -l");
+        assert_eq!(lines, if is_served { "2\n" } else { "4\n" });
     }
+}
+
+#[tokio::test]
+async fn the_reflogs_of_a_group_writable_gitea_stay_in_place() {
+    let gitea = "install -d -o $OWNER hooks/post-receive.d; install -o $OWNER /bin/true hooks/post-receive.d/gitea";
+    let Some(site) = Site::new(&format!("{BY_GROUP}; {gitea}")).await else { return };
+    site.add_like_0_9_0("watch", "true");
+    site.push(OWNER, "main").unwrap();
+
+    site.remove("watch");
+    assert!(site.has("logs/refs/heads/main"));
 }
 
 #[tokio::test]

@@ -88,7 +88,8 @@ impl Site {
     pub(super) fn state(&self) -> String {
         self.in_repository(
             "cat config
-             find . ! -path './objects/*' ! -path './refs/heads/*' ! -path './info/refs*' | sort | xargs getfacl -n",
+             find . ! -path './objects/*' ! -path './refs/heads/*' ! -path './info/refs*' \\
+                 ! -path './logs*' ! -path './surehook-reflogs-*' | sort | xargs getfacl -n",
         )
     }
 
@@ -163,12 +164,18 @@ impl Site {
         }
     }
 
-    /// The command with which `doctor` advises to repair the repository.
-    pub(super) fn advised_command(&self) -> Option<String> {
+    /// The findings of `doctor`.
+    pub(super) fn findings(&self) -> Vec<Value> {
         let world = &self.fixture.world;
         let output = world.command(&world.database_url, &["doctor", "--json"]).output().unwrap();
         let report: Value = serde_json::from_slice(&output.stdout).unwrap();
-        let mut advice = report["findings"].as_array().unwrap().iter().filter_map(|finding| finding["advice"].as_str());
+        report["findings"].as_array().unwrap().clone()
+    }
+
+    /// The command with which `doctor` advises to repair the repository.
+    pub(super) fn advised_command(&self) -> Option<String> {
+        let findings = self.findings();
+        let mut advice = findings.iter().filter_map(|finding| finding["advice"].as_str());
         advice.find(|text| text.contains("setpriv")).map(|text| text.split_once(": ").unwrap().1.to_owned())
     }
 }

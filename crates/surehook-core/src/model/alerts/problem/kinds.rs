@@ -310,6 +310,12 @@ kinds! {
         "Delete the lock file if no git process is using the repository.",
         "A running server does so in hosted repositories, but never in watched ones.",
     ];
+    /// Neither reflogs nor hooks record the updates of an imported or watched repository, so pushes between two captures become one event.
+    UpdatesUnrecorded = "updates_unrecorded", "Pushes can go without their own webhook",
+    Some(Warning), explained_by: [], remedy: [
+        "Turn on reflogs for every pusher, with the command that this prints: surehook doctor",
+        "Or let Git run surehook's hooks/reference-transaction for every pusher.",
+    ];
     /// Refs of a hosted repository changed outside surehook.
     Drift = "drift", "Refs were changed outside surehook",
     Some(Warning), explained_by: [], remedy: [

@@ -63,6 +63,7 @@ impl Kind {
             | Self::RefsSetAside
             | Self::RefsHeld
             | Self::RefLocked
+            | Self::UpdatesUnrecorded
             | Self::Drift
             | Self::RemoteUnreachable
             | Self::RemoteRejected

@@ -44,7 +44,7 @@ pub enum RepoCommand {
         surehook repo import /srv/git/app.git\n  \
         surehook repo import /srv/git/team/app.git --name team/app\n\n\
         Run it as the owner of the repository or as root, with the same --data as `surehook serve`. The import \
-        enables reflogs, adds an id to the config, and installs a post-receive hook. `repo detach` undoes all three.\n\
+        enables reflogs, adds an id to the config, and installs a post-receive hook. `repo detach` undoes that, but deletes no reflog.\n\
         After moving a repository, import its new path: it keeps its id and endpoints.")]
     Import(ImportArgs),
     /// Stop watching one repository, and undo the changes of `repo import`

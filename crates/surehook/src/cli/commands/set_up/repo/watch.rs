@@ -43,7 +43,7 @@ pub struct WatchArgs {
 /// Options of `repo unwatch`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Example:\n  surehook repo unwatch /srv/git\n\n\
-    Removes surehook's hooks, settings and reflogs from every repository. Recorded events are kept and still delivered.")]
+    Removes surehook's hooks and settings from every repository, but no reflog. Recorded events are kept and still delivered.")]
 #[non_exhaustive]
 pub struct UnwatchArgs {
     /// The watched directory
