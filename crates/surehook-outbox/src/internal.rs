@@ -168,13 +168,18 @@ pub mod bodies {
     pub use crate::store::operate::dead_letters::find_dead_letter;
     pub use crate::store::operate::events::{EventKey, find_built_in, find_by_key, find_event};
     pub use crate::store::operate::lists::list_subscribed_keys;
+
+    /// The event that a dead letter or pending delivery carries.
+    pub fn event_of(delivery: &crate::store::endpoints::undelivered::Undelivered) -> EventKey {
+        EventKey { event_id: delivery.event_id, created_at: delivery.event_created_at }
+    }
 }
 
 /// Keeps the paths that templates have rendered consistent with the URLs of their endpoints.
 pub mod paths {
     use crate::WorkerSettings;
     use crate::model::routing::{Subscription, Webhook};
-    pub use crate::store::lanes::new_paths::{PathRenderer, PathRendering, PathUpdate, RenderedPath, update_path};
+    pub use crate::store::operate::new_paths::{PathRenderer, PathRendering, PathUpdate, RenderedPath, update_path};
 
     /// Records that `webhook` was rendered for the URL of `subscription`, so that it is never sent to another.
     pub fn bind_to_url(subscription: &Subscription, webhook: Webhook) -> Webhook {

@@ -19,7 +19,7 @@ use crate::http::Sent;
 use crate::model::delivery::Delivery;
 use crate::model::endpoint::subscriber_name;
 use crate::model::retry::{AttemptResponse, Head};
-use crate::store::lanes::new_paths::PathRenderer;
+use crate::store::operate::new_paths::PathRenderer;
 
 /// A handler's failure counts as a rejection, not as an outage.
 const FAILED: AttemptResponse = AttemptResponse::Status(500, None);

@@ -14,8 +14,7 @@ pub struct Undelivered {
     delivery_id: Uuid,
     /// The event that it carries.
     pub event_id: Uuid,
-    /// When that event was created. Only its id and this time together identify it.
-    pub event_created_at: Timestamp,
+    pub(crate) event_created_at: Timestamp,
     /// Whether it is a dead letter.
     pub is_dead: bool,
 }

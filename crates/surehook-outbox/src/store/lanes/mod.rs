@@ -1,7 +1,7 @@
 //! Lanes: the ordered queues of deliveries, one for each endpoint and ordering key.
 //!
 //! 1. `claim` leases due lanes to one worker each, and reads their deliveries. `claim_statements` assembles its SQL, and
-//!    `body_keys` finds a body that did not come with the claim. `new_paths` serves a delivery whose URL has changed.
+//!    `body_keys` finds a body that did not come with the claim.
 //! 2. The worker sends the deliveries, and holds no lock meanwhile.
 //! 3. `record` stores the attempts and advances each lane, if the worker still owns it.
 //!
@@ -17,7 +17,6 @@ pub(super) mod claim_statements;
 pub mod concurrency;
 pub(crate) mod contention;
 pub(crate) mod failing_lanes;
-pub(crate) mod new_paths;
 pub mod record;
 pub mod repeats;
 pub(crate) mod shared_lanes;

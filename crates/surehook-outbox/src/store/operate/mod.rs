@@ -5,6 +5,7 @@
 //! - `explain`, `blocker`, `causes` and `audience` say why something has not arrived.
 //! - `head` retries or skips the first delivery of a lane. `replay` queues a dead letter again, and `redeliver` any
 //!   finished delivery, unless it is `outdated`. `preview` predicts that, and `dismiss` abandons a dead letter.
+//! - `new_paths` renders a delivery's path again after its URL has changed.
 //!
 //! Every list has a limit and a stable order. Locks are brief and lanes are locked one at a time or with `SKIP LOCKED`,
 //! so these functions cannot deadlock with workers or producers.
@@ -23,6 +24,7 @@ pub(crate) mod head;
 pub mod history;
 mod ids;
 pub(crate) mod lists;
+pub(crate) mod new_paths;
 pub(crate) mod outdated;
 mod preview;
 pub(crate) mod redeliver;

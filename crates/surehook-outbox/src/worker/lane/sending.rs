@@ -23,8 +23,8 @@ use crate::model::delivery::Delivery;
 use crate::model::endpoint::subscriber_name;
 use crate::model::retry::{AttemptResponse, DeathReason, Head};
 use crate::model::target::request::{CheckedRequest, Obstacle, PathState};
-use crate::store::lanes::new_paths::{PathUpdate, update_path};
 use crate::store::lanes::record::Release;
+use crate::store::operate::new_paths::{PathUpdate, update_path};
 use crate::worker::Shared;
 use crate::worker::settings_checks::SettingsState;
 

@@ -93,7 +93,7 @@ pub(super) async fn review_kept(
 
 /// Deletes a page of the summaries that no listed event needs.
 pub(crate) async fn forget_subjects(client: &impl Sql) -> Result<Page, DatabaseError> {
-    // The previous release has also stored summaries for events that have not been read, and so are not listed.
+    // Release 0.9.0 has also stored summaries for events that have not been read, and so are not listed.
     statement!(
         FORGET_SUBJECTS = "
         DELETE FROM outbox_expired_subjects WHERE ctid = ANY (ARRAY(

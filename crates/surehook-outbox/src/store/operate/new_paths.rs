@@ -5,11 +5,11 @@
 
 use std::pin::Pin;
 
+use super::events::EventKey;
 use crate::model::delivery::Delivery;
 use crate::model::routing::Subscription;
 use crate::model::target::Target;
 use crate::model::target::request::PathState;
-use crate::store::operate::events::EventKey;
 use crate::store::publishing::routing::subscription;
 use crate::store::{Database, DatabaseError};
 
