@@ -92,7 +92,7 @@ fn examine_request(record: &Record, history: &History<'_>, arrival: &Arrival) ->
     match versions.into_iter().map(|version| timeline::judge(&commands, version, pauses, window)).min().unwrap() {
         Timing::InForce => {}
         Timing::Paused(since) => {
-            faults.push((Fault::SentWhilePaused, format!("it started {since:.1?} after the pause")))
+            faults.push((Fault::SentWhilePaused, format!("it started {since:.1?} after the pause")));
         }
         Timing::Replaced(since) => {
             faults.push((Fault::OutdatedSettings, format!("it started {since:.1?} after the change")));
