@@ -2,8 +2,8 @@
 
 use jiff::Timestamp;
 use serde_json::Value;
+use surehook_core::model::builds::demand::PullRequestFacts;
 use surehook_core::model::builds::sample::title_of;
-use surehook_core::model::endpoints::filter::PullRequestFacts;
 use surehook_core::model::forges::ForgeError;
 use surehook_core::model::forges::comparison::{PullAction, PullState};
 

@@ -1,11 +1,12 @@
 //! The advice for a missing build whose commit was built for another ref, as by GitHub's merge queue.
 
+use surehook_core::model::builds::Policy;
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::expected::ExpectedBuild;
 use surehook_store::builds::facts;
 
-use super::seen_by;
+use super::label;
 
 /// A sentence without a final period, with the command that makes the other build count.
 /// `None` if the build would still be missing after that command.
@@ -18,10 +19,9 @@ pub(super) async fn advice(
         return Ok(None);
     }
 
-    let per_commit = BuildDeadline { shares_builds: true, ..deadline.clone() };
-    let reports = facts::own_reports(database, &[&build.push]).await?;
-    let reports = seen_by(database, reports, &per_commit).await?;
-    if reports.coverage(&build.push).status.is_none() {
+    let per_commit = Policy { shares_builds: true, ..Policy::of(deadline) };
+    let labeled = label(database, facts::read_own(database, &[&build.push]).await?, per_commit).await?;
+    if labeled.coverage(&build.push).status.is_none() {
         return Ok(None);
     }
 

@@ -6,22 +6,22 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::builds::{BuildTarget, Ending, QueueEntry};
+use surehook_core::model::builds::{BuildTarget, Policy, QueueEntry};
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::internal::feed_cursor_at;
 use surehook_outbox::store::operate::history::{self, FeedPage, RecordedAttempt};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::deadline_checks::{self, BuildCheck};
 use surehook_store::builds::expected::{self, Delivered, ExpectedBuild};
-use surehook_store::builds::{excuses, facts, queues, records, rescues, status_reads};
+use surehook_store::builds::{excuses, facts, records, rescues, status_reads};
 use uuid::Uuid;
 
 use super::declines::is_declined;
+use super::examination::{Examination, Examined};
 use super::heads::read_heads;
-use super::overdue::Overdue;
 use super::queues::Queues;
+use super::read_labeled;
 use super::rescue::Rescues;
-use super::{expected_pull_requests, learning, read_reports};
 use crate::diagnosis::attempts::{has_delivered, has_withheld};
 
 /// A row can commit this long after its timestamp and still be noticed before the deadline.
@@ -169,7 +169,7 @@ impl Checker {
                 continue;
             };
             let deadline = deadlines.iter().find(|deadline| deadline.endpoint_id == attempt.endpoint_id);
-            if !deadline.is_some_and(|deadline| expected_pull_requests(deadline).includes(update)) {
+            if !deadline.is_some_and(|deadline| Policy::of(deadline).pull_requests.includes(update)) {
                 continue;
             }
 
@@ -232,41 +232,16 @@ impl Checker {
     ) -> Result<Vec<ExpectedBuild>, DatabaseError> {
         read_heads(&self.database, deadline, builds).await?;
         let pushes = Vec::from_iter(builds.iter().map(|build| &build.push));
-        let reports = read_reports(&self.database, &pushes, deadline).await?;
+        let labeled = read_labeled(&self.database, &pushes, deadline).await?;
+        let queue = queues.and_then(|queues| queues.of(deadline));
 
+        let database = self.database.clone();
         let mut overdue = Vec::new();
         for build in builds {
-            let coverage = reports.coverage(&build.push);
-            if let Some(progressed_at) = coverage.progressed_at {
-                queues::record_progress(&self.database, build, progressed_at).await?;
-            }
-
-            let limits = (deadline.within_s, deadline.result_within_s);
-            let known_until = build.known_until(check.alive_at);
-            let mut next = build.expectation.advance(coverage, limits, known_until);
-            if let Some((queue, awaited)) = queues.and_then(|queues| queues.of(build)) {
-                let decision = queue.decide(awaited, coverage, known_until);
-                self.request_reads(&decision.unread).await?;
-                next = decision.next;
-            }
-
-            if deadline.expects_only_usual && coverage.own.is_some() && next != build.expectation {
-                Box::pin(learning::record_build(&self.database, build, &reports.update(&build.push))).await?;
-            }
-
-            let as_overdue = || {
-                let update = reports.update(&build.push);
-                Overdue { build, update, deadline, reports: &reports, coverage, missing: next }
-            };
-            if build.expectation.becomes_missing(next) && queues.is_none() {
-                overdue.push(build.clone());
-            } else if build.expectation.becomes_missing(next) {
-                Box::pin(as_overdue().settle(&self.database, check)).await?;
-            } else if build.is_spared_by_fork(next) {
-                // It is missing already, and the fork's pipeline has come late.
-                Box::pin(as_overdue().dismiss(&self.database, Ending::BuiltInFork)).await?;
-            } else if next != build.expectation {
-                expected::save(&self.database, build, next, coverage, None).await?;
+            let examination = Examination { database: &database, check, deadline, labeled: &labeled, build };
+            match examination.run(queue).await? {
+                Examined::NeedsQueue => overdue.push(build.clone()),
+                Examined::Decided { unread } => self.request_reads(&unread).await?,
             }
             self.keep_alive(check).await?;
         }

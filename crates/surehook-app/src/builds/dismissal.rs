@@ -13,7 +13,7 @@ use surehook_store::builds::{excuses, keys, missing, records};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::read_reports;
+use super::read_labeled;
 use super::recording::reconsider;
 use crate::lookup::filters;
 use crate::wording::count;
@@ -244,8 +244,8 @@ async fn accept_contexts(app: &App, build: &ExpectedBuild, contexts: &[String]) 
     let now = time::now(app).await?;
     for other in expected::missing_in(database, build.endpoint_id, build.push.repository_id).await? {
         if other.push.event_id != build.push.event_id {
-            let reports = read_reports(database, &[&other.push], &deadline).await?;
-            reconsider(database, &other, &deadline, &reports, now).await?;
+            let labeled = read_labeled(database, &[&other.push], &deadline).await?;
+            reconsider(database, &other, &labeled, now).await?;
         }
     }
     Ok(())

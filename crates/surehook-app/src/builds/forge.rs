@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join_all, join3};
-use surehook_core::model::builds::{ContextGlob, ExpectationState, Reports};
+use surehook_core::model::builds::{self, ExpectationState, LabeledFacts, Policy, StoredBuild};
 use surehook_forge::{Client, ForkBuild};
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::{Database, DatabaseError};
@@ -22,7 +22,7 @@ use super::reader::{
     read_head_now, read_now,
 };
 use super::rescue::may_be_rescued;
-use super::{evidence, read_reports, survey};
+use super::{evidence, read_labeled, survey};
 
 /// One failure may concern one repository. After this many repositories in a row, the remaining reads fail without a request.
 const FAILURES_MAX: usize = 2;
@@ -165,26 +165,25 @@ async fn read_build(
     deadline: &BuildDeadline,
 ) -> Result<(), ReadError> {
     let push = &read.build.push;
-    let is_missing = |reports: &Reports| {
-        let limits = (deadline.within_s, deadline.result_within_s);
-        read.build.expectation.advance(reports.coverage(push), limits, read.as_of).state == ExpectationState::Missing
-    };
+    // This read makes its statuses known up to now.
+    let stored = StoredBuild { known_until: read.as_of, ..read.build.stored(read.as_of) };
+    let is_missing = |labeled: &LabeledFacts| builds::is_overdue(labeled, stored);
 
-    let mut reports = Box::pin(read_own_commits(database, reader, read, deadline)).await?;
-    let is_verdict_near = (read.is_deciding || read.is_evidence_requested) && is_missing(&reports);
+    let mut labeled = Box::pin(read_own_commits(database, reader, read, deadline)).await?;
+    let is_verdict_near = (read.is_deciding || read.is_evidence_requested) && is_missing(&labeled);
     if is_verdict_near && reader.read_latest_runs(&read.source).await? {
-        reports = Box::pin(read_own_commits(database, reader, read, deadline)).await?;
+        labeled = Box::pin(read_own_commits(database, reader, read, deadline)).await?;
     }
 
-    let is_running = reports.coverage(push).own.is_some_and(|own| !own.has_result());
-    let is_overdue = is_missing(&reports) && !reader.end_pull_request(&read.source, push).await?;
+    let is_running = labeled.coverage(push).own.is_some_and(|own| !own.has_result());
+    let is_overdue = is_missing(&labeled) && !reader.end_pull_request(&read.source, push).await?;
     if read.is_deciding && is_overdue {
-        for sha in reports.inner_heads_to_read(push) {
+        for sha in labeled.inner_heads_to_read(push) {
             reader.read_commit(&read.source, sha).await?;
         }
         for sha in forge_statuses::later_commits(database, push).await? {
             reader.read_commit(&read.source, &sha).await?;
-            if !is_missing(&read_reports(database, &[push], deadline).await?) {
+            if !is_missing(&read_labeled(database, &[push], deadline).await?) {
                 break;
             }
         }
@@ -222,7 +221,7 @@ async fn read_own_commits(
     reader: &mut Reader<'_>,
     read: &DueRead,
     deadline: &BuildDeadline,
-) -> Result<Reports, ReadError> {
+) -> Result<LabeledFacts, ReadError> {
     let push = &read.build.push;
     let updates = if push.is_pull_request() { facts::updates(database, &[push.event_id]).await? } else { Vec::new() };
     let number = updates.first().and_then(fork_number);
@@ -230,16 +229,16 @@ async fn read_own_commits(
         record_fork_build(database, read, deadline, &in_fork).await?;
     }
 
-    let mut reports = read_reports(database, &[push], deadline).await?;
-    if let Some(earlier) = reports.earlier_commit(push) {
+    let mut labeled = read_labeled(database, &[push], deadline).await?;
+    if let Some(earlier) = labeled.earlier_commit(push) {
         reader.read_commit(&read.source, earlier).await?;
-        reports = read_reports(database, &[push], deadline).await?;
+        labeled = read_labeled(database, &[push], deadline).await?;
     }
-    if let Some(previous) = reports.head_to_compare(push) {
+    if let Some(previous) = labeled.head_to_compare(push) {
         reader.read_commit(&read.source, previous).await?;
-        reports = read_reports(database, &[push], deadline).await?;
+        labeled = read_labeled(database, &[push], deadline).await?;
     }
-    Ok(reports)
+    Ok(labeled)
 }
 
 /// Records a matching pipeline of the build's head, or of a later head of its pull request. The forge names only the newest.
@@ -249,7 +248,7 @@ async fn record_fork_build(
     deadline: &BuildDeadline,
     in_fork: &ForkBuild,
 ) -> Result<(), DatabaseError> {
-    let is_matching = ContextGlob::parse(&deadline.context).is_ok_and(|glob| has_matching_run(in_fork, &glob));
+    let is_matching = has_matching_run(in_fork, &Policy::of(deadline).glob());
     if read.build.is_built_in_fork || !is_matching {
         return Ok(());
     }

@@ -4,8 +4,9 @@ use std::path::Path;
 
 use surehook_capture::repository::pull_request;
 use surehook_core::blocking;
+use surehook_core::model::builds::Policy;
 use surehook_core::model::endpoints::filter::has_skip_marker;
-use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode, with_filters};
+use surehook_outbox::internal::endpoints::{BuildDeadline, with_filters};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::expected::ExpectedBuild;
 use surehook_store::builds::pull_request_changes;
@@ -30,7 +31,7 @@ pub(super) async fn read_heads(
     builds: &[ExpectedBuild],
 ) -> Result<(), DatabaseError> {
     let Some(first) = builds.first().filter(|build| build.push.is_pull_request()) else { return Ok(()) };
-    let honors_markers = deadline.expects_only_usual || deadline.send == SendMode::IfMissing;
+    let honors_markers = Policy::of(deadline).honors_skip_markers();
     if !honors_markers && with_filters(&database.session().await?, &[first.endpoint_id]).await?.is_empty() {
         return Ok(());
     }

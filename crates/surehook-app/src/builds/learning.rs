@@ -1,61 +1,44 @@
-//! Records what each build or miss teaches about the updates that a CI server does not build.
-//!
-//! Call these before the build's new state is stored. A crash then repeats them, which changes nothing.
+//! Stores what each build or miss teaches about the updates that a CI server does not build.
 
 use surehook_core::model::builds::excuses::Excuses;
-use surehook_core::model::builds::keys::{EventKeys, MissedUpdate};
-use surehook_core::model::builds::{ExpectationState, Update};
+use surehook_core::model::builds::keys::UpdateKeys;
+use surehook_core::model::builds::{Lesson, Update};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::expected::ExpectedBuild;
 use surehook_store::builds::{excuses, keys};
 
-/// The update has a status of its own.
-pub(super) async fn record_build(
+/// Idempotent.
+pub(super) async fn learn(
     database: &Database,
     build: &ExpectedBuild,
     update: &Update,
+    lesson: &Lesson,
 ) -> Result<(), DatabaseError> {
-    // A rescue or a person can start a build in the middle of an outage.
-    let is_unaided = build.expectation.state == ExpectationState::Expected && build.rescued_at.is_none();
+    if let Lesson::Missed(missed) = lesson {
+        keys::save_missed(database, build, missed).await?;
+    }
+
     let known = excuses::of_repository(&database.session().await?, build.endpoint_id, build.push.repository_id).await?;
-    if known.0.is_empty() && !is_unaided {
+    if known.0.is_empty() && matches!(lesson, Lesson::BuiltLate) {
         return Ok(());
     }
 
-    let keys = match keys::find_missed(database, build).await? {
-        Some(missed) => missed.keys,
-        None => keys::of_update(database, update, None).await?.head,
+    let keys = match lesson.keys() {
+        Some(keys) => keys.clone(),
+        None => keys_of(database, build, update).await?,
     };
-    let learn = |excuses: &mut Excuses| {
-        if is_unaided {
-            excuses.record_build(&keys, build.push.pushed_at);
-        } else {
-            excuses.clear(&keys);
-        }
-    };
+    let teach = |excuses: &mut Excuses| lesson.teach(excuses, &keys, build.push.pushed_at);
 
     // Most builds teach nothing, and then need no transaction.
     let mut learned = known.clone();
-    learn(&mut learned);
-    if learned == known { Ok(()) } else { excuses::change(database, build, learn).await }
+    teach(&mut learned);
+    if learned == known { Ok(()) } else { excuses::change(database, build, teach).await }
 }
 
-/// The build is overdue, but a poll may have combined its push with one that was built.
-pub(super) async fn record_earlier_build(
-    database: &Database,
-    build: &ExpectedBuild,
-    keys: &EventKeys,
-) -> Result<(), DatabaseError> {
-    let Some(built) = &keys.built_earlier else { return Ok(()) };
-    excuses::change(database, build, |excuses| excuses.record_build(built, build.push.pushed_at)).await
-}
-
-/// The build becomes missing without having started.
-pub(super) async fn record_miss(
-    database: &Database,
-    build: &ExpectedBuild,
-    missed: &MissedUpdate,
-) -> Result<(), DatabaseError> {
-    keys::save_missed(database, build, missed).await?;
-    excuses::change(database, build, |excuses| excuses.record_miss(&missed.keys, build.push.pushed_at)).await
+/// Those of a missed build outlast its event.
+async fn keys_of(database: &Database, build: &ExpectedBuild, update: &Update) -> Result<UpdateKeys, DatabaseError> {
+    match keys::find_missed(database, build).await? {
+        Some(missed) => Ok(missed.keys),
+        None => Ok(keys::of_update(database, update, None).await?.head),
+    }
 }

@@ -2,9 +2,9 @@
 //! words for them.
 
 use surehook_core::model::alerts::builds::{
-    AlertedBuild, BuildLinks, BuildResult, CiKind, CiResponse, EarlierBuild, MissCause, MissDiagnosis, WebhookOutcome,
+    AlertedBuild, BuildLinks, BuildResult, CiResponse, EarlierBuild, MissCause, MissDiagnosis, WebhookOutcome,
 };
-use surehook_core::model::builds::{ContextGlob, Report, Reports, UpdateClass};
+use surehook_core::model::builds::{CiKind, ContextGlob, LabeledFacts, Policy, Report, UpdateClass};
 use surehook_core::model::pushes::payload::PushEvent;
 use surehook_core::model::wording::truncate;
 use surehook_forge::hooks::PullRequestHeading;
@@ -18,7 +18,7 @@ use surehook_store::builds::{facts, forge_statuses, missing};
 use url::Url;
 
 use super::statuses::plain;
-use super::{built_elsewhere, former_name, offers_remembering, read_reports, without_ci};
+use super::{built_elsewhere, former_name, offers_remembering, read_labeled, without_ci};
 use crate::AppError;
 use crate::diagnosis::attempts::has_delivered;
 use crate::lookup::links;
@@ -79,8 +79,8 @@ impl<'a> MissingBuild<'a> {
         is_for_admin: bool,
     ) -> Result<MissDiagnosis, AppError> {
         let Self { build, deadline, .. } = *self;
-        let reports = read_reports(database, &[&build.push], deadline).await?;
-        let mut precedent = self.precedent(database, &reports).await?;
+        let labeled = read_labeled(database, &[&build.push], deadline).await?;
+        let mut precedent = self.precedent(database, &labeled).await?;
 
         let usual_context = precedent.as_mut().and_then(|earlier| earlier.context.as_mut());
         let report = self.ci_report(database, usual_context.as_deref().map(String::as_str)).await?;
@@ -92,12 +92,12 @@ impl<'a> MissingBuild<'a> {
         }
 
         let mut notes = Box::pin(self.notes(database, precedent.is_some(), is_for_admin)).await?;
-        if let Some(other) = reports.coverage(&build.push).assumed_for {
+        if let Some(other) = labeled.coverage(&build.push).assumed_for {
             notes.push(format!("The commit's build names no ref, so it is assumed to be that of {other}"));
         }
 
         Ok(MissDiagnosis {
-            cause: self.cause(database, &reports, ci).await?,
+            cause: self.cause(database, &labeled, ci).await?,
             webhook: self.webhook_outcome(database, is_for_admin).await?,
             ci: ci.unwrap_or(CiKind::External),
             notes,
@@ -135,19 +135,19 @@ impl<'a> MissingBuild<'a> {
     async fn cause(
         &mut self,
         database: &Database,
-        reports: &Reports,
+        labeled: &LabeledFacts,
         ci: Option<CiKind>,
     ) -> Result<MissCause, AppError> {
         let Self { build, deadline, .. } = *self;
         let push = &build.push;
         if build.expectation.started_at.is_some() {
-            if let Some(status) = reports.coverage(push).status {
+            if let Some(status) = labeled.coverage(push).status {
                 self.alerted.set_status(status, status.link_from(self.home_page.as_ref()));
             }
             return Ok(MissCause::Stuck);
         }
 
-        let bystanders = reports.bystanders(push);
+        let bystanders = labeled.bystanders(push);
         let failed = bystanders.iter().rev().find_map(|report| Some((&report.status, report.origin.start_failure?)));
         if let Some((status, failure)) = failed {
             self.alerted.set_status(status, status.link_from(self.home_page.as_ref()));
@@ -162,7 +162,7 @@ impl<'a> MissingBuild<'a> {
             return Ok(MissCause::WorkflowToken(account.to_owned()));
         }
 
-        let unrecognized = reports.unrecognized_contexts(push);
+        let unrecognized = labeled.unrecognized_contexts(push);
         if !unrecognized.is_empty() {
             return Ok(MissCause::UnrecognizedContexts(unrecognized));
         }
@@ -173,10 +173,10 @@ impl<'a> MissingBuild<'a> {
     }
 
     /// With `usual`, a build is missing only if it has a precedent, although its builds may have expired.
-    async fn precedent(&self, database: &Database, reports: &Reports) -> Result<Option<EarlierBuild>, AppError> {
+    async fn precedent(&self, database: &Database, labeled: &LabeledFacts) -> Result<Option<EarlierBuild>, AppError> {
         let mut earlier = missing::earlier_build(database, self.build).await?;
-        if let Some(precedents) = &reports.precedents {
-            let class = reports.update(&self.build.push).class;
+        if let Some(precedents) = &labeled.precedents {
+            let class = labeled.facts.update(&self.build.push).class;
             let is_of_same_ref = matches!(class, UpdateClass::DefaultBranch(_));
             let known = earlier.get_or_insert(EarlierBuild { context: None, is_of_same_ref });
             known.context = known.context.take().or_else(|| precedents.context_for(&class).map(String::from));
@@ -186,9 +186,9 @@ impl<'a> MissingBuild<'a> {
 
     /// A recent status of the CI server that has built the precedent, or else of any CI server.
     async fn ci_report(&self, database: &Database, usual_context: Option<&str>) -> Result<Option<Report>, AppError> {
-        let glob = ContextGlob::parse(&self.deadline.context).ok();
+        let glob = Policy::of(self.deadline).glob();
         let mut latest = facts::latest_statuses(database, self.build.push.repository_id).await?;
-        latest.retain(|report| glob.as_ref().is_some_and(|glob| glob.matches(&report.status.context)));
+        latest.retain(|report| glob.matches(&report.status.context));
 
         let is_usual = |report: &&Report| usual_context.is_some_and(|usual| has_context(report, usual));
         Ok(latest.iter().find(is_usual).or_else(|| latest.iter().find(|report| report.is_recognized())).cloned())

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use jiff::Timestamp;
-use surehook_core::model::builds::{AwaitedBuild, ExpectationState, Queue, QueuePlace};
+use surehook_core::model::builds::{ExpectationState, Policy, Queue, QueuePlace};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::store::operate::database_time;
 use surehook_outbox::{Database, DatabaseError};
@@ -13,7 +13,6 @@ use uuid::Uuid;
 
 /// One queue for each host.
 pub(super) struct Queues<'a> {
-    deadlines: &'a [BuildDeadline],
     by_host: HashMap<&'a str, Queue>,
 }
 
@@ -40,20 +39,12 @@ impl<'a> Queues<'a> {
             let endpoint_ids = Vec::from_iter(on_host.map(|deadline| deadline.endpoint_id));
             by_host.insert(host, queues::read(database, &endpoint_ids, period, as_of).await?);
         }
-        Ok(Self { deadlines, by_host })
+        Ok(Self { by_host })
     }
 
-    /// The queue of one of the builds that were read.
-    pub(super) fn of<'b>(&self, build: &'b ExpectedBuild) -> Option<(&Queue, AwaitedBuild<'b>)> {
-        let deadline = deadline_of(self.deadlines, build)?;
-        let awaited = AwaitedBuild {
-            endpoint_id: build.endpoint_id,
-            push: &build.push,
-            delivered_at: build.delivered_at,
-            expectation: build.expectation,
-            limits: (deadline.within_s, deadline.result_within_s),
-        };
-        Some((self.by_host.get(deadline.host.as_str())?, awaited))
+    /// The queue of an endpoint that expects one of the builds that were read.
+    pub(super) fn of(&self, deadline: &BuildDeadline) -> Option<&Queue> {
+        self.by_host.get(deadline.host.as_str())
     }
 }
 
@@ -72,7 +63,10 @@ pub(crate) async fn places(
 
     let queues = Queues::read(database, deadlines, &open, database_time(database).await?).await?;
     for build in open {
-        if let Some((queue, awaited)) = queues.of(build) {
+        if let Some(deadline) = deadline_of(deadlines, build)
+            && let Some(queue) = queues.of(deadline)
+        {
+            let awaited = build.stored(queue.as_of).awaited(&Policy::of(deadline));
             places.insert((build.push.event_id, build.endpoint_id), queue.place(awaited));
         }
     }

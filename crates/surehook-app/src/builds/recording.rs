@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_capture::repository::heads;
-use surehook_core::model::builds::record::{BuildRecord, RecordedUpdate};
-use surehook_core::model::builds::{ExpectationState, Reports, Update};
+use surehook_core::model::builds::record::BuildRecord;
+use surehook_core::model::builds::{
+    ExpectationState, LabeledFacts, RecordedUpdate, RequestedFacts, StoredBuild, Update, step,
+};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::expected::{self, ExpectedBuild};
@@ -15,7 +17,7 @@ use surehook_store::builds::{facts, keys, records, status_reads};
 use uuid::Uuid;
 
 use super::heads::read_repository;
-use super::read_reports;
+use super::read_labeled;
 use super::reader::{ExtraRead, ReadError, client_of, read_now};
 
 /// The record of one survey's repository and endpoint.
@@ -65,16 +67,16 @@ impl<'a> Recorder<'a> {
     /// Returns false if a workflow that the build lacks may still report.
     async fn record_build(&mut self, build: &ExpectedBuild, update: &Update) -> Result<bool, ReadError> {
         let keys = keys::of_update(self.database, update, None).await?.head;
-        let reports = read_reports(self.database, &[&build.push], self.deadline).await?;
+        let labeled = read_labeled(self.database, &[&build.push], self.deadline).await?;
         // The record may have been seeded since a bystander finished the build.
-        if reports.coverage(&build.push).bystander.is_some() {
-            reconsider(self.database, build, self.deadline, &reports, self.due.as_of).await?;
+        if labeled.coverage(&build.push).bystander.is_some() {
+            reconsider(self.database, build, &labeled, self.due.as_of).await?;
         }
 
-        let Some(recorded) = reports.recorded_update(&build.push, &keys) else { return Ok(true) };
+        let Some(recorded) = labeled.recorded_update(&build.push, &keys) else { return Ok(true) };
         let is_unusual = self.record.is_unusual(&update.class, &recorded);
         if !is_unusual {
-            self.add(update, &reports, Some(recorded)).await?;
+            self.add(update, &labeled, Some(recorded)).await?;
             if !self.record.is_new(&update.class) {
                 return Ok(true);
             }
@@ -86,8 +88,8 @@ impl<'a> Recorder<'a> {
         if is_unusual {
             self.note_deleted_files(update).await?;
         }
-        let reports = read_reports(self.database, &[&build.push], self.deadline).await?;
-        self.add(update, &reports, reports.recorded_update(&build.push, &keys)).await?;
+        let labeled = read_labeled(self.database, &[&build.push], self.deadline).await?;
+        self.add(update, &labeled, labeled.recorded_update(&build.push, &keys)).await?;
         Ok(true)
     }
 
@@ -122,11 +124,11 @@ impl<'a> Recorder<'a> {
     async fn add(
         &mut self,
         update: &Update,
-        reports: &Reports,
+        labeled: &LabeledFacts,
         recorded: Option<RecordedUpdate>,
     ) -> Result<(), DatabaseError> {
         self.change(|record| {
-            record.note_contexts(reports.statuses.values().flatten());
+            record.note_contexts(labeled.all_counted());
             record.add(&update.class, recorded);
         })
         .await
@@ -138,14 +140,13 @@ impl<'a> Recorder<'a> {
 pub(super) async fn reconsider(
     database: &Database,
     build: &ExpectedBuild,
-    deadline: &BuildDeadline,
-    reports: &Reports,
+    labeled: &LabeledFacts,
     now: Timestamp,
 ) -> Result<(), DatabaseError> {
-    let coverage = reports.coverage(&build.push);
-    let next = build.expectation.advance(coverage, (deadline.within_s, deadline.result_within_s), now);
-    if next == build.expectation || next.state == ExpectationState::Missing {
+    let stored = StoredBuild { known_until: now, ..build.stored(now) };
+    let Ok(decision) = step(labeled, stored, &RequestedFacts::default()) else { return Ok(()) };
+    if decision.next == build.expectation || decision.next.state == ExpectationState::Missing {
         return Ok(());
     }
-    expected::save(database, build, next, coverage, None).await
+    expected::save(database, build, &decision).await
 }

@@ -1,10 +1,10 @@
 //! Sends the withheld webhooks of a build that has not started, and withdraws them if they are no longer needed.
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::builds::ExpectationState;
 use surehook_core::model::builds::rescue::RescueObstacle;
-use surehook_core::model::builds::verdict::{Proof, RescueFacts, Verdict, WebhookState};
-use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
+use surehook_core::model::builds::verdict::{RescueFacts, RescueProof, WebhookState};
+use surehook_core::model::builds::{ExpectationState, Policy};
+use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::internal::event_webhooks::{self, EventWebhook};
 use surehook_outbox::store::operate::{self, DeliveryStatus, LaneStatus, ReplaySettings, Replayed};
 use surehook_outbox::{Database, DatabaseError};
@@ -24,10 +24,8 @@ const RETRY_LEAD: SignedDuration = SignedDuration::from_secs(10);
 /// They are repeated this often while the time of the next attempt is unknown.
 const UNSCHEDULED_INTERVAL: SignedDuration = SignedDuration::from_mins(2);
 
-/// Whether the endpoint may send the build's unsent webhook. That includes `--send always`, because a webhook can have
-/// been withheld before the option was set.
 pub(super) fn may_be_rescued(build: &ExpectedBuild, deadline: &BuildDeadline) -> bool {
-    deadline.send != SendMode::Never && !build.is_sent
+    Policy::of(deadline).may_rescue() && !build.is_sent
 }
 
 /// The rescues of one run of the deadline check.
@@ -53,14 +51,14 @@ impl Rescues<'_> {
         let state = rescues::state(self.database, build, deadline.within_s).await?;
         let fresh_since = due_at.max(self.ago(EVIDENCE_AGE_MAX));
         let proof = if webhooks != WebhookState::Withheld {
-            Proof::Refuted(RescueObstacle::MayBeBuilt)
+            RescueProof::Refuted(RescueObstacle::MayBeBuilt)
         } else if state.has_awaited_sibling {
             // The refs of one commit are rescued together, because the build of one could be mistaken for the other's.
-            Proof::Pending(RescueObstacle::MayBeBuilt)
+            RescueProof::Pending(RescueObstacle::MayBeBuilt)
         } else if let Some(lack) = self.refresh(build, &state, fresh_since).await? {
-            Proof::Pending(lack)
+            RescueProof::Pending(lack)
         } else {
-            self.obstacle(build, deadline, &state).await?.map_or(Proof::Complete, Proof::Refuted)
+            self.obstacle(build, deadline, &state).await?.map_or(RescueProof::Complete, RescueProof::Refuted)
         };
         Ok(RescueFacts { webhooks, proof })
     }
@@ -89,16 +87,23 @@ impl Rescues<'_> {
                 let delivery_ids = Vec::from_iter(webhooks.iter().map(|webhook| webhook.delivery_id));
                 event_webhooks::withdraw(&self.database.session().await?, &delivery_ids).await
             }
-            WebhookState::Withheld | WebhookState::Other => rescues::forget(self.database, build).await,
+            WebhookState::Withheld | WebhookState::Refused | WebhookState::Other => {
+                rescues::forget(self.database, build).await
+            }
         }
     }
 
     /// One transaction records the rescue and queues its webhooks, so a crash neither loses nor repeats it.
-    pub(super) async fn send(&self, build: &ExpectedBuild, deadline: &BuildDeadline) -> Result<Verdict, DatabaseError> {
+    /// Returns their new state.
+    pub(super) async fn send(
+        &self,
+        build: &ExpectedBuild,
+        deadline: &BuildDeadline,
+    ) -> Result<WebhookState, DatabaseError> {
         let webhooks = event_webhooks::list(self.database, build.endpoint_id, build.push.event_id).await?;
         // An operator may have just redelivered them.
         if state_of(&webhooks, self.check.checked_at) != WebhookState::Withheld {
-            return Ok(Verdict::Wait);
+            return Ok(WebhookState::Unsettled);
         }
 
         use_current_name(self.database, build).await?;
@@ -106,13 +111,13 @@ impl Rescues<'_> {
         let mut session = self.database.session().await?;
         let transaction = session.transaction().await?;
         if !rescues::start(&transaction, build).await? {
-            return Ok(Verdict::Wait);
+            return Ok(WebhookState::Unsettled);
         }
         for webhook in webhooks {
             match event_webhooks::redeliver_in(&transaction, webhook.delivery_id, &ReplaySettings::default()).await? {
                 Replayed::Appended { .. } => {}
-                Replayed::AlreadyReplaying => return Ok(Verdict::Wait),
-                _ => return Ok(Verdict::Miss(None)),
+                Replayed::AlreadyReplaying => return Ok(WebhookState::Unsettled),
+                _ => return Ok(WebhookState::Refused),
             }
         }
         transaction.commit().await?;
@@ -123,11 +128,11 @@ impl Rescues<'_> {
         let repository = build.repository.as_str();
         let commit = build.push.commit_sha.as_str();
         tracing::info!(endpoint, repository, commit, "a build has not started; sending its webhook");
-        Ok(Verdict::Rescue)
+        Ok(WebhookState::Unsettled)
     }
 
     /// `None` unless a newer event outdates the build's. That event's build can still cover it, or turn out to be unneeded.
-    async fn outdated(&self, build: &ExpectedBuild) -> Result<Option<Proof>, DatabaseError> {
+    async fn outdated(&self, build: &ExpectedBuild) -> Result<Option<RescueProof>, DatabaseError> {
         let endpoint_id = build.endpoint_id;
         let newer =
             event_webhooks::outdating_event(&self.database.session().await?, endpoint_id, build.push.event_id).await?;
@@ -142,7 +147,7 @@ impl Rescues<'_> {
         };
 
         let obstacle = RescueObstacle::Outdated;
-        Ok(Some(if is_awaited { Proof::Pending(obstacle) } else { Proof::Refuted(obstacle) }))
+        Ok(Some(if is_awaited { RescueProof::Pending(obstacle) } else { RescueProof::Refuted(obstacle) }))
     }
 
     async fn obstacle(

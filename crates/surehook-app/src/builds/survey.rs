@@ -13,10 +13,11 @@ use jiff::Timestamp;
 use surehook_capture::repository::heads::{self, RefHeads};
 use surehook_capture::repository::pull_request;
 use surehook_core::model::builds::precedent::BuildCause;
-use surehook_core::model::builds::record::{FormerHead, RecordedUpdate};
 use surehook_core::model::builds::sample::LATEST_COMMITS_MAX;
 use surehook_core::model::builds::stops::REGULAR_RUNS;
-use surehook_core::model::builds::{Update, UpdateClass, is_only_documentation, short_ref_name};
+use surehook_core::model::builds::{
+    FormerHead, Policy, RecordedUpdate, Update, UpdateClass, is_only_documentation, short_ref_name,
+};
 use surehook_forge::{LatestPulls, ListedPull};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
@@ -26,9 +27,9 @@ use surehook_store::builds::status_reads::{self, ForgeSource};
 use uuid::Uuid;
 
 use super::heads::read_repository;
+use super::read_usual;
 use super::reader::{ExtraRead, READ_TIME_MAX, ReadError, client_of, read_now};
 use super::recording::Recorder;
-use super::usual_builds;
 
 /// One survey of one repository.
 struct Survey<'a> {
@@ -76,7 +77,7 @@ async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) 
     updates.sort_by_key(|update| update.target.order());
     let mut recorder = Recorder::open(database, due, deadline).await?;
 
-    let (precedents, _) = usual_builds(database, deadline, due.repository_id).await?;
+    let precedents = read_usual(database, &Policy::of(deadline), due.repository_id).await?.precedents;
     let are_provisional = precedents.are_provisional(&deadline.context);
     let needs_history = |update: &&Update| {
         are_provisional || precedents.are_incomplete_for(update) || !recorder.record.is_seeded(&update.class)

@@ -5,9 +5,9 @@ use std::collections::{HashMap, HashSet};
 
 use jiff::Timestamp;
 use surehook_core::model::alerts::message::missing_builds::{self, sentence};
-use surehook_core::model::builds::status::{CommitStatus, StatusState};
+use surehook_core::model::builds::status::CommitStatus;
 use surehook_core::model::builds::{
-    BuildTarget, Coverage, Ending, Expectation, ExpectationState, QueuePlace, Reports, Update,
+    BuildFacts, BuildState, BuildTarget, Ending, ExpectationState, LabeledFacts, Policy, QueuePlace, Rule, Update, show,
 };
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
@@ -18,37 +18,19 @@ use uuid::Uuid;
 
 use super::checker::COMMIT_DELAY_MAX;
 use super::missing_facts::MissingBuild;
-use super::{queues, seen_by};
+use super::{label, queues};
 use crate::lookup::links;
 use crate::{App, AppError};
 
 /// The most later pushes with statuses that are read.
 const LATER_MAX: i64 = 100;
 
-/// The state of a build.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BuildState {
-    Expected,
-    Running,
-    Passed,
-    Failed,
-    /// A later push that does not contain the commit has a result.
-    Superseded,
-    Missing,
-    /// By an operator.
-    Dismissed,
-    /// See [`Ending::BuiltInFork`].
-    BuiltInFork,
-    /// The CI server or the author wants no build, or it is unconfirmed.
-    Excused(Ending),
-    /// Its ref or pull request ended before a result.
-    Ended(Ending),
-}
-
 /// The build of one push at one endpoint.
 #[derive(Clone, Debug)]
 pub(crate) struct BuildView {
     pub(crate) state: BuildState,
+    /// `None` unless the endpoint expects the build.
+    pub(crate) rule: Option<Rule>,
     /// The endpoint's glob for contexts. If it has none, every context counts.
     pub(crate) expected_context: Option<String>,
     /// The status that decides the state.
@@ -92,20 +74,20 @@ pub(crate) async fn builds_of(app: &App, recipients: &Recipients) -> Result<Hash
     }
 
     let repository_ids = Vec::from_iter(updates.iter().map(|update| update.target.repository_id));
-    let facts = BuildFacts::read(app, recipients, &event_ids, &repository_ids).await?;
+    let stored = StoredBuilds::read(app, recipients, &event_ids, &repository_ids).await?;
     let reporting = facts::reporting_repositories(&app.database, &repository_ids).await?;
 
     let mut groups: HashMap<(Uuid, bool), Vec<Update>> = HashMap::new();
     for update in updates {
         let push = &update.target;
-        let has_deadline = facts.recipients(push).iter().any(|(id, _)| facts.deadlines.contains_key(id));
+        let has_deadline = stored.recipients(push).iter().any(|(id, _)| stored.deadlines.contains_key(id));
         if has_deadline || reporting.contains(&push.repository_id) {
             groups.entry((push.repository_id, push.is_pull_request())).or_default().push(update);
         }
     }
 
     for group in groups.values() {
-        views.extend(admission::transient(facts.views_of_group(group)).await?);
+        views.extend(admission::transient(stored.views_of_group(group)).await?);
     }
     Ok(views)
 }
@@ -129,7 +111,7 @@ pub(crate) async fn missing_build_notes(app: &App, event_id: Uuid) -> Result<Has
 }
 
 /// What the check of deadlines has stored about the builds of several events.
-struct BuildFacts<'a> {
+struct StoredBuilds<'a> {
     app: &'a App,
     recipients: &'a Recipients,
     deadlines: HashMap<Uuid, BuildDeadline>,
@@ -142,7 +124,7 @@ struct BuildFacts<'a> {
     home_pages: HashMap<Uuid, Url>,
 }
 
-impl<'a> BuildFacts<'a> {
+impl<'a> StoredBuilds<'a> {
     async fn read(
         app: &'a App,
         recipients: &'a Recipients,
@@ -170,7 +152,7 @@ impl<'a> BuildFacts<'a> {
     /// Most builds have their own result, and one read serves all of those. Only the others need their ref's later pushes.
     async fn views_of_group(&self, updates: &[Update]) -> Result<Vec<(BuildKey, BuildView)>, AppError> {
         let pushes = Vec::from_iter(updates.iter().map(|update| &update.target));
-        let mut own = EndpointReports::new(facts::own_reports(&self.app.database, &pushes).await?);
+        let mut own = EndpointFacts::new(facts::read_own(&self.app.database, &pushes).await?);
 
         let mut views = Vec::new();
         for update in updates {
@@ -180,10 +162,11 @@ impl<'a> BuildFacts<'a> {
                 let is_exempt = own.all.exemption(push.event_id, endpoint_id).is_some();
                 let deadline = self.deadlines.get(&endpoint_id).filter(|_| !is_exempt);
                 let recipient = Recipient { endpoint_id, published_at, deadline };
-                let coverage = own.seen_by(self.app, deadline).await?.coverage(push);
+                let labeled = own.labeled_for(self.app, deadline).await?;
+                let coverage = labeled.coverage(push);
                 let is_cancelled = coverage.status.is_some_and(CommitStatus::is_cancelled);
                 if coverage.own.is_some_and(|build| build.has_result()) && !is_cancelled {
-                    views.extend(self.view(push, &recipient, coverage, coverage));
+                    views.extend(self.view(push, &recipient, labeled, labeled));
                 } else {
                     undecided.push(recipient);
                 }
@@ -201,16 +184,17 @@ impl<'a> BuildFacts<'a> {
         recipients: &[Recipient<'_>],
     ) -> Result<Vec<(BuildKey, BuildView)>, AppError> {
         let push = &update.target;
-        let all = facts::reports(&self.app.database, &[push], Some(LATER_MAX)).await?;
+        let all = facts::read(&self.app.database, &[push], Some(LATER_MAX)).await?;
         let containing =
             if all.later.is_empty() { HashSet::new() } else { commits_containing(self.app, update, &all).await? };
-        let mut reports = EndpointReports::new(all);
+        let mut by_endpoint = EndpointFacts::new(all);
 
         let mut views = Vec::new();
         for recipient in recipients {
-            let any = reports.seen_by(self.app, recipient.deadline).await?;
-            let relevant = any.clone().limited_to(&containing);
-            let Some((key, mut view)) = self.view(push, recipient, relevant.coverage(push), any.coverage(push)) else {
+            let any = by_endpoint.labeled_for(self.app, recipient.deadline).await?;
+            let mut relevant = any.clone();
+            relevant.facts.limit_to(&containing);
+            let Some((key, mut view)) = self.view(push, recipient, any, &relevant) else {
                 continue;
             };
             if view.state == BuildState::Ended(Ending::Closed) {
@@ -223,7 +207,7 @@ impl<'a> BuildFacts<'a> {
             }
             // The first later build may have been cancelled for yet another.
             if let Some(later) = view.covered_by.clone().filter(|_| view.is_later_commit) {
-                view.state = state_of(&later);
+                view.state = BuildState::of_status(&later);
                 view.link = later.link_from(self.home_pages.get(&push.repository_id));
                 view.status = Some(later);
             }
@@ -232,46 +216,43 @@ impl<'a> BuildFacts<'a> {
         Ok(views)
     }
 
-    /// `None` if there is no build to show.
+    /// `None` if there is no build to show. For `all` and `containing`, see [`show`].
     fn view(
         &self,
         push: &BuildTarget,
         recipient: &Recipient<'_>,
-        coverage: Coverage<'_>,
-        any: Coverage<'_>,
+        all: &LabeledFacts,
+        containing: &LabeledFacts,
     ) -> Option<(BuildKey, BuildView)> {
         let Recipient { endpoint_id, published_at, deadline } = *recipient;
         let key = (push.event_id, endpoint_id);
         let stored = self.builds.get(&key).filter(|_| deadline.is_some()).map(|build| build.expectation);
+        let shown = show(push, all, containing, stored, self.endings.get(&key).copied());
+
         let place = self.places.get(&key).copied().unwrap_or_default();
-        let mut view = describe(push, coverage, any, stored, deadline, place);
-        view.is_rescued = view.status.is_some() && self.rescued.contains(&key);
-
-        if let Some(status) = shown_bystander(coverage, stored) {
-            view = BuildView {
-                state: state_of(status),
-                status: Some(status.clone()),
-                is_by_bystander: true,
-                is_later_commit: false,
-                is_queued: false,
-                ..view
-            };
-        }
-
-        view.was_missed = self.missed.contains(&key);
-        view.link = view.status.as_ref().and_then(|status| status.link_from(self.home_pages.get(&push.repository_id)));
-        if view.state == BuildState::Dismissed {
-            match self.endings.get(&key).copied() {
-                Some(ending @ (Ending::Declined | Ending::SkipRequested)) => view.state = BuildState::Excused(ending),
-                Some(Ending::BuiltInFork) => view.state = BuildState::BuiltInFork,
-                Some(ending) if ending.is_unconfirmed() => view.state = BuildState::Excused(ending),
-                _ => {}
-            }
-        }
+        let is_queued = place.is_queued && shown.state == BuildState::Expected;
+        let is_open = matches!(shown.state, BuildState::Expected | BuildState::Running);
+        let view = BuildView {
+            state: shown.state,
+            rule: if is_queued { Some(Rule::Queued) } else { shown.rule },
+            expected_context: deadline.map(|deadline| deadline.context.clone()),
+            status: shown.status.cloned(),
+            is_by_bystander: shown.is_by_bystander,
+            is_later_commit: shown.is_later_commit,
+            covered_by: None,
+            link: shown.status.and_then(|status| status.link_from(self.home_pages.get(&push.repository_id))),
+            due_at: shown.due_at.map(|due_at| place.due_at.unwrap_or(due_at)),
+            is_queued,
+            builds_ahead: if is_open { place.builds_ahead } else { 0 },
+            assumed_for: shown.assumed_for.map(String::from),
+            passed_on_branch: None,
+            is_rescued: shown.status.is_some() && !shown.is_by_bystander && self.rescued.contains(&key),
+            was_missed: self.missed.contains(&key),
+        };
 
         let is_shown = match stored.map(|stored| stored.state) {
             // There was nothing new to build.
-            _ if any.is_optional && matches!(view.state, BuildState::Dismissed | BuildState::Ended(_)) => false,
+            _ if shown.is_optional && matches!(view.state, BuildState::Dismissed | BuildState::Ended(_)) => false,
             _ if view.status.is_some() => true,
             // The statuses of a finished build have expired.
             Some(state) => state != ExpectationState::Finished,
@@ -289,35 +270,31 @@ struct Recipient<'a> {
     deadline: Option<&'a BuildDeadline>,
 }
 
-/// Reports, and the part of them that counts for each endpoint.
-struct EndpointReports {
-    all: Reports,
-    by_endpoint: HashMap<Option<Uuid>, Reports>,
+/// Facts, and their labels for each endpoint.
+struct EndpointFacts {
+    all: BuildFacts,
+    by_endpoint: HashMap<Uuid, LabeledFacts>,
 }
 
-impl EndpointReports {
-    fn new(all: Reports) -> Self {
+impl EndpointFacts {
+    fn new(all: BuildFacts) -> Self {
         Self { all, by_endpoint: HashMap::new() }
     }
 
-    async fn seen_by(&mut self, app: &App, deadline: Option<&BuildDeadline>) -> Result<&Reports, AppError> {
-        let entry = match self.by_endpoint.entry(deadline.map(|deadline| deadline.endpoint_id)) {
-            Entry::Occupied(entry) => return Ok(entry.into_mut()),
-            Entry::Vacant(entry) => entry,
-        };
-        let reports = match deadline {
-            Some(deadline) => seen_by(&app.database, self.all.clone(), deadline).await?,
-            // An endpoint that expects no build shows any status, so its exemption must not end the build.
-            None => self.all.clone().for_endpoint(Uuid::nil(), "*"),
-        };
-        Ok(entry.insert(reports))
+    async fn labeled_for(&mut self, app: &App, deadline: Option<&BuildDeadline>) -> Result<&LabeledFacts, AppError> {
+        // An endpoint that expects no build shows any status, so its exemption must not end the build.
+        let policy = deadline.map(Policy::of).unwrap_or_default();
+        Ok(match self.by_endpoint.entry(policy.endpoint_id) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert(label(&app.database, self.all.clone(), policy).await?),
+        })
     }
 }
 
 /// The events of a pull request show no ancestry, but the pushes to its branch do, unless that is in a fork.
-async fn commits_containing(app: &App, update: &Update, reports: &Reports) -> Result<HashSet<String>, AppError> {
+async fn commits_containing(app: &App, update: &Update, all: &BuildFacts) -> Result<HashSet<String>, AppError> {
     let mut push = update.target.clone();
-    let mut until = reports.later.keys().next_back().map_or(push.pushed_at, |order| order.0);
+    let mut until = all.later.keys().next_back().map_or(push.pushed_at, |order| order.0);
     if push.is_pull_request() && !update.is_from_fork {
         push.ref_name = format!("refs/heads/{}", update.branch);
         until = crate::time::now(app).await?;
@@ -326,87 +303,18 @@ async fn commits_containing(app: &App, update: &Update, reports: &Reports) -> Re
 }
 
 /// The status of the later commit that was built instead of the pushed one. A cancelled build counts only if no other follows.
-fn covering_status(mut reports: Reports, push: &BuildTarget) -> Option<CommitStatus> {
+fn covering_status(mut labeled: LabeledFacts, push: &BuildTarget) -> Option<CommitStatus> {
     let mut covering = None;
     loop {
-        let coverage = reports.coverage(push);
+        let coverage = labeled.coverage(push);
         let Some(status) = coverage.status.cloned() else { return covering };
         if coverage.is_by_later_commit(push) {
             covering = Some(status.clone());
         }
-        if !status.is_cancelled() || reports.statuses.remove(&status.sha).is_none() {
+        if !status.is_cancelled() {
             return covering;
         }
-    }
-}
-
-/// `coverage` counts only the commits that contain the pushed one. `any` counts every later push, as the deadline check does.
-fn describe(
-    push: &BuildTarget,
-    coverage: Coverage<'_>,
-    any: Coverage<'_>,
-    stored: Option<Expectation>,
-    deadline: Option<&BuildDeadline>,
-    place: QueuePlace,
-) -> BuildView {
-    let is_superseded = any.has_result() && !coverage.has_result();
-    let deciding = if is_superseded { any } else { coverage };
-    let status = deciding.status;
-    // The stored state is out of date if the first status has just arrived.
-    let stored = stored.filter(|stored| stored.started_at.is_some() || status.is_none());
-
-    let state = match (status.map(|status| status.state), stored.map(|stored| stored.state)) {
-        _ if is_superseded => BuildState::Superseded,
-        (Some(StatusState::Success), _) => BuildState::Passed,
-        (Some(StatusState::Failure | StatusState::Error), _) => BuildState::Failed,
-        _ if coverage.ending.is_some() => BuildState::Ended(coverage.dismissal()),
-        (_, Some(ExpectationState::Missing)) => BuildState::Missing,
-        (_, Some(ExpectationState::Dismissed)) => BuildState::Dismissed,
-        (Some(StatusState::Pending), _) => BuildState::Running,
-        (None, _) => BuildState::Expected,
-    };
-
-    let has_ended = deciding.has_result() || coverage.ending.is_some();
-    let awaited = stored.filter(|stored| !has_ended && stored.state != ExpectationState::Finished).zip(deadline);
-    let due_at = awaited.and_then(|(stored, deadline)| stored.due_at((deadline.within_s, deadline.result_within_s)));
-    let is_open = matches!(state, BuildState::Expected | BuildState::Running);
-
-    BuildView {
-        state,
-        expected_context: deadline.map(|deadline| deadline.context.clone()),
-        status: status.cloned(),
-        is_by_bystander: false,
-        is_later_commit: deciding.is_by_later_commit(push),
-        due_at: due_at.map(|due_at| place.due_at.unwrap_or(due_at)),
-        is_queued: place.is_queued && state == BuildState::Expected,
-        builds_ahead: if is_open { place.builds_ahead } else { 0 },
-        assumed_for: any.assumed_for.map(String::from),
-        covered_by: None,
-        passed_on_branch: None,
-        link: None,
-        is_rescued: false,
-        was_missed: false,
-    }
-}
-
-/// The status to show although it proves no build. It may be that of the real CI server, so a deployment that waits for
-/// the build follows it until the build is missing, and never ignores its failure.
-fn shown_bystander(coverage: Coverage<'_>, stored: Option<Expectation>) -> Option<&CommitStatus> {
-    let status = coverage.bystander?;
-    let is_shown = match (stored.map(|stored| stored.state), status.state) {
-        (Some(ExpectationState::Missing), _) => false,
-        (_, StatusState::Failure | StatusState::Error) => true,
-        (Some(ExpectationState::Dismissed), StatusState::Success) => coverage.ending.is_some() || coverage.is_optional,
-        (_, StatusState::Success | StatusState::Pending) => !coverage.has_result(),
-    };
-    is_shown.then_some(status)
-}
-
-fn state_of(status: &CommitStatus) -> BuildState {
-    match status.state {
-        StatusState::Pending => BuildState::Running,
-        StatusState::Success => BuildState::Passed,
-        StatusState::Failure | StatusState::Error => BuildState::Failed,
+        labeled.ignore(&status.sha);
     }
 }
 

@@ -153,6 +153,7 @@ pub async fn explain(app: &App, id: Uuid) -> Result<DeliveryExplanation, AppErro
     let build = line.as_ref().map(DeliveryBuild::new);
     if let Some((line, build)) = line.zip(build.as_ref()) {
         diagnosis.summary += &format!(" {}", build.summary);
+        diagnosis.notes.extend(line.rule.map(|rule| format!("The deciding rule is \"{rule}\".")));
         diagnosis.notes.extend(line.notes);
         if build.state == ProgressState::Missing {
             diagnosis.notes.push(step_for_missing_build(&facts.delivery));

@@ -2,10 +2,9 @@
 
 use jiff::Timestamp;
 use surehook_core::model::builds::sample::{
-    LATEST_COMMITS_MAX, LISTED_COMMITS_MAX, RepositorySample, SampleFindings, UsualBuilds, probed_depths,
-    teaching_depths,
+    LATEST_COMMITS_MAX, LISTED_COMMITS_MAX, RepositorySample, SampleFindings, probed_depths, teaching_depths,
 };
-use surehook_core::model::builds::{ContextGlob, UpdateClass};
+use surehook_core::model::builds::{ContextGlob, UpdateClass, UsualBuilds};
 
 use crate::history::Event;
 

@@ -1,16 +1,17 @@
 //! Takes the place of the deadline check, the survey and their database, for an endpoint that expects usual builds of
 //! any context and only alerts. Core's model makes every decision.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::builds::excuses::Excuses;
 use surehook_core::model::builds::keys::UpdateKeys;
 use surehook_core::model::builds::precedent::{BuildCause, Precedents};
-use surehook_core::model::builds::record::BuildRecord;
-use surehook_core::model::builds::verdict::{BuildStart, OverdueBuild, Precedent, Verdict};
-use surehook_core::model::builds::{ANY_CONTEXT, Expectation, ExpectationState, Reports};
-use uuid::Uuid;
+use surehook_core::model::builds::{
+    ANY_CONTEXT, BuildFacts, LabeledFacts, Lesson, NeededFact, Policy, Queue, RequestedFacts, Rule, StoredBuild,
+    UsualBuilds, UsualFacts, step,
+};
+use surehook_outbox::internal::endpoints::SendMode;
 
 use crate::faults::Fault;
 use crate::history::Event;
@@ -46,10 +47,8 @@ struct Replay<'a> {
     fault: &'a Fault,
     mistakes: Mistakes,
     learned: Precedents,
-    /// Those of `learned` that the endpoint counts.
-    precedents: Precedents,
-    excuses: Excuses,
-    record: BuildRecord,
+    /// It has those of `learned` that the endpoint counts.
+    usual: UsualBuilds,
     /// The refs whose last build is falsely missing.
     paged_refs: BTreeSet<String>,
 }
@@ -60,9 +59,7 @@ pub(crate) fn run(events: &[Event], learning: Learning, fault: &Fault) -> Mistak
         fault,
         mistakes: Mistakes::default(),
         learned: Precedents::default(),
-        precedents: Precedents::default(),
-        excuses: Excuses::default(),
-        record: BuildRecord::default(),
+        usual: UsualBuilds::default(),
         paged_refs: BTreeSet::new(),
     };
     replay.play(events);
@@ -87,40 +84,43 @@ impl Replay<'_> {
 
     fn learn_from_builds(&mut self, event: &Event) {
         let Event { update, lines, .. } = event;
-        let usual_ci = self.record.usual_ci().clone();
-        let is_incomplete = self.precedents.are_incomplete_for(update);
+        let usual_ci = self.usual.record.usual_ci().clone();
+        let is_incomplete = self.usual.precedents.are_incomplete_for(update);
         for line in lines {
             let statuses = self.fault.reports(line);
-            self.record.note_contexts(&statuses);
+            self.usual.record.note_contexts(&statuses);
             if is_incomplete {
                 self.learned.learn(&statuses, &[BuildCause::of_update(update, WITHIN_S)]);
             }
         }
 
         let keys = event.keys(None).head;
-        let reports = self.reports(event, &[]);
-        if reports.coverage(&update.target).own.is_some() {
-            self.excuses.record_build(&keys, update.target.pushed_at);
+        let labeled = self.labeled(event, &[]);
+        let build = StoredBuild::new(&update.target, update.target.pushed_at);
+        let decision = step(&labeled, build, &RequestedFacts::default()).expect("no deadline has passed");
+        for lesson in decision.lessons {
+            lesson.teach(&mut self.usual.excuses, &keys, update.target.pushed_at);
         }
-        self.add_to_record(event, &reports, &keys);
+        self.add_to_record(event, &labeled, &keys);
 
-        if is_incomplete || usual_ci != *self.record.usual_ci() {
-            self.precedents = self.record.usual_ci().own_precedents(self.learned.clone().matching(ANY_CONTEXT));
+        if is_incomplete || usual_ci != *self.usual.record.usual_ci() {
+            self.usual.precedents =
+                self.usual.record.usual_ci().own_precedents(self.learned.clone().matching(ANY_CONTEXT));
         }
     }
 
-    fn add_to_record(&mut self, event: &Event, reports: &Reports, keys: &UpdateKeys) {
+    fn add_to_record(&mut self, event: &Event, labeled: &LabeledFacts, keys: &UpdateKeys) {
         let update = &event.update;
         if update.retires_workflow() {
-            self.record.retire(update.target.pushed_at);
+            self.usual.record.retire(update.target.pushed_at);
         }
 
-        let was_warned = !self.record.stopped().is_empty();
-        if let Some(recorded) = reports.recorded_update(&update.target, keys) {
-            self.record.add(&update.class, [recorded]);
+        let was_warned = !self.usual.record.stopped().is_empty();
+        if let Some(recorded) = labeled.recorded_update(&update.target, keys) {
+            self.usual.record.add(&update.class, [recorded]);
         }
 
-        let stopped = self.record.stopped();
+        let stopped = self.usual.record.stopped();
         match &self.fault.stopped {
             Some((name, from)) if event.head().push >= *from => {
                 self.mistakes.is_stop_reported |= stopped.iter().any(|workflow| workflow.name == *name);
@@ -129,7 +129,7 @@ impl Replay<'_> {
                 *self.mistakes.false_alerts.entry("workflow_stopped".into()).or_default() += 1;
                 self.mistakes.false_pages += 1;
                 if self.learning == Learning::Remembering {
-                    self.record.retire(update.target.pushed_at);
+                    self.usual.record.retire(update.target.pushed_at);
                 }
             }
             _ => {}
@@ -139,20 +139,29 @@ impl Replay<'_> {
     /// `later` are the events that have arrived since.
     fn apply_deadline(&mut self, event: &Event, later: &[Event], now: Timestamp) {
         let push = &event.update.target;
-        let reports = self.reports(event, later);
         let losses = self.uncovered_losses(event, later);
 
-        let Some(keys) = self.missed_keys(event, &reports, now) else {
+        let (rule, lessons) = self.decide(event, later, now);
+        let mut missed_keys = None;
+        for lesson in &lessons {
+            // The update's own build has taught its lesson when it arrived.
+            let Some(keys) = lesson.keys() else { continue };
+            if let Lesson::Missed(_) = lesson {
+                missed_keys = Some(keys);
+            }
+            if self.learning != Learning::Nothing {
+                lesson.teach(&mut self.usual.excuses, keys, push.pushed_at);
+            }
+        }
+
+        if rule != Rule::NoStatus {
             self.mistakes.silent_losses += losses;
-            if reports.coverage(push).has_result() {
+            if rule == Rule::Result {
                 self.paged_refs.remove(&push.ref_name);
             }
             return;
-        };
-
-        if self.learning != Learning::Nothing {
-            self.excuses.record_miss(&keys, push.pushed_at);
         }
+
         self.mistakes.reported_losses += losses;
         if losses > 0 {
             return;
@@ -162,63 +171,56 @@ impl Replay<'_> {
         if self.paged_refs.insert(push.ref_name.clone()) {
             self.mistakes.false_pages += 1;
         }
-        if self.learning == Learning::Remembering {
-            self.excuses.remember(&keys, now);
+        if let Some(keys) = missed_keys.filter(|_| self.learning == Learning::Remembering) {
+            self.usual.excuses.remember(keys, now);
             self.paged_refs.remove(&push.ref_name);
         }
     }
 
-    /// The keys of the event, if its build becomes missing.
-    fn missed_keys(&mut self, event: &Event, reports: &Reports, now: Timestamp) -> Option<UpdateKeys> {
-        let update = &event.update;
-        let push = &update.target;
-        let coverage = reports.coverage(push);
-        let expected =
-            Expectation { state: ExpectationState::Expected, started_at: None, counted_from: push.pushed_at };
-        let next = expected.advance(coverage, (WITHIN_S, None), now);
-        if !expected.becomes_missing(next) {
-            return None;
-        }
+    /// Gives the rules each fact that they ask for.
+    fn decide(&self, event: &Event, later: &[Event], now: Timestamp) -> (Rule, Vec<Lesson>) {
+        let push = &event.update.target;
+        let labeled = self.labeled(event, later);
+        let queue = Queue::default();
 
-        let keys = event.keys(reports.built_inner_head(push));
-        if let Some(built) = &keys.built_earlier {
-            self.excuses.record_build(built, push.pushed_at);
+        let mut requested = RequestedFacts::default();
+        loop {
+            match step(&labeled, StoredBuild::new(push, now), &requested) {
+                Ok(decision) => return (decision.rule, decision.lessons),
+                Err(NeededFact::Queue) => requested.queue = Some(&queue),
+                Err(NeededFact::Usual) => {
+                    requested.usual = Some(UsualFacts {
+                        learned: Cow::Borrowed(&self.usual),
+                        keys: event.keys(labeled.built_inner_head(push)),
+                        is_survey_pending: false,
+                        is_partly_unreadable: false,
+                    });
+                }
+                Err(NeededFact::Rescue { .. }) => unreachable!("the endpoint sends no webhooks"),
+            }
         }
-
-        let is_commit_built = reports.is_commit_built(push);
-        let overdue = OverdueBuild {
-            start: BuildStart::of(next, coverage),
-            skip: update.skip,
-            precedent: Precedent::of_update(&self.precedents, update, is_commit_built, &self.excuses, &keys.head),
-            is_only_sender: false,
-            has_doubtful_build: reports.has_doubtful_build(push),
-            rescue: None,
-            age: WITHIN,
-            within_s: WITHIN_S,
-        };
-        matches!(overdue.decide(), Verdict::Miss(_)).then_some(keys.head)
     }
 
     /// The facts about an event, after the `later` ones have arrived.
-    fn reports(&self, event: &Event, later: &[Event]) -> Reports {
+    fn labeled(&self, event: &Event, later: &[Event]) -> LabeledFacts {
         let target = &event.update.target;
-        let mut reports = Reports::default();
-        reports.has_own_webhook = true;
-        reports.precedents = Some(self.precedents.clone());
-        reports.usual_ci = self.record.usual_ci().clone();
-        reports.own.insert(target.event_id, event.update.clone());
-        self.add_statuses(event, &mut reports);
+        let mut facts = BuildFacts::default();
+        facts.own.insert(target.event_id, event.update.clone());
+        self.add_statuses(event, &mut facts);
 
         for other in later.iter().filter(|other| other.update.target.ref_name == target.ref_name) {
-            reports.later.insert(other.update.target.order(), other.update.clone());
-            self.add_statuses(other, &mut reports);
+            facts.later.insert(other.update.target.order(), other.update.clone());
+            self.add_statuses(other, &mut facts);
         }
-        reports.for_endpoint(Uuid::nil(), ANY_CONTEXT)
+
+        let policy =
+            Policy { limits: (WITHIN_S, None), expects_only_usual: true, send: SendMode::Never, ..Policy::default() };
+        facts.label(policy, &self.usual)
     }
 
-    fn add_statuses(&self, event: &Event, reports: &mut Reports) {
+    fn add_statuses(&self, event: &Event, facts: &mut BuildFacts) {
         for line in &event.lines {
-            reports.statuses.insert(line.sha(), self.fault.reports(line));
+            facts.statuses.insert(line.sha(), self.fault.reports(line));
         }
     }
 

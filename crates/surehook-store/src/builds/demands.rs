@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use surehook_core::model::builds::BuildTarget;
-use surehook_core::model::endpoints::filter::{BuildRules, DeliveredChange, Demand};
+use surehook_core::model::builds::demand::{BuildRules, DeliveredChange, Demand};
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{BuildFilterBatch, build_filter_batches, build_filters};
 use surehook_outbox::internal::sql::{fetch_planned, statement};

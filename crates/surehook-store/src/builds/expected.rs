@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use jiff::Timestamp;
 use surehook_core::model::builds::rescue::RescueObstacle;
-use surehook_core::model::builds::{BuildTarget, Coverage, Ending, Expectation, ExpectationState};
+use surehook_core::model::builds::{BuildTarget, Decision, Ending, Expectation, ExpectationState, StoredBuild};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
@@ -55,17 +55,19 @@ pub struct ExpectedBuild {
 }
 
 impl ExpectedBuild {
-    /// Whether it is dismissed instead of getting the state `next`. A fork does not excuse a build that hangs.
-    pub fn is_spared_by_fork(&self, next: Expectation) -> bool {
-        self.is_built_in_fork && next.state == ExpectationState::Missing && next.started_at.is_none()
-    }
-
-    /// The time up to which its statuses are known. A later deadline cannot have been missed yet.
-    pub fn known_until(&self, now: Timestamp) -> Timestamp {
-        if self.is_on_forge && !self.expectation.is_past_deadline() {
-            self.forge_read_at.unwrap_or(Timestamp::UNIX_EPOCH).min(now)
-        } else {
-            now
+    /// The build as the rules see it at this time.
+    pub fn stored(&self, now: Timestamp) -> StoredBuild<'_> {
+        let is_read_from_forge = self.is_on_forge && !self.expectation.is_past_deadline();
+        let known_until = if is_read_from_forge { self.forge_read_at.unwrap_or_default().min(now) } else { now };
+        StoredBuild {
+            push: &self.push,
+            expectation: self.expectation,
+            delivered_at: self.delivered_at,
+            is_sent: self.is_sent,
+            is_rescued: self.rescued_at.is_some(),
+            is_built_in_fork: self.is_built_in_fork,
+            known_until,
+            now,
         }
     }
 }
@@ -157,14 +159,9 @@ pub async fn to_examine(
 }
 
 /// Stores a build's next state and what decided it, unless the state has changed meanwhile.
-pub async fn save(
-    database: &Database,
-    build: &ExpectedBuild,
-    next: Expectation,
-    coverage: Coverage<'_>,
-    obstacle: Option<RescueObstacle>,
-) -> Result<(), DatabaseError> {
+pub async fn save(database: &Database, build: &ExpectedBuild, decision: &Decision<'_>) -> Result<(), DatabaseError> {
     statement!(SAVE_BUILD = include_str!("sql/expected_save.sql"));
+    let Decision { next, coverage, obstacle, .. } = *decision;
     let previous: &str = build.expectation.state.into();
     let state: &str = next.state.into();
     let decided_by = coverage.status.map(|status| status.sha.as_str());

@@ -3,10 +3,10 @@
 use std::collections::{BTreeSet, HashMap};
 
 use jiff::{SignedDuration, Timestamp};
+use surehook_core::model::builds::demand::Demand;
 use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::builds::status::StatusOrigin;
-use surehook_core::model::builds::{BuildTarget, Ending, History, Report, Reports, Sighting, SightingKind, Update};
-use surehook_core::model::endpoints::filter::Demand;
+use surehook_core::model::builds::{BuildFacts, BuildTarget, Ending, History, Report, Sighting, SightingKind, Update};
 use surehook_core::model::pushes::payload::{EVENT_TYPE, PushEvent};
 use surehook_outbox::internal::bodies::inspect_payloads;
 use surehook_outbox::internal::read_row;
@@ -52,25 +52,25 @@ pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Upda
 }
 
 /// Reads the facts about these pushes, which are to one ref. `later_max` limits the later pushes.
-pub async fn reports(
+pub async fn read(
     database: &Database,
     pushes: &[&BuildTarget],
     later_max: Option<i64>,
-) -> Result<Reports, DatabaseError> {
-    let mut reports = Reports::default();
-    let Some(&first) = pushes.iter().min_by_key(|push| push.order()) else { return Ok(reports) };
+) -> Result<BuildFacts, DatabaseError> {
+    let mut facts = BuildFacts::default();
+    let Some(&first) = pushes.iter().min_by_key(|push| push.order()) else { return Ok(facts) };
     let mut later_ids = BTreeSet::from_iter(pushes_with_statuses(database, first, later_max).await?);
-    add_endings(database, first, &mut reports).await?;
+    add_endings(database, first, &mut facts).await?;
     if number_in(&first.ref_name).is_some() {
-        later_ids.extend(pull_request_changes::add_history(database, first, &mut reports).await?);
+        later_ids.extend(pull_request_changes::add_history(database, first, &mut facts).await?);
     }
-    with_statuses(database, pushes, &later_ids, reports).await
+    with_statuses(database, pushes, &later_ids, facts).await
 }
 
-/// Like [`reports`], without later pushes and endings. That is enough for a build that has its own result. The targets
+/// Like [`read`], without later pushes and endings. That is enough for a build that has its own result. The targets
 /// are of one repository, and either all pushes or all pull requests.
-pub async fn own_reports(database: &Database, pushes: &[&BuildTarget]) -> Result<Reports, DatabaseError> {
-    with_statuses(database, pushes, &BTreeSet::new(), Reports::default()).await
+pub async fn read_own(database: &Database, pushes: &[&BuildTarget]) -> Result<BuildFacts, DatabaseError> {
+    with_statuses(database, pushes, &BTreeSet::new(), BuildFacts::default()).await
 }
 
 /// Those of these repositories that have any status.
@@ -90,42 +90,42 @@ async fn with_statuses(
     database: &Database,
     pushes: &[&BuildTarget],
     later_ids: &BTreeSet<Uuid>,
-    mut reports: Reports,
-) -> Result<Reports, DatabaseError> {
-    let Some(first) = pushes.first() else { return Ok(reports) };
+    mut facts: BuildFacts,
+) -> Result<BuildFacts, DatabaseError> {
+    let Some(first) = pushes.first() else { return Ok(facts) };
     let own_ids = BTreeSet::from_iter(pushes.iter().map(|push| push.event_id));
     let mut all = updates(database, &Vec::from_iter(own_ids.union(later_ids).copied())).await?;
-    undo_clock_error(pushes, &mut all, &mut reports);
-    reports.demands = demands::of_targets(database, pushes).await?;
+    undo_clock_error(pushes, &mut all, &mut facts);
+    facts.demands = demands::of_targets(database, pushes).await?;
 
     let heads = pushes.iter().flat_map(|push| [&push.commit_sha, &push.after_sha]);
     let commits = BTreeSet::from_iter(all.iter().flat_map(Update::commits).chain(heads).map(String::as_str));
-    add_statuses(database, first.repository_id, &Vec::from_iter(commits), &mut reports).await?;
+    add_statuses(database, first.repository_id, &Vec::from_iter(commits), &mut facts).await?;
     // The rest only decides whose the statuses are.
-    if !reports.statuses.is_empty() {
+    if !facts.statuses.is_empty() {
         poll_periods::set_earliest_times(database, first.repository_id, &mut all).await?;
-        let earlier = reports.demands.values().filter_map(Demand::earlier_commit);
+        let earlier = facts.demands.values().filter_map(Demand::earlier_commit);
         let heads = BTreeSet::from_iter(all.iter().map(|update| update.target.commit_sha.as_str()).chain(earlier));
-        reports.sightings = sightings(database, first.repository_id, &Vec::from_iter(heads)).await?;
-        shared_pushes::add(database, &mut all, &own_ids, &mut reports).await?;
+        facts.sightings = sightings(database, first.repository_id, &Vec::from_iter(heads)).await?;
+        shared_pushes::add(database, &mut all, &own_ids, &mut facts).await?;
     }
     for update in all {
         if later_ids.contains(&update.target.event_id) {
-            reports.later.insert(update.target.order(), update.clone());
+            facts.later.insert(update.target.order(), update.clone());
         }
         if own_ids.contains(&update.target.event_id) {
-            reports.own.insert(update.target.event_id, update);
+            facts.own.insert(update.target.event_id, update);
         }
     }
-    Ok(reports)
+    Ok(facts)
 }
 
 /// Events keep their times after the database's clock was set back, so earlier pushes can appear to follow `pushes`.
 /// Their sequence numbers show the true order, and `pushes` have corrected times.
-fn undo_clock_error(pushes: &[&BuildTarget], updates: &mut Vec<Update>, reports: &mut Reports) {
+fn undo_clock_error(pushes: &[&BuildTarget], updates: &mut Vec<Update>, facts: &mut BuildFacts) {
     let first_sequence = pushes.iter().map(|push| push.sequence).min().unwrap_or(0);
     updates.retain(|update| update.target.sequence >= first_sequence);
-    reports.endings.retain(|(_, sequence), _| *sequence == 0 || *sequence >= first_sequence);
+    facts.endings.retain(|(_, sequence), _| *sequence == 0 || *sequence >= first_sequence);
     let corrected: HashMap<Uuid, Timestamp> = pushes.iter().map(|push| (push.event_id, push.pushed_at)).collect();
     for update in updates {
         if let Some(&pushed_at) = corrected.get(&update.target.event_id) {
@@ -211,7 +211,7 @@ async fn pushes_with_statuses(
 
 /// Adds the deletions of the ref, and the end of its repository. The ref's cursor also shows a deletion whose event was
 /// skipped or has expired.
-async fn add_endings(database: &Database, first: &BuildTarget, reports: &mut Reports) -> Result<(), DatabaseError> {
+async fn add_endings(database: &Database, first: &BuildTarget, facts: &mut BuildFacts) -> Result<(), DatabaseError> {
     // In a JSON string the quotes would be escaped, so the text can only be the field.
     statement!(
         LIST_ENDINGS = r#"
@@ -232,7 +232,7 @@ async fn add_endings(database: &Database, first: &BuildTarget, reports: &mut Rep
         let at = row.try_get::<_, Option<Timestamp>>("created_at")?.unwrap_or(Timestamp::MAX);
         let sequence = row.try_get::<_, Option<&str>>("padded_sequence")?.and_then(|text| text.parse().ok());
         let ending = if row.try_get("is_unfollowed")? { Ending::Unfollowed } else { Ending::RefDeleted };
-        reports.endings.insert((at, sequence.unwrap_or_default()), ending);
+        facts.endings.insert((at, sequence.unwrap_or_default()), ending);
     }
     Ok(())
 }
@@ -243,9 +243,9 @@ pub async fn statuses_of(
     repository_id: Uuid,
     commits: &[&str],
 ) -> Result<HashMap<String, Vec<Report>>, DatabaseError> {
-    let mut reports = Reports::default();
-    add_statuses(database, repository_id, commits, &mut reports).await?;
-    Ok(reports.statuses)
+    let mut facts = BuildFacts::default();
+    add_statuses(database, repository_id, commits, &mut facts).await?;
+    Ok(facts.statuses)
 }
 
 /// The latest statuses of a repository.
@@ -268,7 +268,7 @@ async fn add_statuses(
     database: &Database,
     repository_id: Uuid,
     commits: &[&str],
-    reports: &mut Reports,
+    facts: &mut BuildFacts,
 ) -> Result<(), DatabaseError> {
     // `OFFSET 0` keeps the subquery one lookup in `commit_statuses_by_commit` for each commit.
     statement!(
@@ -284,10 +284,10 @@ async fn add_statuses(
     );
     for row in fetch_planned(Plan::Indexed, database, &LIST_STATUSES_OF_COMMITS, &[&repository_id, &commits]).await? {
         if row.try_get("is_from_forge")? {
-            reports.time_error = FORGE_TIME_ERROR;
+            facts.time_error = FORGE_TIME_ERROR;
         }
         let report = report(&row)?;
-        reports.statuses.entry(report.status.sha.clone()).or_default().push(report);
+        facts.statuses.entry(report.status.sha.clone()).or_default().push(report);
     }
     Ok(())
 }

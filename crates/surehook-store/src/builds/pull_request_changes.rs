@@ -1,11 +1,11 @@
 //! The `pull_request_changes` table: the relayed events that start or end the expectation of a pull request's build.
 
 use jiff::Timestamp;
+use surehook_core::model::builds::demand::PullRequestFacts;
 use surehook_core::model::builds::pull_request::{PullRequestChange, PullRequestEvent};
 use surehook_core::model::builds::{
-    BuildTarget, Ending, Reports, SkipRequest, Update, UpdateClass, UpdateKind, is_only_documentation,
+    BuildFacts, BuildTarget, Ending, SkipRequest, Update, UpdateClass, UpdateKind, is_only_documentation,
 };
-use surehook_core::model::endpoints::filter::PullRequestFacts;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
 use surehook_outbox::store::postgres::session::Params;
@@ -191,7 +191,7 @@ pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Upda
 pub(crate) async fn add_history(
     database: &Database,
     first: &BuildTarget,
-    reports: &mut Reports,
+    facts: &mut BuildFacts,
 ) -> Result<Vec<Uuid>, DatabaseError> {
     statement!(
         LIST_HISTORY = "
@@ -223,7 +223,7 @@ pub(crate) async fn add_history(
         // Events can arrive in any order. One that is still in effect also ends the older events that arrive after it,
         // and one that arrives late does not end the newer ones.
         let ended_at = restarted_at.map_or(Timestamp::MAX, |at| at.min(created_at));
-        reports.endings.entry((ended_at, 0)).or_insert(ending);
+        facts.endings.entry((ended_at, 0)).or_insert(ending);
     }
     Ok(event_ids)
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use surehook_core::model::builds::{
-    BuildTarget, PUSHED_TOGETHER_WITHIN, Reports, SharedPush, Sighting, SightingKind, Update,
+    BuildFacts, BuildTarget, PUSHED_TOGETHER_WITHIN, SharedPush, Sighting, SightingKind, Update,
 };
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{fetch_planned, statement};
@@ -27,23 +27,23 @@ pub(super) async fn add(
     database: &Database,
     updates: &mut Vec<Update>,
     own_ids: &BTreeSet<Uuid>,
-    reports: &mut Reports,
+    facts: &mut BuildFacts,
 ) -> Result<(), DatabaseError> {
     updates.sort_by_key(|update| update.target.order());
-    let with_rivals = updates.iter().filter(|update| !rivals(update, reports).is_empty());
+    let with_rivals = updates.iter().filter(|update| !rivals(update, facts).is_empty());
     let mut later = Vec::from_iter(with_rivals.map(|update| update.target.event_id).filter(|id| !own_ids.contains(id)));
     later.pop();
     let unread = BTreeSet::from_iter(later.into_iter().skip(LATER_MAX));
     updates.retain(|update| !unread.contains(&update.target.event_id));
     for update in updates.iter() {
-        let pushes = read(database, &update.target, rivals(update, reports)).await?;
-        reports.shared.insert(update.target.event_id, pushes);
+        let pushes = read(database, &update.target, rivals(update, facts)).await?;
+        facts.shared.insert(update.target.event_id, pushes);
     }
     Ok(())
 }
 
 /// The events of the other pushes of an update's commit that can have got its build.
-fn rivals(update: &Update, reports: &Reports) -> Vec<Uuid> {
+fn rivals(update: &Update, facts: &BuildFacts) -> Vec<Uuid> {
     let push = &update.target;
     if push.is_pull_request() {
         return Vec::new();
@@ -55,7 +55,7 @@ fn rivals(update: &Update, reports: &Reports) -> Vec<Uuid> {
         let follows_special_branch = update.class.is_special_branch() && other.at >= push.pushed_at;
         *ref_name != push.ref_name && (is_expected_together || follows_special_branch)
     };
-    let sightings = reports.sightings.get(&push.commit_sha).into_iter().flatten();
+    let sightings = facts.sightings.get(&push.commit_sha).into_iter().flatten();
     sightings.filter(is_rival).take(RIVALS_MAX).map(|other| other.event_id).collect()
 }
 

@@ -1,4 +1,4 @@
-//! The directories of the outbox's store and of the command line import only downward, so they form no cycle.
+//! The directories of the outbox's store, the command line and the rules about builds import only downward, so they form no cycle.
 
 use std::collections::BTreeSet;
 
@@ -43,10 +43,16 @@ const COMMANDS: Order = Order {
     children: &["administer", "run", "set_up", "check", "history", "shell"],
     ..CLI
 };
+const BUILDS: Order = Order {
+    parent: &["surehook_core", "model", "builds"],
+    children: &["tests", "sample", "unmatched", "decision", "labels", "usual", "policy", "facts"],
+    shares_items: false,
+    exempts_tests: true,
+};
 
 #[test]
 fn directories_import_only_those_below_them() {
-    for order in [OUTBOX_STORE, CLI, COMMANDS] {
+    for order in [OUTBOX_STORE, CLI, COMMANDS, BUILDS] {
         assert_none(order.violations(&Source::read(order.parent[0])));
     }
 }

@@ -14,21 +14,20 @@ use std::time::{Duration, Instant};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing::Routing;
-use surehook_core::model::builds::ContextGlob;
+use surehook_core::model::builds::demand::BuildRules;
 use surehook_core::model::builds::sample::SampleFindings;
-use surehook_core::model::endpoints::filter::BuildRules;
+use surehook_core::model::builds::{ContextGlob, Policy};
 use surehook_core::model::forges::DORMANT_AFTER;
 use surehook_core::model::message::Warning;
 use surehook_forge::Client;
 use surehook_outbox::Database;
-use surehook_outbox::internal::endpoints::{SendMode, build_deadlines};
+use surehook_outbox::internal::endpoints::build_deadlines;
 use surehook_store::builds::samples::{self, SampledRepository};
 use surehook_store::installation;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use self::sampler::{Gap, RepositoryReading};
-use super::expected_pull_requests;
 use super::reader::{DatabaseClock, ReadError, client_of};
 use crate::{App, AppError, endpoints, time};
 
@@ -96,16 +95,12 @@ pub struct BuildCheck {
 /// What the reads of one check share.
 struct CheckRun<'a> {
     database: &'a Database,
-    endpoint_id: Uuid,
     clock: DatabaseClock,
     glob: ContextGlob,
-    glob_text: &'a str,
+    policy: Policy,
     rules: BuildRules,
     within: SignedDuration,
     result_within: Option<SignedDuration>,
-    expects_only_usual: bool,
-    /// The alert ignores bots, and previews beside a CI server.
-    chooses_contexts: bool,
     honors_skip_markers: bool,
     /// The number of earlier commits that it has examined for excuses.
     examined_commits: AtomicUsize,
@@ -135,18 +130,16 @@ pub async fn check_to_extent(
     let filter = Routing::load(&database.session().await?, endpoint.endpoint_id).await?.filter;
     let glob = ContextGlob::parse(&deadline.context).map_err(AppError::invalid)?;
     let is_installation_paused = installation::is_paused(database).await?;
-    let honors_skip_markers = deadline.expects_only_usual || deadline.send == SendMode::IfMissing || filter.skip_ci;
+    let policy = Policy::of(&deadline);
+    let honors_skip_markers = policy.honors_skip_markers() || filter.skip_ci;
     let run = CheckRun {
         database,
-        endpoint_id: endpoint.endpoint_id,
         clock: DatabaseClock { started: Instant::now(), as_of: time::now(app).await? },
         glob,
-        glob_text: &deadline.context,
-        rules: BuildRules { is_in_scope: true, filter, pull_requests: expected_pull_requests(&deadline) },
+        rules: BuildRules { is_in_scope: true, filter, pull_requests: policy.pull_requests },
         within: SignedDuration::from_secs(deadline.within_s.into()),
         result_within: deadline.result_within_s.map(|seconds| SignedDuration::from_secs(seconds.into())),
-        expects_only_usual: deadline.expects_only_usual,
-        chooses_contexts: deadline.expects_only_usual && deadline.context == "*",
+        policy,
         honors_skip_markers,
         examined_commits: AtomicUsize::new(0),
         is_installation_paused,
@@ -165,7 +158,7 @@ pub async fn check_to_extent(
         archived_repositories: selection.archived,
         dormant_repositories: selection.dormant,
         has_path_filter: !run.rules.filter.paths.is_empty(),
-        expects_only_usual: run.expects_only_usual,
+        expects_only_usual: run.policy.expects_only_usual,
         ..BuildCheck::default()
     };
     check.add_readings(&run, readings);
@@ -208,7 +201,7 @@ impl BuildCheck {
         self.warnings = text::gap_warnings(&gaps);
 
         self.findings = SampleFindings::of(&samples, &run.glob, run.clock.as_of);
-        if run.chooses_contexts {
+        if run.policy.chooses_contexts() {
             self.findings.masking_contexts.clear();
             self.findings.suggested_glob = None;
         }

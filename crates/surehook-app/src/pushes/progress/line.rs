@@ -3,15 +3,16 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing::explain::Absence;
-use surehook_core::model::builds::Ending;
 use surehook_core::model::builds::status::{CommitStatus, StatusState};
+use surehook_core::model::builds::{BuildState, Ending, Rule};
+use surehook_core::model::pushes::result::ProgressResult;
 use surehook_core::model::state::{StateWord, UNCONFIRMED};
 use surehook_outbox::store::operate::audience::EndpointMatch;
 use surehook_outbox::store::operate::{DeliveryStatus, Explanation, LaneStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use crate::builds::{BuildState, BuildView};
+use crate::builds::BuildView;
 use crate::diagnosis::brief::Brief;
 use crate::diagnosis::cause::{Cause, CauseKind};
 use crate::diagnosis::waiting::WaitKind;
@@ -72,6 +73,9 @@ pub struct EndpointProgress {
     build_reason: Option<String>,
     #[serde(skip)]
     pub(super) build: Option<BuildState>,
+    /// The rule that has decided the build.
+    #[serde(skip)]
+    pub(crate) rule: Option<Rule>,
 }
 
 /// A stage between a push and the result of its build.
@@ -105,17 +109,6 @@ pub enum ProgressState {
     Missing,
 }
 
-/// The result over all endpoints. Each value takes precedence over those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum ProgressResult {
-    NotPushed,
-    NotSent,
-    Success,
-    Pending,
-    Failure,
-}
-
 impl StateWord for EndpointProgress {
     fn word(&self) -> &'static str {
         match self.state {
@@ -142,9 +135,10 @@ impl EndpointProgress {
 
     pub(crate) fn result(&self) -> ProgressResult {
         use ProgressState as State;
+        if let Some(build) = self.build {
+            return build.wait_result(!self.is_withheld());
+        }
         match self.state {
-            // A script that waits for the result must not continue without a build that can still be approved.
-            _ if self.is_unconfirmed && self.state != State::Running => ProgressResult::NotSent,
             State::Filtered | State::NotSent => ProgressResult::NotSent,
             State::Delivered | State::Passed => ProgressResult::Success,
             State::Undelivered | State::Failed | State::Superseded | State::Missing => ProgressResult::Failure,
@@ -213,6 +207,7 @@ impl EndpointProgress {
             has_passed_on_branch: false,
             build_reason: None,
             build: None,
+            rule: None,
         }
     }
 
@@ -252,6 +247,7 @@ impl EndpointProgress {
             has_passed_on_branch: false,
             build_reason: None,
             build: None,
+            rule: None,
         }
     }
 
@@ -302,6 +298,7 @@ impl EndpointProgress {
         self.is_queued = build.is_queued;
         self.builds_ahead = build.builds_ahead;
         self.build = Some(build.state);
+        self.rule = build.rule;
         self.build_reason = Some(reason);
         self.was_missed = build.was_missed;
         self.target_url.clone_from(&build.link);

@@ -11,6 +11,7 @@ use std::collections::{HashMap, HashSet};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing;
+pub use surehook_core::model::pushes::result::{ProgressResult, PushResult};
 use surehook_outbox::internal::bodies::find_event;
 use surehook_outbox::store::operate::history::{self, EventSelection};
 use surehook_outbox::store::operate::{Delivery, Event, audience};
@@ -19,8 +20,8 @@ use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-pub use self::line::{EndpointProgress, ProgressResult, ProgressState};
-pub use self::outcome::{PushOutcome, PushResult};
+pub use self::line::{EndpointProgress, ProgressState};
+pub use self::outcome::PushOutcome;
 pub(crate) use self::sent::inspect_lines;
 use super::events;
 use super::labels::{PushSummary, Pushes, parse_commit};

@@ -4,11 +4,11 @@ use std::cmp::Reverse;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use surehook_core::model::pushes::result::PushResult;
 use utoipa::ToSchema;
 
 use super::{EndpointProgress, ProgressState};
 use crate::OpenEnum;
-use crate::builds::BuildState;
 
 /// What became of a push or pull request.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -37,36 +37,6 @@ pub struct PushOutcome {
     pub detail: String,
     /// The page of the build that decides the result. Always an HTTP or HTTPS URL.
     pub target_url: Option<String>,
-}
-
-/// Each value takes precedence over those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::Display)]
-#[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "lowercase")]
-pub enum PushResult {
-    #[strum(to_string = "not sent")]
-    NotSent,
-    /// The webhook arrived, and no build is expected.
-    Delivered,
-    /// An endpoint expects builds, but none of this change.
-    #[strum(to_string = "no build")]
-    NoBuild,
-    Unconfirmed,
-    /// Only a later commit that contains it was built.
-    Covered,
-    Passed,
-    Waiting,
-    Running,
-    /// A webhook is paused, blocked or being retried.
-    Delayed,
-    /// An operator dismissed the missing build, or only a fork has built it.
-    Dismissed,
-    Superseded,
-    Cancelled,
-    /// A webhook is a dead letter, or an operator skipped it.
-    Undelivered,
-    Missing,
-    Failed,
 }
 
 impl PushOutcome {
@@ -118,9 +88,12 @@ fn own_result_at(line: &EndpointProgress) -> PushResult {
 }
 
 fn result_at(line: &EndpointProgress) -> PushResult {
+    if let Some(build) = line.build {
+        return build.result();
+    }
     match line.state {
         _ if line.is_unconfirmed => PushResult::Unconfirmed,
-        _ if line.is_withheld() || matches!(line.build, Some(BuildState::Excused(_))) => PushResult::NoBuild,
+        _ if line.is_withheld() => PushResult::NoBuild,
         ProgressState::Filtered | ProgressState::NotSent => PushResult::NotSent,
         ProgressState::Delivered => PushResult::Delivered,
         ProgressState::Queued | ProgressState::Waiting => PushResult::Waiting,
@@ -130,9 +103,6 @@ fn result_at(line: &EndpointProgress) -> PushResult {
         ProgressState::Passed => PushResult::Passed,
         ProgressState::Failed => PushResult::Failed,
         ProgressState::Superseded => PushResult::Superseded,
-        ProgressState::Missing if matches!(line.build, Some(BuildState::Dismissed | BuildState::BuiltInFork)) => {
-            PushResult::Dismissed
-        }
         ProgressState::Missing => PushResult::Missing,
     }
 }

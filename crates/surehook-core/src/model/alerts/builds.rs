@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use crate::model::builds::rescue::RescueObstacle;
 use crate::model::builds::status::{CommitStatus, StartFailure};
-use crate::model::builds::{Ending, ExpectationState};
+use crate::model::builds::{CiKind, Ending, ExpectationState};
 
 /// The most builds that one chat message names. A follow-up names the others.
 pub const CHAT_BUILDS_MAX: usize = 8;
@@ -158,17 +158,6 @@ pub struct CiResponse {
     /// The start of its body, without anything that resembles a credential. It can be empty.
     pub excerpt: String,
     pub is_to_rescue: bool,
-}
-
-/// How a CI server learns of an update, which decides how a person starts a lost build.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CiKind {
-    /// The forge's own workflows, which need no webhook.
-    Actions,
-    /// The forge's own pipelines, which need none either.
-    Pipelines,
-    /// It gets webhooks, or nothing is known about it.
-    External,
 }
 
 /// A build of an update like the missing one.

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use super::ContextGlob;
-use super::reporter::is_auxiliary;
+use crate::model::builds::facts::context_glob::ContextGlob;
+use crate::model::builds::facts::reporter::is_auxiliary;
 
 /// Fewer commits can be those of a new repository, whose matching workflow has not had a reason to run.
 const COMMITS_MIN: usize = 3;

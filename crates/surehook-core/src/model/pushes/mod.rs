@@ -1,4 +1,5 @@
-//! A push: its record while it is `running`, and the native `payload` of its events.
+//! A push: its record while it is `running`, the native `payload` of its events, and its `result`.
 
 pub mod payload;
+pub mod result;
 pub mod running;

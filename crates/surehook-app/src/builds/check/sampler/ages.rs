@@ -1,7 +1,7 @@
 //! Decides whether an unbuilt head is too recent for its build to be due, or so old that its results may be deleted.
 
 use jiff::Timestamp;
-use surehook_core::model::builds::sample::UsualBuilds;
+use surehook_core::model::builds::UsualBuilds;
 use surehook_store::builds::facts;
 
 use super::Sampler;

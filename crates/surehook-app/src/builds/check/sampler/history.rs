@@ -1,7 +1,8 @@
 //! Searches the commits of the default branch for its last build, however long ago that was.
 
+use surehook_core::model::builds::UsualBuilds;
 use surehook_core::model::builds::sample::{
-    LATEST_COMMITS_MAX, LISTED_COMMITS_MAX, SampledHead, UsualBuilds, is_conclusive, probed_depths,
+    LATEST_COMMITS_MAX, LISTED_COMMITS_MAX, SampledHead, is_conclusive, probed_depths,
 };
 use surehook_core::model::builds::stops::MISSES_TO_STOP;
 

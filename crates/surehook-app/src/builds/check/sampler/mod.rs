@@ -15,9 +15,8 @@ use std::collections::HashSet;
 use std::mem::discriminant;
 
 use surehook_core::model::alerts::problem::Cause;
-use surehook_core::model::builds::sample::{
-    LISTED_COMMITS_MAX, ListedWorkflow, RepositorySample, SampledHead, UsualBuilds,
-};
+use surehook_core::model::builds::UsualBuilds;
+use surehook_core::model::builds::sample::{LISTED_COMMITS_MAX, ListedWorkflow, RepositorySample, SampledHead};
 use surehook_core::model::forges::ForgeError;
 use surehook_core::model::message::{Message, Setting};
 use surehook_forge::{Client, LatestRuns};
@@ -132,11 +131,11 @@ pub(super) async fn read(
 
     let others = facts::latest_statuses(run.database, repository.repository_id).await?;
     let mut sample = RepositorySample::new(&repository.name, &heads, &others, &known, &run.glob);
-    if run.expects_only_usual {
+    if run.policy.expects_only_usual {
         sample.find_stopped_workflows(&heads, &known);
     }
     sample.workflows = workflows;
-    sample.accepts_previews = run.chooses_contexts;
+    sample.accepts_previews = run.policy.chooses_contexts();
     sample.is_incomplete = gap.is_some() || !is_final;
     for head in &mut heads {
         head.reports = Vec::new();
@@ -148,11 +147,11 @@ pub(super) async fn read(
 async fn known_builds(run: &CheckRun<'_>, repository: &SampledRepository) -> Result<UsualBuilds, DatabaseError> {
     let mut precedents = precedents::of_repository(run.database, repository.repository_id).await?;
     let session = run.database.session().await?;
-    let excuses = excuses::of_repository(&session, run.endpoint_id, repository.repository_id).await?;
-    let record = records::find_summary(&session, run.endpoint_id, repository.repository_id).await?;
+    let excuses = excuses::of_repository(&session, run.policy.endpoint_id, repository.repository_id).await?;
+    let record = records::find_summary(&session, run.policy.endpoint_id, repository.repository_id).await?;
 
-    let record = record.for_glob(run.glob_text);
-    if run.chooses_contexts {
+    let record = record.for_glob(&run.policy.context);
+    if run.policy.chooses_contexts() {
         precedents = record.usual_ci().own_precedents(precedents);
     }
     Ok(UsualBuilds { precedents, excuses, record })
@@ -264,14 +263,14 @@ impl Sampler<'_> {
     }
 
     fn mark_bystanders(&mut self) {
-        if self.run.chooses_contexts {
+        if self.run.policy.chooses_contexts() {
             self.known.mark_bystanders(&mut self.heads);
         }
     }
 
     /// Whether the head counts as built only until it is known that another CI server is usual.
     fn may_have_only_bystanders(&self, head: &SampledHead) -> bool {
-        self.run.chooses_contexts && head.is_built(&self.run.glob) && !self.known.has_known_build(head)
+        self.run.policy.chooses_contexts() && head.is_built(&self.run.glob) && !self.known.has_known_build(head)
     }
 
     /// Why a build may exist that the successful requests have not shown.

@@ -1,8 +1,9 @@
 //! Reads the heads of the open pull requests, and of a few others that show what is usual.
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::builds::sample::{SampledHead, UsualBuilds, is_conclusive};
-use surehook_core::model::endpoints::filter::{DeliveredChange, Demand};
+use surehook_core::model::builds::UsualBuilds;
+use surehook_core::model::builds::demand::{DeliveredChange, Demand};
+use surehook_core::model::builds::sample::{SampledHead, is_conclusive};
 use surehook_core::model::message::{Message, Setting};
 use surehook_forge::{ChangeSet, ListedPull};
 
@@ -140,7 +141,7 @@ impl Sampler<'_> {
 
         let head = &mut self.heads[index];
         head.has_skip_marker = self.run.honors_skip_markers && commit.is_some_and(|commit| commit.has_skip_marker);
-        if self.run.expects_only_usual && !head.has_skip_marker {
+        if self.run.policy.expects_only_usual && !head.has_skip_marker {
             let change = ChangeSet::PullRequest(pull.number);
             head.paths = client.changed_paths(source.upstream_id, &source.name, change).await?;
         }

@@ -4,7 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use surehook_core::model::builds::sample::{SampledHead, UsualBuilds};
+use surehook_core::model::builds::UsualBuilds;
+use surehook_core::model::builds::sample::SampledHead;
 use surehook_core::model::builds::stops::{MISSES_TO_STOP, REGULAR_RUNS};
 
 use super::Sampler;

@@ -13,11 +13,11 @@ use std::collections::BTreeSet;
 
 use super::title;
 use crate::model::alerts::builds::{
-    AlertedBuild, BuildResult, CiKind, CiResponse, MissCause, MissDiagnosis, PageBuilds, WebhookOutcome,
+    AlertedBuild, BuildResult, CiResponse, MissCause, MissDiagnosis, PageBuilds, WebhookOutcome,
 };
 use crate::model::builds::pull_request::number_in;
 use crate::model::builds::status::StartFailure;
-use crate::model::builds::{ANY_CONTEXT, short_ref_name};
+use crate::model::builds::{ANY_CONTEXT, CiKind, short_ref_name};
 use crate::model::wording::{count, list, short_id, span_words, truncate};
 
 const REPOSITORY_CHARS_MAX: usize = 50;

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-pub(crate) use crate::model::builds::reporter::is_auxiliary;
-
 /// The limit of the setting.
 const GLOB_CHARS_MAX: usize = 255;
 

@@ -1,18 +1,28 @@
 //! The heads that a check reads, and the alert's verdict about each.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
+use surehook_outbox::internal::endpoints::SendMode;
 
-use super::{contexts_of, has_run, is_auxiliary};
-use crate::model::builds::excuses::Excuses;
-use crate::model::builds::keys::UpdateKeys;
-use crate::model::builds::precedent::{BuildCause, Precedents};
-use crate::model::builds::record::BuildRecord;
-use crate::model::builds::reporter::Reporter;
-use crate::model::builds::stops::is_ci_file;
-use crate::model::builds::verdict::{BuildStart, OverdueBuild, Precedent, Verdict};
-use crate::model::builds::{ContextGlob, Ending, Report, SkipRequest, UpdateClass, is_only_documentation};
+use super::{contexts_of, has_run};
+use crate::model::builds::decision::queue::Queue;
+use crate::model::builds::decision::rule::Rule;
+use crate::model::builds::decision::step::{RequestedFacts, StoredBuild, UsualFacts, step};
+use crate::model::builds::facts::ci_files::is_ci_file;
+use crate::model::builds::facts::class::{UpdateClass, is_only_documentation};
+use crate::model::builds::facts::context_glob::ContextGlob;
+use crate::model::builds::facts::gathered::BuildFacts;
+use crate::model::builds::facts::keys::UpdateKeys;
+use crate::model::builds::facts::reporter::{Reporter, is_auxiliary};
+use crate::model::builds::facts::status::{CommitStatus, Report};
+use crate::model::builds::facts::update::{BuildTarget, SkipRequest, Update};
+use crate::model::builds::labels::recorded::FormerHead;
+use crate::model::builds::labels::roles::LabeledFacts;
+use crate::model::builds::policy::Policy;
+use crate::model::builds::usual::memories::UsualBuilds;
+use crate::model::builds::usual::precedent::BuildCause;
 use crate::model::endpoints::filter::has_skip_marker;
 
 /// After this many heads that only another CI server has built, older ones are unlikely to differ.
@@ -62,15 +72,6 @@ pub struct SampledHead {
     pub is_partial: bool,
     /// Its results have not been requested.
     pub is_unread: bool,
-}
-
-/// What is known about the builds of one repository.
-#[derive(Clone, Debug, Default)]
-pub struct UsualBuilds {
-    pub precedents: Precedents,
-    pub excuses: Excuses,
-    /// The alert's record, without its updates.
-    pub record: BuildRecord,
 }
 
 /// What the lack of a commit's build means.
@@ -153,6 +154,14 @@ impl SampledHead {
         }
     }
 
+    pub(super) fn former(&self) -> FormerHead {
+        let ref_name = match self.pull_request {
+            Some(number) => format!("refs/pull/{number}/head"),
+            None => format!("refs/heads/{}", self.branch),
+        };
+        FormerHead { commit: self.commit.clone(), ref_name, branch: self.branch.clone() }
+    }
+
     /// `next` follows it in the list. The statuses of a parent show that its child was pushed alone.
     fn cause(&self, next: Option<&Self>) -> BuildCause {
         let is_pushed_alone = next.is_some_and(|parent| parent.pull_request.is_none() && !parent.reports.is_empty());
@@ -197,24 +206,42 @@ impl UsualBuilds {
             return HeadVerdict::Unproven;
         }
 
-        let class = if head.is_documentation() { head.class().documentation() } else { head.class() };
-        let build = OverdueBuild {
-            start: BuildStart::Unreported,
+        let update = Update {
             skip: if head.has_skip_marker { SkipRequest::Whole } else { SkipRequest::None },
-            precedent: Precedent::of(&self.precedents, &class, &self.excuses, &head.keys()),
-            is_only_sender: false,
-            has_doubtful_build: false,
-            rescue: None,
-            // A check waits for no further facts.
-            age: SignedDuration::MAX,
-            within_s: 0,
+            is_documentation: head.is_documentation(),
+            // It may be, and then shares no build with a branch.
+            is_from_fork: true,
+            ..head.former().update(&head.class(), Timestamp::UNIX_EPOCH)
         };
+        let push = update.target.clone();
+        let policy = Policy { expects_only_usual: true, send: SendMode::Never, ..Policy::default() };
+        let labeled = BuildFacts::of_update(update, Vec::new()).label(policy, &Self::default());
 
-        match build.decide() {
-            Verdict::Miss(_) | Verdict::Rescue => HeadVerdict::Missing,
-            Verdict::Dismiss(Ending::SkipRequested) | Verdict::Wait => HeadVerdict::Unproven,
-            Verdict::Dismiss(_) => HeadVerdict::Excused,
+        match self.decide_overdue(&labeled, &push, head) {
+            Some((Rule::NoStatus, _)) => HeadVerdict::Missing,
+            Some((Rule::Skipped, _)) | None => HeadVerdict::Unproven,
+            Some(_) => HeadVerdict::Excused,
         }
+    }
+
+    /// The rule and the status that decide a head's build after all deadlines. A check waits for no further facts.
+    pub(super) fn decide_overdue(
+        &self,
+        labeled: &LabeledFacts,
+        push: &BuildTarget,
+        head: &SampledHead,
+    ) -> Option<(Rule, Option<CommitStatus>)> {
+        let usual = UsualFacts {
+            learned: Cow::Borrowed(self),
+            keys: head.keys().into(),
+            is_survey_pending: false,
+            is_partly_unreadable: false,
+        };
+        let queue = Queue::default();
+        let requested = RequestedFacts { queue: Some(&queue), usual: Some(usual), rescue: None };
+
+        let decision = step(labeled, StoredBuild::new(push, Timestamp::MAX), &requested).ok()?;
+        Some((decision.rule, decision.coverage.status.cloned()))
     }
 }
 

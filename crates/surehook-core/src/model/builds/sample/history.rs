@@ -6,9 +6,10 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{HeadVerdict, SampledHead, UsualBuilds};
-use crate::model::builds::ContextGlob;
-use crate::model::builds::excuses::{Excuses, MISSES_TO_EXCUSE};
+use super::{HeadVerdict, SampledHead};
+use crate::model::builds::facts::context_glob::ContextGlob;
+use crate::model::builds::usual::excuses::{Excuses, MISSES_TO_EXCUSE};
+use crate::model::builds::usual::memories::UsualBuilds;
 
 /// One page of a forge's list.
 pub const LISTED_COMMITS_MAX: usize = 100;

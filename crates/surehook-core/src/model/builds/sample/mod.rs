@@ -21,14 +21,14 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use self::contexts::glob_for;
-pub(super) use self::contexts::is_auxiliary;
-pub use self::heads::{BranchCommit, HeadVerdict, SampledHead, UsualBuilds, is_conclusive, title_of};
+pub use self::heads::{BranchCommit, HeadVerdict, SampledHead, is_conclusive, title_of};
 pub use self::history::{LATEST_COMMITS_MAX, LISTED_COMMITS_MAX, probed_depths, teaching_depths};
 pub use self::workflows::{DisabledBy, IdleWorkflow, ListedWorkflow};
-use super::reporter::Reporter;
-use super::status::Trigger;
-use super::stops::StoppedWorkflow;
-use super::{ContextGlob, Report};
+use crate::model::builds::facts::context_glob::ContextGlob;
+use crate::model::builds::facts::reporter::{Reporter, is_auxiliary};
+use crate::model::builds::facts::status::{Report, Trigger};
+use crate::model::builds::usual::memories::UsualBuilds;
+use crate::model::builds::usual::stops::StoppedWorkflow;
 
 /// The most contexts in the findings. Whoever can report statuses chooses them.
 const CONTEXTS_MAX: usize = 100;

@@ -8,23 +8,23 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::history::default_branch_of;
-use super::{SampledHead, UsualBuilds, contexts_of, has_run};
-use crate::model::builds::record::{FormerHead, RecordedUpdate};
-use crate::model::builds::status::CommitStatus;
-use crate::model::builds::stops::{MISSES_TO_STOP, StoppedWorkflow};
-use crate::model::builds::{Reports, UsualCi};
+use super::{SampledHead, contexts_of, has_run};
+use crate::model::builds::decision::rule::Rule;
+use crate::model::builds::facts::status::CommitStatus;
+use crate::model::builds::usual::memories::UsualBuilds;
+use crate::model::builds::usual::recorded_update::RecordedUpdate;
+use crate::model::builds::usual::stops::{MISSES_TO_STOP, StoppedWorkflow};
+use crate::model::builds::usual::usual_ci::UsualCi;
 
 impl UsualBuilds {
     /// Marks the statuses that prove no build, for an endpoint that leaves the choice of contexts to surehook.
     pub fn mark_bystanders(&self, heads: &mut [SampledHead]) {
         let (commits, pulls) = heads.split_at_mut(default_branch_of(heads).len());
         for of_class in [commits, pulls] {
-            let mut rules = Reports::default();
-            rules.usual_ci = self.usual_ci_of(of_class);
-
+            let usual_ci = self.usual_ci_of(of_class);
             for head in of_class {
                 let class = head.class();
-                let bystanders = head.reports.iter().filter(|report| !rules.proves(&class, report));
+                let bystanders = head.reports.iter().filter(|report| usual_ci.is_bystander(&class, report));
                 head.bystander_ids = bystanders.map(|report| report.status.status_id).collect();
             }
         }
@@ -73,9 +73,12 @@ impl UsualBuilds {
 
     /// The status for which the alert would wait. `None` if the build has a result, or waits for a person.
     pub(super) fn pending_status(&self, head: &SampledHead) -> Option<CommitStatus> {
-        let (reports, target) = self.record.reports_of_former_head(&head.class(), &former(head), &head.reports)?;
-        let coverage = reports.coverage(&target);
-        coverage.status.filter(|_| !coverage.has_result() && !coverage.awaits_approval).cloned()
+        let (mut labeled, push) = self.record.label_former_head(&head.class(), &head.former(), &head.reports)?;
+        labeled.policy.limits = (0, Some(0));
+        match self.decide_overdue(&labeled, &push, head)? {
+            (Rule::NoResult, status) => status,
+            _ => None,
+        }
     }
 
     /// What the alert would have known before the newest of these heads, which are of one class.
@@ -102,17 +105,9 @@ impl UsualBuilds {
     }
 
     fn recorded(&self, head: &SampledHead) -> Option<RecordedUpdate> {
-        let update = self.record.of_former_head(&head.class(), &former(head), &head.reports)?;
+        let update = self.record.of_former_head(&head.class(), &head.former(), &head.reports)?;
         let is_documentation = head.is_documentation();
         let says_nothing = head.has_skip_marker || (is_documentation && update.workflows.is_empty());
         (!says_nothing).then(|| RecordedUpdate { is_documentation, directories: head.keys().directories(), ..update })
     }
-}
-
-fn former(head: &SampledHead) -> FormerHead {
-    let ref_name = match head.pull_request {
-        Some(number) => format!("refs/pull/{number}/head"),
-        None => format!("refs/heads/{}", head.branch),
-    };
-    FormerHead { commit: head.commit.clone(), ref_name, branch: head.branch.clone() }
 }

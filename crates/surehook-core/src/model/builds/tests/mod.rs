@@ -1,4 +1,4 @@
-//! The rules of `docs/guides/builds.md`, one row each.
+//! The rules of `docs/reference/builds.md`, one row each.
 //!
 //! A row is a timeline in seconds. At 0, `main` is fast-forwarded to the new commit `a`, and delivered to an endpoint that
 //! expects any status within 300 s. Each `expect` runs the check of the deadlines at its time, so keep the steps in order.
@@ -12,14 +12,17 @@ mod reporters;
 mod rescues;
 mod timeline;
 mod twins;
+mod verdicts;
+
+use uuid::Uuid;
 
 use self::timeline::{at, check, commit, row};
 use super::ExpectationState::{Dismissed, Expected, Finished, Missing, Running};
 use super::UpdateKind::{Advance, NoCommits, Reset, Tag};
 use super::status::StatusState::{Error, Failure, Pending, Success};
 use super::*;
-use crate::model::endpoints::filter::Demand;
-use crate::model::pushes::payload::Commit;
+use crate::model::builds::demand::Demand;
+use crate::model::pushes::payload::{Commit, PushEvent};
 
 #[test]
 fn a_build_is_missing_at_its_deadline() {
@@ -467,7 +470,8 @@ fn a_later_commit_contains_the_pushed_one_unless_it_was_discarded() {
         pushes.iter().for_each(|push| history.add(push));
         let timeline = row(name).push(10, "b").status(20, "b", "ci", Success);
         let target = &timeline.update.target;
-        let reports = timeline.reports().limited_to(&history.containing(target));
-        assert_eq!(reports.coverage(target).has_result(), is_contained, "{name}");
+        let mut labeled = timeline.labeled();
+        labeled.facts.limit_to(&history.containing(target));
+        assert_eq!(labeled.coverage(target).has_result(), is_contained, "{name}");
     }
 }

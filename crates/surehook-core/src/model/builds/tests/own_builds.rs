@@ -48,8 +48,8 @@ fn a_run_of_gitea_actions_awaits_approval_if_all_its_jobs_are_blocked() {
         ("also if the glob omits the other", run("Waiting to run").glob("*test*"), (false, None)),
         ("an approved run", job(run(blocked), 900, "lint", Success, "Successful"), (false, Some(at(900)))),
     ] {
-        let reports = run.reports();
-        let coverage = reports.coverage(&run.update.target);
+        let labeled = run.labeled();
+        let coverage = labeled.coverage(&run.update.target);
         assert_eq!((coverage.awaits_approval, coverage.approved_at), expected, "{name}");
     }
 }

@@ -97,7 +97,7 @@ fn only_a_build_with_an_unambiguous_cause_is_a_precedent() {
         ("a skipped job", built("ci").skipped(), vec![existing(MAIN)], &[]),
     ] {
         let mut precedents = Precedents::default();
-        precedents.learn(&statuses.reports().statuses["a"], &causes);
+        precedents.learn(&statuses.labeled().facts.statuses["a"], &causes);
         let learned = Vec::from_iter(precedents.0.into_iter().map(|(class, _)| class));
         assert_eq!(learned, Vec::from_iter(expected.iter().copied().map(class)), "{name}");
     }
@@ -142,7 +142,7 @@ fn a_shared_build_belongs_to_the_ref_with_a_precedent() {
     ]);
     for (timeline, is_doubtful) in [(reviewed(""), true), (row(""), false)] {
         let timeline = timeline.with_precedents(&[class(MAIN)]);
-        assert_eq!(timeline.reports().has_doubtful_build(&timeline.update.target), is_doubtful);
+        assert_eq!(timeline.labeled().has_doubtful_build(&timeline.update.target), is_doubtful);
     }
 }
 
@@ -175,7 +175,8 @@ fn only_a_build_of_documentation_is_a_precedent_for_documentation() {
         ("a scheduled run that is reported as a push", 9000, vec![cause(MAIN, true)], false),
     ] {
         let mut precedents = Precedents::default();
-        precedents.learn(&row("").status(seconds, "a", "CI / test (push)", Success).reports().statuses["a"], &causes);
+        precedents
+            .learn(&row("").status(seconds, "a", "CI / test (push)", Success).labeled().facts.statuses["a"], &causes);
         assert_eq!(precedents.has(&class(MAIN).documentation()), expected, "{name}");
     }
 }

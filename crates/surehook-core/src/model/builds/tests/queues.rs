@@ -189,6 +189,6 @@ fn a_pull_request_that_is_opened_later_does_not_move_the_queue() {
     for (seconds, expected) in [(5, Some(at(5))), (200, None)] {
         let branch =
             row("the endpoint gets no pull requests").status(seconds, "a", "CI / test (pull_request)", Pending);
-        assert_eq!(branch.reports().coverage(&branch.update.target).progressed_at, expected);
+        assert_eq!(branch.labeled().coverage(&branch.update.target).progressed_at, expected);
     }
 }

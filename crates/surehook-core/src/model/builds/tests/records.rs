@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::timeline::{Timeline, at, row};
+use crate::model::builds::RecordedUpdate;
 use crate::model::builds::UpdateClass;
 use crate::model::builds::keys::UpdateKeys;
-use crate::model::builds::record::{BuildRecord, RecordedUpdate};
+use crate::model::builds::record::BuildRecord;
 use crate::model::builds::status::StatusState::{Failure, Success};
 use crate::model::builds::status::{StartFailure, Trigger};
 
@@ -140,7 +141,7 @@ fn a_workflow_is_recorded_without_its_jobs_and_events() {
     let with = |context| usual().status(10, "a", context, Success);
     let job = |context, source| with(context).run(source, 1, 5).started_by(Trigger::Push);
     let recorded =
-        |timeline: &Timeline| timeline.reports().recorded_update(&timeline.update.target, &UpdateKeys::unknown(main()));
+        |timeline: &Timeline| timeline.labeled().recorded_update(&timeline.update.target, &UpdateKeys::unknown(main()));
 
     for (timeline, id, name) in [
         (with("CI / test (push)"), "ci", "CI"),

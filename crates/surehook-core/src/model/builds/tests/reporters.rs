@@ -4,11 +4,11 @@ use super::timeline::{Timeline, check, row};
 use crate::model::builds::ExpectationState::{Expected, Finished, Missing, Running};
 use crate::model::builds::UpdateClass::{BranchWithPullRequest, OrdinaryBranch, PullRequest};
 use crate::model::builds::UpdateKind::Reset;
-use crate::model::builds::UsualCi;
+use crate::model::builds::demand::Demand;
 use crate::model::builds::precedent::Precedents;
 use crate::model::builds::status::StatusState::{Failure, Pending, Success};
 use crate::model::builds::status::{StartFailure, Trigger};
-use crate::model::endpoints::filter::Demand;
+use crate::model::builds::usual::usual_ci::UsualCi;
 
 fn with_ci(name: &'static str) -> Timeline {
     row(name).with_precedents(&[PullRequest]).result_within(3600)
@@ -31,7 +31,7 @@ fn beside_passed_tests_only_a_job_of_the_ci_server_can_hang() {
     ]);
 
     let held = pending("ci/circleci: deploy/approve").described("Your job is on hold on CircleCI!");
-    assert!(held.reports().coverage(&held.update.target).awaits_approval);
+    assert!(held.labeled().coverage(&held.update.target).awaits_approval);
 }
 
 #[test]
@@ -123,10 +123,10 @@ fn a_bystander_stands_where_its_status_would_have_been_the_build() {
         ),
         ("the old build of a rollback", rollback.status(-800, "a", "tests", Success), None),
     ] {
-        let reports = timeline.reports();
+        let labeled = timeline.labeled();
         let push = &timeline.update.target;
-        assert_eq!(reports.coverage(push).bystander.map(|status| status.sha.as_str()), expected, "{name}");
-        assert_eq!(reports.unrecognized_contexts(push), Vec::from_iter(expected.map(|_| "tests")), "{name}");
+        assert_eq!(labeled.coverage(push).bystander.map(|status| status.sha.as_str()), expected, "{name}");
+        assert_eq!(labeled.unrecognized_contexts(push), Vec::from_iter(expected.map(|_| "tests")), "{name}");
     }
 }
 

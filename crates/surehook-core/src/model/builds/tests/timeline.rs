@@ -1,16 +1,17 @@
 //! Plays the rows of the tables: gathers the facts as the store does, and runs the decision.
 
 use jiff::{SignedDuration, Timestamp};
+use surehook_outbox::internal::endpoints::SendMode;
 use uuid::Uuid;
 
+use crate::model::builds::demand::Demand;
 use crate::model::builds::precedent::Precedents;
 use crate::model::builds::rescue::{AuthorHistory, RescueEvidence, RescueObstacle};
 use crate::model::builds::status::{CommitStatus, StatusOrigin, StatusState, Trigger};
 use crate::model::builds::{
-    AwaitedBuild, BuildTarget, Ending, Expectation, ExpectationState, Limits, Queue, QueueEntry, Report, Reports,
-    SharedPush, Sighting, SightingKind, Update, UpdateClass, UpdateKind,
+    AwaitedBuild, BuildFacts, BuildTarget, Ending, Expectation, ExpectationState, LabeledFacts, Policy, Queue,
+    QueueEntry, Report, SharedPush, Sighting, SightingKind, Update, UpdateClass, UpdateKind, UsualBuilds,
 };
-use crate::model::endpoints::filter::Demand;
 use crate::model::pushes::payload::Commit;
 
 const ENDPOINT_ID: Uuid = Uuid::from_u128(1);
@@ -19,10 +20,10 @@ const ENDPOINT_ID: Uuid = Uuid::from_u128(1);
 pub(super) struct Timeline {
     name: &'static str,
     pub(super) update: Update,
-    glob: &'static str,
-    limits: Limits,
+    policy: Policy,
+    pub(super) usual: UsualBuilds,
     /// The facts other than the update and the statuses.
-    facts: Reports,
+    facts: BuildFacts,
     statuses: Vec<Report>,
     delivered_at: Timestamp,
     /// The other builds of the endpoint's host.
@@ -39,9 +40,9 @@ pub(super) fn row(name: &'static str) -> Timeline {
     Timeline {
         name,
         update: update(0, 1, "a", UpdateKind::Advance),
-        glob: "*",
-        limits: (300, None),
-        facts: Reports::default(),
+        policy: Policy { endpoint_id: ENDPOINT_ID, limits: (300, None), ..Policy::default() },
+        usual: UsualBuilds::default(),
+        facts: BuildFacts::default(),
         statuses: Vec::new(),
         delivered_at: at(0),
         queue: Vec::new(),
@@ -56,13 +57,14 @@ pub(super) fn row(name: &'static str) -> Timeline {
 
 impl Timeline {
     /// `--expect-status`
-    pub(super) fn glob(self, glob: &'static str) -> Self {
-        Self { glob, ..self }
+    pub(super) fn glob(mut self, glob: &str) -> Self {
+        self.policy.context = glob.into();
+        self
     }
 
     /// `--expect-result-within`
     pub(super) fn result_within(mut self, seconds: i32) -> Self {
-        self.limits.1 = Some(seconds);
+        self.policy.limits.1 = Some(seconds);
         self
     }
 
@@ -158,25 +160,26 @@ impl Timeline {
 
     /// `--expect-build-per commit`
     pub(super) fn per_commit(mut self) -> Self {
-        self.facts.shares_builds = true;
+        self.policy.shares_builds = true;
         self
     }
 
     /// `--expect-builds usual`
     pub(super) fn with_precedents(mut self, classes: &[UpdateClass]) -> Self {
-        self.facts.precedents = Some(Precedents(classes.iter().map(|class| (class.clone(), "ci".into())).collect()));
+        self.policy.expects_only_usual = true;
+        self.usual.precedents = Precedents(classes.iter().map(|class| (class.clone(), "ci".into())).collect());
         self
     }
 
     /// A recognized CI server usually builds the update's class.
     pub(super) fn with_usual_ci(mut self) -> Self {
-        self.facts.usual_ci.classes.insert(self.update.class.to_key());
+        self.usual.record.usual_ci.classes.insert(self.update.class.to_key());
         self
     }
 
     /// `--send never` or `if-missing`
     pub(super) fn with_own_webhook(mut self) -> Self {
-        self.facts.has_own_webhook = true;
+        self.policy.send = SendMode::Never;
         self
     }
 
@@ -226,22 +229,21 @@ impl Timeline {
     }
 
     pub(super) fn expect_obstacle(mut self, expected: Option<RescueObstacle>) -> Self {
-        let glob = std::mem::replace(&mut self.glob, "*");
         let evidence = RescueEvidence {
             update: self.update.clone(),
             neighbors: self.neighbors.clone(),
             earlier_commits: Vec::new(),
-            statuses: self.reports().statuses,
+            statuses: self.labeled().facts.statuses,
             samples: Vec::new(),
             author: self.author.clone(),
             has_unread_source: self.has_unread_source,
             sibling_rescued_at: self.sibling_rescued_at,
         };
-        let found = evidence.obstacle(glob, "ci.internal");
+        let found = evidence.obstacle(&self.policy.context, "ci.internal");
         if found != expected {
             self.failures.push(format!("{}: expected {expected:?}, got {found:?}", self.name));
         }
-        Self { glob, ..self }
+        self
     }
 
     /// The last status has this description.
@@ -389,8 +391,8 @@ impl Timeline {
 
     /// The ref that is assumed to have got the commit's build.
     pub(super) fn expect_assumed(mut self, branch: &str) -> Self {
-        let reports = self.reports();
-        let found = reports.coverage(&self.update.target).assumed_for;
+        let labeled = self.labeled();
+        let found = labeled.coverage(&self.update.target).assumed_for;
         if found != Some(branch) {
             self.failures.push(format!("{}: expected the build to be that of {branch}, got {found:?}", self.name));
         }
@@ -398,8 +400,8 @@ impl Timeline {
     }
 
     pub(super) fn expect(mut self, seconds: i64, expected: ExpectationState) -> Self {
-        let reports = self.reports();
-        let coverage = reports.coverage(&self.update.target);
+        let labeled = self.labeled();
+        let coverage = labeled.coverage(&self.update.target);
         self.expectation = self.queue_at(seconds).decide(self.awaited(), coverage, at(seconds)).next;
         let state = self.expectation.state;
         if state != expected {
@@ -410,25 +412,26 @@ impl Timeline {
 
     /// The status that decides the state.
     pub(super) fn expect_status(mut self, commit: &str, state: StatusState) -> Self {
-        let reports = self.reports();
-        let found = reports.coverage(&self.update.target).status.map(|status| (status.sha.as_str(), status.state));
+        let labeled = self.labeled();
+        let found = labeled.coverage(&self.update.target).status.map(|status| (status.sha.as_str(), status.state));
         if found != Some((commit, state)) {
             self.failures.push(format!("{}: expected {state} on {commit}, got {found:?}", self.name));
         }
         self
     }
 
-    pub(super) fn reports(&self) -> Reports {
-        let mut reports = self.facts.clone();
-        reports.own.insert(self.update.target.event_id, self.update.clone());
+    pub(super) fn labeled(&self) -> LabeledFacts {
+        let mut facts = self.facts.clone();
+        facts.own.insert(self.update.target.event_id, self.update.clone());
         for report in &self.statuses {
-            reports.statuses.entry(report.status.sha.clone()).or_default().push(report.clone());
+            facts.statuses.entry(report.status.sha.clone()).or_default().push(report.clone());
         }
-        reports.for_endpoint(ENDPOINT_ID, self.glob)
+        facts.label(self.policy.clone(), &self.usual)
     }
 
     fn awaited(&self) -> AwaitedBuild<'_> {
-        let Self { delivered_at, expectation, limits, .. } = *self;
+        let Self { delivered_at, expectation, .. } = *self;
+        let limits = self.policy.limits;
         AwaitedBuild { endpoint_id: ENDPOINT_ID, push: &self.update.target, delivered_at, expectation, limits }
     }
 
@@ -455,7 +458,7 @@ impl Timeline {
     }
 }
 
-/// Reports every row that fails.
+/// BuildFacts every row that fails.
 pub(super) fn check(rows: impl IntoIterator<Item = Timeline>) {
     let failures: Vec<String> = rows.into_iter().flat_map(|row| row.failures).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));

@@ -12,7 +12,7 @@ fn followed(name: &'static str) -> Timeline {
     row(name).tag().rival(0, MAIN, Advance)
 }
 
-/// Reports these statuses of the context `ci` ten seconds apart, each with its link unless that is empty.
+/// BuildFacts these statuses of the context `ci` ten seconds apart, each with its link unless that is empty.
 fn reported(mut timeline: Timeline, statuses: &[(StatusState, &str)]) -> Timeline {
     for (seconds, (state, link)) in (10..).step_by(10).zip(statuses) {
         timeline = timeline.status(seconds, "a", "ci", *state);

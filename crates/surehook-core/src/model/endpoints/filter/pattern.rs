@@ -65,7 +65,7 @@ impl Pattern {
     }
 
     /// The text without the `!` of an exclusion.
-    pub(super) fn glob(&self) -> &str {
+    pub(crate) fn glob(&self) -> &str {
         &self.glob
     }
 

@@ -35,7 +35,7 @@ impl PushFilter {
     }
 
     /// Whether a change of these paths passes: one is selected, or may be a submodule or link that holds a selected file.
-    pub(super) fn selects_change(&self, paths: &[&String]) -> bool {
+    pub(crate) fn selects_change(&self, paths: &[&String]) -> bool {
         if self.paths.is_empty() || paths.iter().any(|path| self.selects(path)) {
             return true;
         }
@@ -72,7 +72,7 @@ fn changed_paths(push: &PushEvent) -> impl Iterator<Item = &String> {
     push.commits.iter().flat_map(commit_paths)
 }
 
-pub(super) fn commit_paths(commit: &Commit) -> impl Iterator<Item = &String> {
+fn commit_paths(commit: &Commit) -> impl Iterator<Item = &String> {
     [&commit.added, &commit.removed, &commit.modified].into_iter().flatten()
 }
 

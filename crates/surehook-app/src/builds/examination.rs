@@ -1,0 +1,105 @@
+//! Gives the rules the facts that they need for one build, and carries out their decision.
+
+use std::borrow::Cow;
+
+use surehook_core::model::builds::verdict::WebhookState;
+use surehook_core::model::builds::{
+    Coverage, Decision, LabeledFacts, NeededFact, Queue, QueueEntry, RequestedFacts, Rule, UsualBuilds, UsualFacts,
+    step,
+};
+use surehook_outbox::internal::endpoints::BuildDeadline;
+use surehook_outbox::{Database, DatabaseError};
+use surehook_store::builds::deadline_checks::BuildCheck;
+use surehook_store::builds::expected::{self, ExpectedBuild};
+use surehook_store::builds::{excuses, keys, precedents, queues};
+
+use super::rescue::Rescues;
+use super::{learning, read_usual};
+
+/// One build in one run of the deadline check.
+pub(super) struct Examination<'a> {
+    pub(super) database: &'a Database,
+    pub(super) check: &'a BuildCheck,
+    pub(super) deadline: &'a BuildDeadline,
+    pub(super) labeled: &'a LabeledFacts,
+    pub(super) build: &'a ExpectedBuild,
+}
+
+/// The outcome of [`Examination::run`].
+pub(super) enum Examined<'a> {
+    NeedsQueue,
+    /// See [`Decision::unread`].
+    Decided {
+        unread: Vec<&'a QueueEntry>,
+    },
+}
+
+impl<'a> Examination<'a> {
+    pub(super) async fn run(&self, queue: Option<&'a Queue>) -> Result<Examined<'a>, DatabaseError> {
+        let Self { database, check, deadline, labeled, build } = *self;
+        let rescues = Rescues { database, check };
+
+        let mut requested = RequestedFacts { queue, ..RequestedFacts::default() };
+        loop {
+            match step(labeled, build.stored(check.alive_at), &requested) {
+                Err(NeededFact::Queue) => {
+                    self.record_progress(labeled.coverage(&build.push)).await?;
+                    return Ok(Examined::NeedsQueue);
+                }
+                Err(NeededFact::Usual) => requested.usual = Some(Box::pin(self.usual_facts()).await?),
+                Err(NeededFact::Rescue { due_at }) => {
+                    requested.rescue = Some(Box::pin(rescues.facts(build, deadline, due_at)).await?);
+                }
+                Ok(decision) => {
+                    Box::pin(self.store(&decision)).await?;
+                    match &mut requested.rescue {
+                        Some(rescue) if decision.rule == Rule::Rescue => {
+                            rescue.webhooks = Box::pin(rescues.send(build, deadline)).await?;
+                            if rescue.webhooks != WebhookState::Refused {
+                                return Ok(Examined::Decided { unread: Vec::new() });
+                            }
+                        }
+                        _ => return Ok(Examined::Decided { unread: decision.unread }),
+                    }
+                }
+            }
+        }
+    }
+
+    async fn usual_facts(&self) -> Result<UsualFacts<'a>, DatabaseError> {
+        let Self { database, labeled, build, .. } = *self;
+        let push = &build.push;
+        let keys = keys::of_update(database, &labeled.facts.update(push), labeled.built_inner_head(push)).await?;
+        let excuses = excuses::of_repository(&database.session().await?, build.endpoint_id, push.repository_id).await?;
+
+        // In this order, because a survey stores its precedents before it ends.
+        let is_survey_pending = precedents::is_survey_pending(database, build).await?;
+        let usual = read_usual(database, &labeled.policy, push.repository_id).await?;
+
+        let learned = Cow::Owned(UsualBuilds { excuses, ..usual });
+        Ok(UsualFacts { learned, keys, is_survey_pending, is_partly_unreadable: build.forge_error.is_some() })
+    }
+
+    async fn store(&self, decision: &Decision<'_>) -> Result<(), DatabaseError> {
+        let Self { database, deadline, labeled, build, .. } = *self;
+        self.record_progress(decision.coverage).await?;
+        for lesson in &decision.lessons {
+            learning::learn(database, build, &labeled.facts.update(&build.push), lesson).await?;
+        }
+
+        if decision.next == build.expectation {
+            return Ok(());
+        }
+        if build.expectation.becomes_missing(decision.next) {
+            let endpoint = deadline.name.as_str();
+            let commit = build.push.commit_sha.as_str();
+            tracing::warn!(endpoint, repository = build.repository.as_str(), commit, "a build is missing");
+        }
+        expected::save(database, build, decision).await
+    }
+
+    async fn record_progress(&self, coverage: Coverage<'_>) -> Result<(), DatabaseError> {
+        let Some(progressed_at) = coverage.progressed_at else { return Ok(()) };
+        queues::record_progress(self.database, self.build, progressed_at).await
+    }
+}

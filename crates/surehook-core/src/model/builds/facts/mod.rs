@@ -1,0 +1,23 @@
+//! What is known about updates and their statuses, before any endpoint's settings or memories apply.
+//!
+//! - `gathered` holds the facts about one ref. `update` has one push or pull request, with its `class` and its `keys`.
+//!   `demand` applies an endpoint's filters to it, and `sightings` has the other refs that had its commit.
+//! - `status` has one report of a CI server, and `reporter` classifies the service behind it. `checks` decides which
+//!   statuses are current, and `progress` what they say together. `blocked_runs` recognizes an approval in Gitea Actions.
+
+pub(super) mod blocked_runs;
+pub(super) mod checks;
+pub(super) mod ci_files;
+pub(super) mod class;
+pub(super) mod context_glob;
+pub mod demand;
+pub(super) mod ending;
+pub(super) mod gathered;
+pub(super) mod history;
+pub mod keys;
+pub(super) mod progress;
+pub mod pull_request;
+pub(super) mod reporter;
+pub(super) mod sightings;
+pub mod status;
+pub(super) mod update;

@@ -1,0 +1,281 @@
+//! Commit statuses, as CI servers report them.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use strum::{Display, EnumString, IntoStaticStr};
+use url::Url;
+use utoipa::ToSchema;
+
+/// The description of a pending status whose forge says that a person must approve the build.
+pub const AWAITS_APPROVAL: &str = "waiting for approval";
+
+/// The state that a CI server reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, IntoStaticStr, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum StatusState {
+    Pending,
+    Success,
+    Failure,
+    Error,
+}
+
+/// One report about a commit. Its text contains no control characters.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct CommitStatus {
+    pub status_id: i64,
+    pub sha: String,
+    pub state: StatusState,
+    /// Names the build.
+    pub context: String,
+    pub description: Option<String>,
+    /// The page of the build, as reported. It can have any scheme.
+    pub target_url: Option<String>,
+    /// The name of the token that reported it.
+    pub creator: String,
+    pub created_at: Timestamp,
+}
+
+/// A status, with what its forge says about it.
+#[derive(Clone, Debug)]
+pub struct Report {
+    pub status: CommitStatus,
+    pub origin: StatusOrigin,
+}
+
+impl Report {
+    pub(crate) fn is_pending(&self) -> bool {
+        self.status.state == StatusState::Pending
+    }
+
+    /// What the forge says has started the build, or else what the context names.
+    pub(crate) fn trigger(&self) -> Option<Trigger> {
+        self.origin.trigger.or_else(|| Trigger::named_in(&self.status.context))
+    }
+}
+
+impl CommitStatus {
+    /// A plain status can say so only in its description, as those of Woodpecker and CircleCI do.
+    pub fn awaits_approval(&self) -> bool {
+        let text = self.description.as_deref().unwrap_or_default().to_ascii_lowercase();
+        self.state == StatusState::Pending && (text.contains("approval") || text.contains("on hold"))
+    }
+
+    /// A status has no state for this, so CI servers say it in the description.
+    pub fn is_cancelled(&self) -> bool {
+        matches!(self.state, StatusState::Failure | StatusState::Error)
+            && self.description.as_deref().is_some_and(describes_cancellation)
+    }
+
+    /// Like [`Self::link`], but a path without a host, as Gitea Actions reports it, leads to the repository's forge.
+    pub fn link_from(&self, repository_url: Option<&Url>) -> Option<String> {
+        let Some(path) = self.target_url.as_deref().filter(|url| url.starts_with('/')) else {
+            return self.link().map(String::from);
+        };
+        let base = repository_url?;
+        base.join(path).ok().filter(|url| url.origin() == base.origin()).map(String::from)
+    }
+
+    /// The target URL, if it is safe to link to.
+    pub fn link(&self) -> Option<&str> {
+        let is_web = |scheme: &str| scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https");
+        self.target_url.as_deref().filter(|url| url.split_once("://").is_some_and(|(scheme, _)| is_web(scheme)))
+    }
+}
+
+/// Whether the text says that the build was cancelled, and at most by whom or when. A count of tests and an error
+/// message can have the same words.
+fn describes_cancellation(description: &str) -> bool {
+    let text = description.to_ascii_lowercase();
+    let words = Vec::from_iter(text.trim_end_matches(['.', '!']).split_whitespace());
+    let Some(position) = words.iter().position(|word| matches!(*word, "cancelled" | "canceled" | "aborted")) else {
+        return false;
+    };
+
+    let is_first_clause = !words[..position].iter().any(|word| word.contains([',', ':']));
+    let is_duration = |word: &str| word.trim_start_matches('(').starts_with(|first: char| first.is_ascii_digit());
+    let ends_clause = match words[position + 1..] {
+        [] | ["by", ..] => true,
+        ["after" | "in", next, ..] | [next, ..] => is_duration(next),
+    };
+    is_first_clause && ends_clause && !text.contains("fail")
+}
+
+/// What a forge says about the build behind a status. The default is a plain status, which has only its context.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StatusOrigin {
+    /// Separates independent checks with the same name, such as those of two apps or workflows.
+    pub source: String,
+    /// The check suite or pipeline. Several can run the same check, in parallel or one after another.
+    pub suite_id: Option<i64>,
+    /// The check run or job. Within a suite, the highest applies.
+    pub run_id: Option<i64>,
+    /// The branch or tag that was built, without `refs/heads/` or `refs/tags/`.
+    pub branch: Option<String>,
+    pub trigger: Option<Trigger>,
+    pub started_at: Option<Timestamp>,
+    /// The job did not run. Its state is a success.
+    pub is_skipped: bool,
+    /// It is a run of `pull_request_target` or one of its jobs, so its workflow comes from the base branch. Its trigger
+    /// is still [`Trigger::PullRequest`].
+    pub is_from_base: bool,
+    /// Why its whole run executed nothing. `None` if that is unknown.
+    pub start_failure: Option<StartFailure>,
+}
+
+impl StatusOrigin {
+    /// The id of its workflow, and whether it is the whole run instead of a job. The forms of `source` are stored.
+    pub(crate) fn workflow_id(&self) -> Option<(&str, bool)> {
+        let of_run = self.source.strip_prefix("run of ");
+        let id = of_run.unwrap_or(&self.source).strip_prefix("workflow ")?.split(' ').next()?;
+        Some((id, of_run.is_some()))
+    }
+
+    /// Whether it is a whole pipeline of the forge's own CI.
+    pub(crate) fn is_pipeline(&self) -> bool {
+        self.source.starts_with("pipeline ")
+    }
+
+    /// The slug of the app that has reported a check run.
+    pub(crate) fn app(&self) -> Option<&str> {
+        self.source.strip_prefix("app ")
+    }
+}
+
+/// Why a failed workflow run or pipeline executed nothing. It is stored, so names must not change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub enum StartFailure {
+    /// The forge could not use the file that defines it.
+    InvalidFile,
+    /// It failed for another reason before it had a job.
+    Startup,
+    /// Its jobs failed without a runner, as when an account's minutes are used up.
+    NoSteps,
+}
+
+impl StartFailure {
+    /// A clause about the run, such as "its file is invalid".
+    pub fn describe(self) -> &'static str {
+        match self {
+            Self::InvalidFile => "its file is invalid",
+            Self::Startup => "it failed before it had a job",
+            Self::NoSteps => "its jobs failed without a runner, as when the minutes are used up",
+        }
+    }
+}
+
+/// What started a build. It is stored, so names must not change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub enum Trigger {
+    /// A push to a branch or a tag.
+    Push,
+    Branch,
+    Tag,
+    PullRequest,
+    Manual,
+    /// A schedule, a comment, or another event that says nothing about the commit's push.
+    Unrelated,
+    /// A push or pull request whose whole pipeline the forge has skipped.
+    Skipped,
+}
+
+impl Trigger {
+    /// The trigger in a context such as Woodpecker's `ci/woodpecker/pr/test`, Buildbot's `buildbot/pull_request/test`,
+    /// or Gitea Actions' `CI / test (push)`.
+    pub fn named_in(context: &str) -> Option<Self> {
+        if let Some((_, event)) = context.strip_suffix(')').and_then(|start| start.rsplit_once(" (")) {
+            return if event == "push" { Some(Self::Push) } else { Self::of_word(event) };
+        }
+        // In a shorter context, such as `docker/push`, the word is the name of a job.
+        let [_, second, third, ..] = Vec::from_iter(context.split('/'))[..] else { return None };
+        Self::of_word(second).or(Self::of_word(third))
+    }
+
+    pub(crate) fn of_word(word: &str) -> Option<Self> {
+        match word {
+            "push" | "branch" => Some(Self::Branch),
+            "tag" => Some(Self::Tag),
+            "pr" | "pr-head" | "pr-merge" => Some(Self::PullRequest),
+            "manual" | "deployment" | "workflow_dispatch" => Some(Self::Manual),
+            "cron" | "schedule" => Some(Self::Unrelated),
+            _ => word.starts_with("pull_request").then_some(Self::PullRequest),
+        }
+    }
+}
+
+/// Of the newest statuses of several contexts, the one that decides the result: a failure, else a pending one, else the newest.
+pub fn decisive<'a>(latest: impl IntoIterator<Item = &'a CommitStatus>) -> Option<&'a CommitStatus> {
+    latest.into_iter().max_by_key(|status| {
+        let weight = match status.state {
+            StatusState::Success => 0,
+            StatusState::Pending => 1,
+            // A job that fails can cancel the others.
+            _ if status.is_cancelled() => 2,
+            StatusState::Failure | StatusState::Error => 3,
+        };
+        (weight, status.status_id)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn failure(text: &str) -> CommitStatus {
+        CommitStatus {
+            status_id: 1,
+            sha: String::new(),
+            state: StatusState::Failure,
+            context: "test".into(),
+            description: Some(text.into()),
+            target_url: Some(text.into()),
+            creator: String::new(),
+            created_at: Timestamp::UNIX_EPOCH,
+        }
+    }
+
+    #[test]
+    fn a_failure_is_not_taken_for_a_cancellation() {
+        for text in [
+            "Has been cancelled",
+            "cancelled",
+            "Pipeline was canceled.",
+            "The build of this commit was aborted",
+            "Build #7 canceled by admin",
+            "Build #7 canceled (1 minute, 3 seconds)",
+            "Cancelled after 3s",
+        ] {
+            assert!(failure(text).is_cancelled(), "{text}");
+        }
+        for text in [
+            "",
+            "2 errors, 1 cancelled",
+            "Failed and cancelled",
+            "test_cancelled",
+            "rpc: context canceled",
+            "Aborted (core dumped)",
+            "Aborted due to warnings",
+            "1 aborted test",
+        ] {
+            assert!(!failure(text).is_cancelled(), "{text}");
+        }
+        let jobs = [failure("Failing after 3s"), CommitStatus { status_id: 2, ..failure("cancelled") }];
+        assert_eq!(decisive(&jobs).unwrap().status_id, 1);
+    }
+
+    #[test]
+    fn a_relative_link_stays_on_the_forge() {
+        let repository = Url::parse("https://example.com/git/acme/app").unwrap();
+        for (reported, link) in [
+            ("/git/acme/app/actions/runs/1", Some("https://example.com/git/acme/app/actions/runs/1")),
+            ("https://ci.example.com/1", Some("https://ci.example.com/1")),
+            ("//example.org/1", None),
+            ("javascript:alert(1)", None),
+        ] {
+            assert_eq!(failure(reported).link_from(Some(&repository)).as_deref(), link);
+        }
+        assert_eq!(failure("/runs/1").link_from(None), None);
+    }
+}

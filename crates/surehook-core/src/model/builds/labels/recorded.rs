@@ -1,0 +1,151 @@
+//! Decides what the record keeps of an update, or of a head that predates it.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use super::roles::LabeledFacts;
+use crate::model::builds::facts::checks::{self, Dated};
+use crate::model::builds::facts::class::UpdateClass;
+use crate::model::builds::facts::gathered::BuildFacts;
+use crate::model::builds::facts::keys::UpdateKeys;
+use crate::model::builds::facts::progress::Progress;
+use crate::model::builds::facts::reporter::Workflow;
+use crate::model::builds::facts::status::{Report, Trigger};
+use crate::model::builds::facts::update::{BuildTarget, SkipRequest, Update};
+use crate::model::builds::policy::Policy;
+use crate::model::builds::usual::memories::UsualBuilds;
+use crate::model::builds::usual::record::BuildRecord;
+use crate::model::builds::usual::recorded_update::RecordedUpdate;
+use crate::text::shortened;
+
+/// Whoever can report statuses or push chooses the names, so the record limits them.
+const NAMES_PER_UPDATE_MAX: usize = 30;
+const NAME_BYTES_MAX: usize = 100;
+
+/// A commit that a ref or pull request had as its head before surehook recorded its class.
+#[derive(Clone, Debug)]
+pub struct FormerHead {
+    pub commit: String,
+    pub ref_name: String,
+    /// The name by which a forge attributes a build to it. See [`Update::branch`].
+    pub branch: String,
+}
+
+impl BuildRecord {
+    /// What to record of a former head with these statuses. Its time is that of the first one.
+    pub fn of_former_head(
+        &self,
+        class: &UpdateClass,
+        head: &FormerHead,
+        statuses: &[Report],
+    ) -> Option<RecordedUpdate> {
+        let (labeled, target) = self.label_former_head(class, head, statuses)?;
+        labeled.recorded_update(&target, &UpdateKeys::unknown(class.clone()))
+    }
+
+    /// The facts about a former head, as if surehook had seen its push. `None` if it has no status.
+    pub(crate) fn label_former_head(
+        &self,
+        class: &UpdateClass,
+        head: &FormerHead,
+        statuses: &[Report],
+    ) -> Option<(LabeledFacts, BuildTarget)> {
+        let update = head.update(class, statuses.iter().map(|report| report.status.created_at).min()?);
+        let target = update.target.clone();
+
+        let policy = Policy { context: self.glob().to_owned(), expects_only_usual: true, ..Policy::default() };
+        let mut usual = UsualBuilds::default();
+        usual.record.usual_ci.accepted.clone_from(&self.usual_ci.accepted);
+        Some((BuildFacts::of_update(update, statuses.to_vec()).label(policy, &usual), target))
+    }
+}
+
+impl FormerHead {
+    /// The update that has made it the head, at the latest at this time.
+    pub(crate) fn update(&self, class: &UpdateClass, pushed_at: Timestamp) -> Update {
+        let target = BuildTarget {
+            event_id: Uuid::nil(),
+            repository_id: Uuid::nil(),
+            ref_name: self.ref_name.clone(),
+            after_sha: self.commit.clone(),
+            commit_sha: self.commit.clone(),
+            sequence: 0,
+            pushed_at,
+        };
+        Update {
+            class: class.clone(),
+            branch: self.branch.clone(),
+            earliest_at: Timestamp::MIN,
+            ..Update::of_target(target)
+        }
+    }
+}
+
+impl LabeledFacts {
+    /// What the record keeps of an update with these keys. `None` if it says nothing about what is usual.
+    pub fn recorded_update(&self, push: &BuildTarget, keys: &UpdateKeys) -> Option<RecordedUpdate> {
+        let update = self.facts.update(push);
+        if self.coverage(push).own.is_none() || update.skip != SkipRequest::None {
+            return None;
+        }
+        let statuses = self.own_statuses_of_ci(&update);
+
+        // It is no sign of another CI server if the usual one skips documentation, or has built the commit for another ref.
+        let has_other_build = self.counted(&push.commit_sha).any(|report| self.is_by_ci(report));
+        if statuses.is_empty() && (update.is_documentation || has_other_build) {
+            return None;
+        }
+
+        let workflows = workflows_of(&statuses);
+        Some(RecordedUpdate {
+            commit: push.commit_sha.clone(),
+            ref_name: short(&push.ref_name),
+            pushed_at: push.pushed_at,
+            is_conclusive: has_started_all(&statuses) && workflows.len() < NAMES_PER_UPDATE_MAX,
+            workflows,
+            is_documentation: update.is_documentation,
+            is_from_fork: update.is_from_fork,
+            directories: keys.directories().filter(|directories| directories.len() <= NAMES_PER_UPDATE_MAX),
+        })
+    }
+
+    fn own_statuses_of_ci(&self, update: &Update) -> Vec<Dated<'_>> {
+        let own = self.labels(update).into_iter().filter(|label| label.is_own).map(|label| label.dated);
+        own.filter(|dated| self.is_by_ci(dated.report) && dated.report.fits(&update.class)).collect()
+    }
+
+    /// Whether the status is the work of a CI server that surehook recognizes, or that an operator has named.
+    fn is_by_ci(&self, report: &Report) -> bool {
+        let is_selected = self.policy.is_glob_chosen() && !report.is_from_base();
+        self.has_executed(report) && (is_selected || self.usual_ci.has_reported(report))
+    }
+}
+
+/// Whether every workflow that the update starts should be among these statuses.
+fn has_started_all(statuses: &[Dated<'_>]) -> bool {
+    // A CI server that names the event reports all its workflows at once. In another, a stage can wait for the one before.
+    let stages = Vec::from_iter(statuses.iter().filter(|dated| dated.report.trigger().is_none()).copied());
+    let have_stages_passed = Progress::of(&stages).is_none_or(|progress| progress.has_passed());
+
+    let is_automatic = statuses.iter().any(|dated| dated.report.trigger() != Some(Trigger::Manual));
+    let awaits_approval = checks::current(statuses).iter().any(|status| status.awaits_approval());
+    have_stages_passed && is_automatic && !awaits_approval
+}
+
+fn workflows_of(statuses: &[Dated<'_>]) -> BTreeMap<String, String> {
+    let mut workflows = BTreeMap::new();
+    for dated in statuses {
+        let Workflow { id, name, is_named_by_job } = dated.report.workflow();
+        let id = short(&id);
+        if !is_named_by_job || !workflows.contains_key(&id) {
+            workflows.insert(id, short(&name));
+        }
+    }
+    workflows.into_iter().take(NAMES_PER_UPDATE_MAX).collect()
+}
+
+fn short(name: &str) -> String {
+    shortened(name, NAME_BYTES_MAX).0.to_owned()
+}

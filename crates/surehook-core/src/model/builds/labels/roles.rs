@@ -1,0 +1,158 @@
+//! Gives each status a *role*, which says what it can tell an endpoint about a build.
+//!
+//! | Status | Role | Proves a build | Beside a proof, it |
+//! |---|---|---|---|
+//! | Outside the glob, or of a scheduled run | Ignored | No | |
+//! | A known bot, or a known preview in a repository with a CI server | Auxiliary | No | Fails the build |
+//! | A run that executed nothing | Unexecuted | No | Fails the build |
+//! | An unknown context or a run of `pull_request_target`, where the class has a [`UsualCi`] | Bystander | No | Delays and fails the build |
+//! | Anything else | Proof | Yes | |
+//!
+//! Only an endpoint that [chooses its contexts](Policy::chooses_contexts) has auxiliary statuses and bystanders. An
+//! unknown context may be the team's real CI server, so the build waits for it.
+
+use std::collections::{HashMap, HashSet};
+
+use crate::model::builds::facts::blocked_runs;
+use crate::model::builds::facts::checks::{self, Check, dated};
+use crate::model::builds::facts::class::UpdateClass;
+use crate::model::builds::facts::context_glob::ContextGlob;
+use crate::model::builds::facts::gathered::BuildFacts;
+use crate::model::builds::facts::reporter::Reporter;
+use crate::model::builds::facts::status::{Report, StatusState, Trigger};
+use crate::model::builds::policy::Policy;
+use crate::model::builds::usual::memories::UsualBuilds;
+use crate::model::builds::usual::precedent::Precedents;
+use crate::model::builds::usual::usual_ci::UsualCi;
+
+/// What one status means to one endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Ignored,
+    /// The forge has skipped this whole pipeline.
+    Skipped,
+    Auxiliary,
+    /// An auxiliary check whose current result is a failure.
+    FailedAuxiliary,
+    Unexecuted,
+    Bystander,
+    Proof,
+}
+
+/// The facts about some updates of one ref, with the role that each status has for one endpoint.
+#[derive(Clone)]
+pub struct LabeledFacts {
+    pub facts: BuildFacts,
+    pub policy: Policy,
+    /// The CI server's precedents, if the endpoint expects only usual builds.
+    pub precedents: Option<Precedents>,
+    /// Empty unless the endpoint chooses its contexts.
+    pub(super) usual_ci: UsualCi,
+    pub(super) glob: ContextGlob,
+    /// By the id of the status, the roles that are the same for every class of updates.
+    fixed_roles: HashMap<i64, Role>,
+}
+
+impl Role {
+    /// Whether it takes part in the result of a build.
+    pub(super) fn counts(self) -> bool {
+        matches!(self, Self::FailedAuxiliary | Self::Unexecuted | Self::Bystander | Self::Proof)
+    }
+}
+
+impl BuildFacts {
+    /// `usual` matters only if the endpoint expects only usual builds.
+    pub fn label(mut self, policy: Policy, usual: &UsualBuilds) -> LabeledFacts {
+        let glob = policy.glob();
+        let usual_builder = policy.chooses_contexts().then(|| usual.precedents.builder());
+
+        let mut fixed_roles = HashMap::new();
+        for reports in self.statuses.values_mut() {
+            blocked_runs::mark_approvals(reports);
+            fixed_roles.extend(fixed_roles_of(reports, &glob, usual_builder));
+        }
+
+        let precedents = policy.expects_only_usual.then(|| usual.precedents.clone());
+        let usual_ci = if policy.chooses_contexts() { usual.record.usual_ci().clone() } else { UsualCi::default() };
+        LabeledFacts { facts: self, policy, precedents, usual_ci, glob, fixed_roles }
+    }
+}
+
+impl LabeledFacts {
+    /// The role of a status for an update of this class.
+    pub(super) fn role(&self, class: &UpdateClass, report: &Report) -> Role {
+        match self.fixed_role(report) {
+            Some(role) => role,
+            None if self.usual_ci.is_bystander(class, report) => Role::Bystander,
+            None => Role::Proof,
+        }
+    }
+
+    pub(super) fn proves(&self, class: &UpdateClass, report: &Report) -> bool {
+        self.role(class, report) == Role::Proof
+    }
+
+    /// Whether the status is a proof or a bystander, depending on the class.
+    pub(super) fn has_executed(&self, report: &Report) -> bool {
+        self.fixed_role(report).is_none()
+    }
+
+    /// The statuses of a commit that [count](Role::counts), in the order of their ids.
+    pub(super) fn counted<'a>(&'a self, commit: &str) -> impl Iterator<Item = &'a Report> + use<'a> {
+        let reports = self.facts.statuses.get(commit).into_iter().flatten();
+        reports.filter(|report| self.fixed_role(report).is_none_or(Role::counts))
+    }
+
+    /// The statuses of all commits that count.
+    pub fn all_counted(&self) -> impl Iterator<Item = &Report> {
+        self.facts.statuses.keys().flat_map(|commit| self.counted(commit))
+    }
+
+    /// Gives all statuses of a commit the role `Ignored`.
+    pub fn ignore(&mut self, commit: &str) {
+        for report in self.facts.statuses.get(commit).into_iter().flatten() {
+            self.fixed_roles.insert(report.status.status_id, Role::Ignored);
+        }
+    }
+
+    fn fixed_role(&self, report: &Report) -> Option<Role> {
+        self.fixed_roles.get(&report.status.status_id).copied()
+    }
+}
+
+/// `reports` are those of one commit. `usual_builder` is `None` unless the endpoint chooses its contexts.
+fn fixed_roles_of(reports: &[Report], glob: &ContextGlob, usual_builder: Option<Reporter>) -> HashMap<i64, Role> {
+    let mut roles = HashMap::new();
+    let mut relevant = Vec::new();
+    for report in reports {
+        let status_id = report.status.status_id;
+        if !glob.matches(&report.status.context) || report.origin.trigger == Some(Trigger::Unrelated) {
+            roles.insert(status_id, Role::Ignored);
+        } else if report.origin.trigger == Some(Trigger::Skipped) {
+            roles.insert(status_id, Role::Skipped);
+        } else {
+            relevant.push(report);
+            if report.origin.start_failure.is_some() {
+                roles.insert(status_id, Role::Unexecuted);
+            }
+        }
+    }
+
+    if let Some(usual_builder) = usual_builder {
+        let builder = Reporter::builder_among(relevant.iter().copied().map(Reporter::of)).max(usual_builder);
+        relevant.retain(|report| Reporter::of(report) != builder);
+        roles.extend(auxiliary_roles(&relevant));
+    }
+    roles
+}
+
+fn auxiliary_roles(reports: &[&Report]) -> Vec<(i64, Role)> {
+    let mut failures = checks::current(&dated(reports.iter().copied()));
+    failures.retain(|status| matches!(status.state, StatusState::Failure | StatusState::Error));
+
+    let is_failure = |report: &&&Report| failures.iter().any(|status| status.status_id == report.status.status_id);
+    let failed: HashSet<Check<'_>> = reports.iter().filter(is_failure).map(|report| report.check()).collect();
+
+    let role = |report: &Report| if failed.contains(&report.check()) { Role::FailedAuxiliary } else { Role::Auxiliary };
+    reports.iter().map(|report| (report.status.status_id, role(report))).collect()
+}

@@ -1,0 +1,221 @@
+//! Records the verdict for each combination of statuses in `verdicts.txt`, so that a changed rule shows all its effects.
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+use super::timeline::{Timeline, at, row};
+use crate::model::builds::keys::UpdateKeys;
+use crate::model::builds::status::StatusState::{self, Failure, Pending, Success};
+use crate::model::builds::status::{StartFailure, Trigger};
+use crate::model::builds::{ExpectationState, Queue, RequestedFacts, StoredBuild, UpdateClass, UsualFacts, show, step};
+use crate::model::pushes::result::ProgressResult;
+
+const SNAPSHOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/model/builds/tests/verdicts.txt");
+const LEGEND: &str = "\
+The verdict on one update at an endpoint with --expect-status '*' --expect-within 5m --expect-result-within 1h --send never.
+With --expect-builds usual, the CI has built the last 20 updates of that kind. A row covers all kinds of ref, except those
+in the indented rows below it.
+
+CI        ci/test if it is recognized, and otherwise tests
+server    a second, recognized CI server: buildkite/app
+unknown   a second CI server that is not recognized: deploy
+bot       security/snyk
+preview   Vercel
+gate      a status that waits for a person: UI Review
+broken    a workflow run that executed nothing
+review    a workflow run that a review has started
+page      what is still paged after two hours
+list      the result in lists at that time
+--wait    the exit code of a status --wait that starts with the push, and when it exits
+";
+
+const REFS: [&str; 5] = ["main", "tag", "branch", "branch of a pull request", "pull request"];
+const STATES: [(&str, StatusState); 3] = [("passed", Success), ("failed", Failure), ("pending", Pending)];
+const OTHERS: [(&str, &str); 6] = [
+    ("server", "buildkite/app"),
+    ("unknown", "deploy"),
+    ("bot", "security/snyk"),
+    ("preview", "Vercel"),
+    ("gate", "UI Review"),
+    ("review", "Assistant"),
+];
+/// The times of the deadline check in seconds, with their names.
+const CHECKS: [(i64, &str); 4] = [(20, ""), (300, " at 5 min"), (3600, " at 1 h"), (7200, " at 2 h")];
+/// After the page for either deadline.
+const LATE_S: i64 = 7000;
+
+#[derive(Clone, Copy)]
+struct Setting {
+    is_usual: bool,
+    ci: &'static str,
+}
+
+/// A status at 10 s, or at [`LATE_S`].
+#[derive(Clone, Copy)]
+struct Status {
+    name: &'static str,
+    context: &'static str,
+    word: &'static str,
+    state: StatusState,
+    seconds: i64,
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "a developer asks for the file to be written")]
+fn the_snapshot_has_the_current_verdicts() {
+    let mut current = LEGEND.to_owned();
+    for (title, is_usual, ci) in [
+        ("usual, with a recognized CI", true, "ci/test"),
+        ("usual, with a CI that is not recognized", true, "tests"),
+        ("all", false, "ci/test"),
+    ] {
+        writeln!(current, "\n==== --expect-builds {title}\n").unwrap();
+        current += &line("statuses", ["page", "list", "--wait", "rule"].map(String::from));
+        for statuses in combinations(ci) {
+            current += &lines(Setting { is_usual, ci }, &statuses);
+        }
+    }
+
+    if std::env::var_os("UPDATE_DOCS").is_some() {
+        std::fs::write(SNAPSHOT, &current).unwrap();
+    }
+    let stored = std::fs::read_to_string(SNAPSHOT).unwrap();
+    let difference = stored.lines().zip(current.lines()).find(|(stored, current)| stored != current);
+    assert!(
+        stored == current,
+        "{difference:#?}\nrun: UPDATE_DOCS=1 cargo test -p surehook-core builds::tests::verdicts"
+    );
+}
+
+fn combinations(ci: &'static str) -> Vec<Vec<Status>> {
+    let in_each_state = |name, context| STATES.map(|(word, state)| Status { name, context, word, state, seconds: 10 });
+    let mut others = Vec::from_iter(OTHERS.into_iter().flat_map(|(name, context)| in_each_state(name, context)));
+    others.push(Status { name: "broken", context: "Lint", word: "failed", state: Failure, seconds: 10 });
+
+    let mut combinations = Vec::new();
+    for of_ci in in_each_state("CI", ci).map(Some).into_iter().chain([None]) {
+        combinations.push(Vec::from_iter(of_ci));
+        combinations.extend(others.iter().map(|other| of_ci.into_iter().chain([*other]).collect()));
+    }
+
+    let [passed, failed, pending] = in_each_state("CI", ci);
+    let late = |status| Status { seconds: LATE_S, ..status };
+    for before in [Some(pending), None] {
+        let results = others.iter().copied().filter(|other| other.state != Pending);
+        for status in [passed, failed].into_iter().chain(results) {
+            combinations.push(before.into_iter().chain([late(status)]).collect());
+        }
+    }
+    combinations
+}
+
+/// One row, and one more for each other verdict that some kinds of ref get.
+fn lines(setting: Setting, statuses: &[Status]) -> String {
+    let mut verdicts: Vec<([String; 4], Vec<&str>)> = Vec::new();
+    for kind in REFS {
+        let verdict = verdict(update(kind, setting), statuses);
+        match verdicts.iter_mut().find(|(known, _)| *known == verdict) {
+            Some((_, kinds)) => kinds.push(kind),
+            None => verdicts.push((verdict, vec![kind])),
+        }
+    }
+
+    let describe = |status: &Status| {
+        let time = if status.seconds == LATE_S { "later " } else { "" };
+        format!("{time}{} {}", status.name, status.word)
+    };
+    let subject = Vec::from_iter(statuses.iter().map(describe)).join(", ");
+    let mut text = line(if subject.is_empty() { "none" } else { &subject }, verdicts.remove(0).0);
+    for (verdict, kinds) in verdicts {
+        text += &line(&format!("  {}", kinds.join(", ")), verdict);
+    }
+    text
+}
+
+fn line(subject: &str, [page, list, wait, rule]: [String; 4]) -> String {
+    format!("{subject:<50}{page:<10}{list:<13}{wait:<12}{rule}\n")
+}
+
+/// An update of this kind of ref, whose CI has built the earlier ones.
+fn update(kind: &str, Setting { is_usual, ci }: Setting) -> Timeline {
+    let mut timeline = row("").with_own_webhook().result_within(3600);
+    match kind {
+        "main" => timeline.update.class = UpdateClass::DefaultBranch("main".into()),
+        "tag" => timeline = timeline.tag(),
+        "pull request" => timeline = timeline.pull_request(false),
+        _ => timeline.update.class = UpdateClass::OrdinaryBranch,
+    }
+    if kind == "branch of a pull request" {
+        timeline = timeline.in_pull_request(0, Some("main"));
+    }
+    if !is_usual {
+        return timeline;
+    }
+
+    let class = timeline.update.class.clone();
+    timeline = timeline.with_precedents(std::slice::from_ref(&class));
+    let earlier = row("").with_precedents(&[]).status(10, "a", ci, Success);
+    let recorded = earlier.labeled().recorded_update(&earlier.update.target, &UpdateKeys::unknown(class.clone()));
+    for number in 0..20 {
+        let mut recorded = recorded.clone().unwrap();
+        recorded.commit = number.to_string();
+        timeline.usual.record.add(&class, [recorded]);
+    }
+    timeline
+}
+
+/// Runs the deadline check at each of the [`CHECKS`].
+fn verdict(mut timeline: Timeline, statuses: &[Status]) -> [String; 4] {
+    let push = timeline.update.target.clone();
+    let usual = UsualFacts {
+        learned: Cow::Owned(timeline.usual.clone()),
+        keys: UpdateKeys::unknown(timeline.update.class.clone()).into(),
+        is_survey_pending: false,
+        is_partly_unreadable: false,
+    };
+    let queue = Queue::default();
+    let requested = RequestedFacts { queue: Some(&queue), usual: Some(usual), rescue: None };
+
+    let mut expectation = StoredBuild::new(&push, at(0)).expectation;
+    let mut ending = None;
+    let mut statuses = statuses.iter().peekable();
+    let mut exit = None;
+    let mut shown_last = None;
+    for (seconds, time) in CHECKS {
+        while let Some(status) = statuses.next_if(|status| status.seconds <= seconds) {
+            timeline = report(timeline, *status);
+        }
+        let labeled = timeline.labeled();
+        let build = StoredBuild { expectation, ..StoredBuild::new(&push, at(seconds)) };
+        let decision = step(&labeled, build, &requested).unwrap();
+        if decision.next != expectation {
+            expectation = decision.next;
+            ending = decision.coverage.ending;
+        }
+
+        let shown = show(&push, &labeled, &labeled, Some(expectation), ending);
+        let result = shown.state.wait_result(false);
+        if exit.is_none() && result != ProgressResult::Pending {
+            exit = Some(format!("{}{time}", u8::from(result != ProgressResult::Success)));
+        }
+        shown_last = Some((shown.state.result(), shown.rule.unwrap()));
+    }
+
+    let page = match (expectation.state, expectation.started_at) {
+        (ExpectationState::Missing, None) => "no build",
+        (ExpectationState::Missing, Some(_)) => "stuck",
+        _ => "-",
+    };
+    let (result, rule) = shown_last.unwrap();
+    [page.into(), result.to_string(), exit.unwrap_or("waits".into()), rule.to_string()]
+}
+
+fn report(timeline: Timeline, status: Status) -> Timeline {
+    let trigger = if timeline.update.class == UpdateClass::PullRequest { Trigger::PullRequest } else { Trigger::Push };
+    let timeline = timeline.status(status.seconds, "a", status.context, status.state);
+    match status.name {
+        "broken" => timeline.started_by(trigger).origin(|origin| origin.start_failure = Some(StartFailure::NoSteps)),
+        "review" => timeline.started_by(Trigger::PullRequest),
+        _ => timeline,
+    }
+}

@@ -1,0 +1,13 @@
+//! What has been learned about the CI servers of one repository. `memories` joins the three kinds.
+//!
+//! - `precedent`: the classes of updates that have been built.
+//! - `excuses`: the updates that are not built, although their class is.
+//! - `record`: what has built each `recorded_update`. It shows the `usual_ci`, and the workflows that `stops` finds.
+
+pub mod excuses;
+pub(super) mod memories;
+pub mod precedent;
+pub mod record;
+pub(super) mod recorded_update;
+pub mod stops;
+pub(super) mod usual_ci;

@@ -1,0 +1,181 @@
+//! Remembers what has built the latest updates of one repository, for an endpoint that expects only usual builds.
+//!
+//! The record answers two questions about each class of updates:
+//!
+//! - Has a recognized CI server built three quarters of the last 20? Then nothing else is proof.
+//! - Has one of several workflows [stopped](super::stops)?
+//!
+//! An update without a build of its own is not recorded, so an outage changes neither answer.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::recorded_update::RecordedUpdate;
+use super::stops::{self, StoppedWorkflow};
+use super::usual_ci::UsualCi;
+use crate::model::builds::facts::class::UpdateClass;
+use crate::model::builds::facts::status::Report;
+
+/// The share of a recognized CI server is taken over this many updates.
+const SHARE_UPDATES: usize = 20;
+/// It must have built at least this many of them.
+const KNOWN_BUILDS_MIN: usize = 3;
+const UPDATES_PER_CLASS_MAX: usize = 50;
+const CLASSES_MAX: usize = 10;
+/// Whoever can report statuses chooses the contexts, so the record limits them.
+const CONTEXTS_MAX: usize = 200;
+
+/// The record of one repository at one endpoint. It is stored, so names must not change. Every change is idempotent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BuildRecord {
+    /// The endpoint's glob for contexts, which has selected the recorded statuses.
+    glob: String,
+    /// By [`UpdateClass::to_key`], oldest first. A class is present once its existing heads have been read.
+    classes: BTreeMap<String, Vec<RecordedUpdate>>,
+    /// When a workflow was last removed on purpose: its file was deleted, or an operator has accepted its stop.
+    retired_at: Option<Timestamp>,
+    pub(crate) usual_ci: UsualCi,
+    stopped: Vec<StoppedWorkflow>,
+}
+
+impl BuildRecord {
+    /// The record as an endpoint with this glob continues it. After a change of the glob, workflows would seem to stop.
+    pub fn for_glob(self, glob: &str) -> Self {
+        if self.glob == glob {
+            return self;
+        }
+        let usual_ci = UsualCi { accepted: self.usual_ci.accepted, ..UsualCi::default() };
+        Self { glob: glob.to_owned(), usual_ci, ..Self::default() }
+    }
+
+    pub fn glob(&self) -> &str {
+        &self.glob
+    }
+
+    pub fn usual_ci(&self) -> &UsualCi {
+        &self.usual_ci
+    }
+
+    pub fn stopped(&self) -> &[StoppedWorkflow] {
+        &self.stopped
+    }
+
+    /// Whether the existing heads of the class have been added.
+    pub fn is_seeded(&self, class: &UpdateClass) -> bool {
+        self.classes.contains_key(&class.to_key())
+    }
+
+    /// Whether the class has too few updates to show what is usual, so that any of them may lack a slow workflow.
+    pub fn is_new(&self, class: &UpdateClass) -> bool {
+        self.classes.get(&class.to_key()).is_none_or(|known| known.len() <= stops::USUAL_RUNS_MIN)
+    }
+
+    /// The time of the oldest recorded update of a class.
+    pub fn start_of(&self, class: &UpdateClass) -> Option<Timestamp> {
+        Some(self.classes.get(&class.to_key())?.first()?.pushed_at)
+    }
+
+    /// Whether the update lacks a CI server or workflow that its class usually has. That may only be late, so such an
+    /// update is added after its deadline.
+    pub fn is_unusual(&self, class: &UpdateClass, update: &RecordedUpdate) -> bool {
+        let known = self.classes.get(&class.to_key()).map_or(&[][..], Vec::as_slice);
+        if update.workflows.is_empty() {
+            known.iter().any(RecordedUpdate::is_by_ci)
+        } else {
+            stops::lacks_usual_workflow(known, update)
+        }
+    }
+
+    /// Adds updates of one class, or replaces those with the same commits.
+    pub fn add(&mut self, class: &UpdateClass, updates: impl IntoIterator<Item = RecordedUpdate>) {
+        let key = class.to_key();
+        let known = self.classes.entry(key.clone()).or_default();
+        for update in updates {
+            known.retain(|other| other.commit != update.commit);
+            self.stopped.retain(|stopped| !stopped.is_resumed_by(class, &update));
+            known.push(update);
+        }
+        known.sort_by_key(|update| update.pushed_at);
+        known.drain(..known.len().saturating_sub(UPDATES_PER_CLASS_MAX));
+
+        if is_usually_by_ci(known) {
+            self.usual_ci.classes.insert(key.clone());
+        } else {
+            self.usual_ci.classes.remove(&key);
+        }
+
+        for found in stops::find(class, known, self.retired_at) {
+            if !self.stopped.iter().any(|stopped| stopped.is_same(&found)) {
+                self.stopped.push(found);
+            }
+        }
+        self.limit_classes(&key);
+    }
+
+    /// Notes which of these contexts belong to unrecognized services.
+    pub fn note_contexts<'r>(&mut self, reports: impl IntoIterator<Item = &'r Report>) {
+        let (recognized, others): (Vec<_>, Vec<_>) = reports.into_iter().partition(|report| report.is_recognized());
+        let unrecognized = &mut self.usual_ci.unrecognized;
+        for report in others {
+            if unrecognized.len() < CONTEXTS_MAX {
+                unrecognized.insert(report.status.context.to_lowercase());
+            }
+        }
+        for report in recognized {
+            unrecognized.remove(&report.status.context.to_lowercase());
+        }
+    }
+
+    /// Records that a workflow was removed on purpose. No workflow counts as stopped unless it runs after this time.
+    pub fn retire(&mut self, at: Timestamp) {
+        self.retired_at = self.retired_at.max(Some(at));
+        self.stopped.retain(|stopped| stopped.last_run_at > at);
+    }
+
+    /// Accepts these contexts as those of a CI server. It may replace another one, whose end is then no news.
+    pub fn accept(&mut self, contexts: &[String], now: Timestamp) {
+        let room = CONTEXTS_MAX.saturating_sub(self.usual_ci.accepted.len());
+        self.usual_ci.accepted.extend(contexts.iter().take(room).map(|context| context.to_lowercase()));
+        self.retired_at = self.retired_at.max(Some(now));
+    }
+
+    /// Undoes [`Self::accept`]. The workflows that were recorded for those contexts must not seem to stop.
+    pub fn forget_accepted(&mut self, now: Timestamp) {
+        if !self.usual_ci.accepted.is_empty() {
+            self.usual_ci.accepted.clear();
+            self.retired_at = self.retired_at.max(Some(now));
+        }
+    }
+
+    /// Corrects the times that a clock which was set back has left in the future. They would stay the newest.
+    pub fn limit_times(&mut self, now: Timestamp) {
+        let updates = self.classes.values_mut().flatten().map(|update| &mut update.pushed_at);
+        let stops = self.stopped.iter_mut().map(|stopped| &mut stopped.last_run_at);
+        for time in updates.chain(stops).chain(&mut self.retired_at) {
+            *time = now.min(*time);
+        }
+    }
+
+    /// Forgets the class that has been idle longest, other than `kept`. It is seeded again with its next update.
+    fn limit_classes(&mut self, kept: &str) {
+        if self.classes.len() <= CLASSES_MAX {
+            return;
+        }
+        let others = self.classes.iter().filter(|(key, _)| *key != kept);
+        let idle = others.min_by_key(|(_, updates)| updates.last().map(|update| update.pushed_at));
+        if let Some(key) = idle.map(|(key, _)| key.clone()) {
+            self.classes.remove(&key);
+            self.usual_ci.classes.remove(&key);
+        }
+    }
+}
+
+fn is_usually_by_ci(updates: &[RecordedUpdate]) -> bool {
+    let latest = &updates[updates.len().saturating_sub(SHARE_UPDATES)..];
+    let built = latest.iter().filter(|update| update.is_by_ci()).count();
+    let is_three_quarters = 4 * built >= 3 * latest.len();
+    built >= KNOWN_BUILDS_MIN && is_three_quarters
+}

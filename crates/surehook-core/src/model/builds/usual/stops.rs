@@ -1,0 +1,179 @@
+//! Finds a workflow that has stopped while others still run, so that no build is missing.
+//!
+//! A workflow is *regular* once it has run for 20 updates of a class in a row. It has *stopped* when it then misses three.
+//!
+//! | These are no misses | Because |
+//! |---|---|
+//! | An update whose build has a stage that has not passed | Later stages wait for it |
+//! | A change of documentation or a fork, unless the workflow runs for those | It may skip them |
+//! | A change outside the directory that all of its runs were for | It may have a path filter |
+//! | Further updates of one pull request or ordinary branch | That ref may lack the workflow's file |
+//!
+//! Nor has it stopped if it was retired since its last run, or if a new workflow has appeared in its place.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::recorded_update::RecordedUpdate;
+use crate::model::builds::facts::class::UpdateClass;
+
+/// The runs in a row that make a workflow regular.
+pub const REGULAR_RUNS: usize = 20;
+/// After this many, a slow workflow is awaited, so that one late report does not end its streak.
+pub(crate) const USUAL_RUNS_MIN: usize = 3;
+/// The misses in a row after which a regular workflow has stopped.
+pub const MISSES_TO_STOP: usize = 3;
+/// Refs that were started before a workflow's file was deleted still run it. This many such refs are tolerated.
+const REFS_AFTER_RETIREMENT_MAX: usize = 2;
+/// The runs with known directories that it takes to suspect a path filter.
+const FILTERED_RUNS_MIN: usize = 3;
+
+/// A workflow that has stopped in one class. It is stored, so names must not change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StoppedWorkflow {
+    id: String,
+    /// By [`UpdateClass::to_key`].
+    class: String,
+    pub name: String,
+    /// The updates of its class, for people.
+    pub updates: String,
+    pub last_run_at: Timestamp,
+    /// The commit of the first update that it has missed.
+    pub first_missed: String,
+}
+
+/// The last runs of one workflow in a row, and the updates that have followed them.
+struct Streak<'a> {
+    /// Newest first.
+    runs: Vec<&'a RecordedUpdate>,
+    later: &'a [RecordedUpdate],
+    runs_for_documentation: bool,
+}
+
+/// The workflows that have stopped in these updates of one class, which are oldest first.
+pub(crate) fn find(
+    class: &UpdateClass,
+    updates: &[RecordedUpdate],
+    retired_at: Option<Timestamp>,
+) -> Vec<StoppedWorkflow> {
+    let mut stopped = Vec::new();
+    let Some(newest) = updates.last() else { return stopped };
+    for id in absent_workflows(updates, newest) {
+        let Some(streak) = Streak::of(id, updates).filter(Streak::is_regular) else { continue };
+        let misses = streak.first_misses(class);
+        if misses.len() < MISSES_TO_STOP || streak.is_retired(class, retired_at) || streak.is_replaced_in(&misses) {
+            continue;
+        }
+
+        let last_run = streak.runs[0];
+        stopped.push(StoppedWorkflow {
+            id: id.to_owned(),
+            class: class.to_key(),
+            name: last_run.workflows[id].clone(),
+            updates: class.describe(),
+            last_run_at: last_run.pushed_at,
+            first_missed: misses[0].commit.clone(),
+        });
+    }
+    stopped
+}
+
+/// Whether `update` would count as a miss of a workflow that is regular in the `known` ones, or is becoming so.
+pub(crate) fn lacks_usual_workflow(known: &[RecordedUpdate], update: &RecordedUpdate) -> bool {
+    let others = Vec::from_iter(known.iter().filter(|other| other.commit != update.commit).cloned());
+    let mut absent = absent_workflows(&others, update).into_iter();
+    let is_usual = |streak: &Streak<'_>| {
+        streak.is_regular()
+            || (streak.runs.len() >= USUAL_RUNS_MIN && streak.later.iter().all(|other| !other.is_conclusive))
+    };
+    absent.any(|id| Streak::of(id, &others).is_some_and(|streak| is_usual(&streak) && streak.is_missed_by(update)))
+}
+
+impl StoppedWorkflow {
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.id == other.id && self.class == other.class
+    }
+
+    pub(crate) fn is_resumed_by(&self, class: &UpdateClass, update: &RecordedUpdate) -> bool {
+        self.class == class.to_key() && update.workflows.contains_key(&self.id) && update.pushed_at > self.last_run_at
+    }
+}
+
+impl<'a> Streak<'a> {
+    fn of(id: &str, updates: &'a [RecordedUpdate]) -> Option<Self> {
+        let has_run = |update: &RecordedUpdate| update.workflows.contains_key(id);
+        let last = updates.iter().rposition(has_run)?;
+        let (earlier, later) = updates.split_at(last + 1);
+
+        let is_telling =
+            |update: &&RecordedUpdate| has_run(update) || (update.is_conclusive && !update.is_documentation);
+        let runs = Vec::from_iter(earlier.iter().rev().filter(is_telling).take_while(|update| has_run(update)));
+
+        let documentation = earlier.iter().rfind(|update| update.is_documentation && update.is_conclusive);
+        let runs_for_documentation = documentation.is_some_and(has_run);
+        Some(Self { runs, later, runs_for_documentation })
+    }
+
+    fn is_regular(&self) -> bool {
+        self.runs.len() >= REGULAR_RUNS
+    }
+
+    /// Up to [`MISSES_TO_STOP`] updates, oldest first.
+    fn first_misses(&self, class: &UpdateClass) -> Vec<&'a RecordedUpdate> {
+        let mut misses: Vec<&RecordedUpdate> = Vec::new();
+        for update in self.later.iter().filter(|update| self.is_missed_by(update)) {
+            if class.is_special_branch() || misses.iter().all(|miss| miss.ref_name != update.ref_name) {
+                misses.push(update);
+            }
+        }
+        misses.truncate(MISSES_TO_STOP);
+        misses
+    }
+
+    /// Whether the workflow should have run for an update that lacks it.
+    fn is_missed_by(&self, update: &RecordedUpdate) -> bool {
+        update.is_conclusive
+            && (!update.is_documentation || self.runs_for_documentation)
+            && (!update.is_from_fork || self.runs.iter().any(|run| run.is_from_fork))
+            && !self.may_be_filtered(update)
+    }
+
+    /// Whether every run was for a change of one directory, and the update leaves that and the CI's files alone.
+    fn may_be_filtered(&self, update: &RecordedUpdate) -> bool {
+        let Some(changed) = &update.directories else { return false };
+        let known = Vec::from_iter(self.runs.iter().filter_map(|run| run.directories.as_ref()));
+        if known.len() < FILTERED_RUNS_MIN || changed.iter().any(|directory| directory.starts_with('.')) {
+            return false;
+        }
+
+        let is_common = |directory: &&String| known.iter().all(|directories| directories.contains(*directory));
+        let common = Vec::from_iter(known[0].iter().filter(is_common));
+        !common.is_empty() && common.iter().all(|directory| !changed.contains(*directory))
+    }
+
+    fn is_retired(&self, class: &UpdateClass, retired_at: Option<Timestamp>) -> bool {
+        let Some(retired_at) = retired_at else { return false };
+        let later_runs = self.runs.iter().filter(|run| run.pushed_at > retired_at);
+        let refs = BTreeSet::from_iter(later_runs.map(|run| &run.ref_name));
+
+        let is_recent = self.runs.iter().any(|run| run.pushed_at <= retired_at);
+        refs.is_empty() || (is_recent && !class.is_special_branch() && refs.len() <= REFS_AFTER_RETIREMENT_MAX)
+    }
+
+    /// Whether all of these misses have a workflow that none of the runs had, as after a rename.
+    fn is_replaced_in(&self, misses: &[&RecordedUpdate]) -> bool {
+        misses[0].workflows.keys().any(|id| {
+            misses.iter().all(|miss| miss.workflows.contains_key(id))
+                && self.runs.iter().all(|run| !run.workflows.contains_key(id))
+        })
+    }
+}
+
+/// The ids of the workflows that `known` updates have, and `update` lacks.
+fn absent_workflows<'k>(known: &'k [RecordedUpdate], update: &RecordedUpdate) -> BTreeSet<&'k str> {
+    let ids = known.iter().flat_map(|other| other.workflows.keys());
+    ids.filter(|id| !update.workflows.contains_key(*id)).map(String::as_str).collect()
+}
