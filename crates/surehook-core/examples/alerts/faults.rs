@@ -31,7 +31,7 @@ pub(crate) struct Fault {
 
 impl Fault {
     pub(crate) fn single_losses(repositories: &[Vec<Event>]) -> Self {
-        Self::losing(repositories.iter().flatten(), |line| draw(&line.sha()) < SINGLE_LOSSES_PERCENT)
+        Self::losing(repositories.iter().flatten(), |line| draw(&line.number.to_string()) < SINGLE_LOSSES_PERCENT)
     }
 
     pub(crate) fn outages(repositories: &[Vec<Event>]) -> Self {

@@ -10,7 +10,8 @@ use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::builds::sample::SampledHead;
 use surehook_core::model::builds::status::{CommitStatus, StatusOrigin, StatusState};
 use surehook_core::model::builds::{
-    BuildTarget, Report, SkipRequest, Update, UpdateKind, is_only_documentation, short_ref_name,
+    BuildTarget, ExpectationState, QueueEntry, Report, SharedPush, Sighting, SightingKind, SkipRequest, Update,
+    UpdateKind, is_only_documentation, short_ref_name,
 };
 use surehook_core::model::pushes::payload::{Commit, Person, PushEvent, Repository};
 use uuid::Uuid;
@@ -27,6 +28,9 @@ const STATUSES_PER_LINE_MAX: i64 = 10_000;
 pub(crate) struct Line {
     #[serde(skip)]
     pub(crate) number: u32,
+    /// The number of the line that has brought its commit.
+    #[serde(skip)]
+    commit: u32,
     pub(crate) repo: String,
     pub(crate) push: u32,
     t: u32,
@@ -67,7 +71,7 @@ pub(crate) fn read(input: impl BufRead) -> Result<Vec<Vec<Event>>, String> {
         if !line.starts_build {
             line.contexts.clear();
         }
-        repositories.entry(line.repo.clone()).or_default().push(Line { number, ..line });
+        repositories.entry(line.repo.clone()).or_default().push(Line { number, commit: number, ..line });
     }
     Ok(repositories.into_values().map(poll).collect())
 }
@@ -118,9 +122,13 @@ impl Line {
         number_in(&self.ref_name).is_some()
     }
 
-    /// Each update has a commit of its own. Actions name the ref of a build, so refs never compete for one.
     pub(crate) fn sha(&self) -> String {
-        self.number.to_string()
+        self.commit.to_string()
+    }
+
+    /// The time of its statuses.
+    pub(crate) fn built_at(&self) -> Timestamp {
+        time(self.t.into())
     }
 
     /// The statuses of these contexts, which pass at once.
@@ -134,7 +142,7 @@ impl Line {
                 description: None,
                 target_url: None,
                 creator: String::new(),
-                created_at: time(self.t.into()),
+                created_at: self.built_at(),
             },
             origin: StatusOrigin { branch: Some(short_ref_name(&self.ref_name).into()), ..StatusOrigin::default() },
         };
@@ -179,6 +187,41 @@ impl Event {
         }
     }
 
+    pub(crate) fn sighting(&self) -> Sighting {
+        let target = &self.update.target;
+        let kind = SightingKind::Pushed { ref_name: target.ref_name.clone() };
+        Sighting { event_id: target.event_id, at: target.pushed_at, kind, expected_by: vec![Uuid::nil()] }
+    }
+
+    pub(crate) fn shared_push(&self) -> SharedPush {
+        SharedPush {
+            update: self.update.clone(),
+            expected_by: vec![Uuid::nil()],
+            replaced_at: None,
+            usual_contexts: Vec::new(),
+            constant_contexts: Vec::new(),
+            precedent_contexts: Vec::new(),
+            built_alone_by: Vec::new(),
+        }
+    }
+
+    pub(crate) fn queue_entry(&self, is_built: bool) -> QueueEntry {
+        let push = self.update.target.clone();
+        let built_at = is_built.then(|| self.head().built_at());
+        QueueEntry {
+            endpoint_id: Uuid::nil(),
+            delivered_at: push.pushed_at,
+            state: if is_built { ExpectationState::Finished } else { ExpectationState::Expected },
+            started_at: built_at,
+            progressed_at: built_at,
+            decided_by: is_built.then(|| push.commit_sha.clone()),
+            usual_duration: SignedDuration::ZERO,
+            known_until: None,
+            is_read_requested: false,
+            push,
+        }
+    }
+
     fn new(lines: Vec<Line>, default_branch: Option<&str>) -> Self {
         let head = lines.last().expect("an event has a line");
         let event_id = Uuid::from_u128(head.number.into());
@@ -196,6 +239,7 @@ impl Event {
 /// Combines the lines of one repository into events. Its first branch is the default one.
 fn poll(mut lines: Vec<Line>) -> Vec<Event> {
     mark_deletions(&mut lines);
+    share_commits(&mut lines);
     let default_branch = lines.iter().find_map(|line| line.ref_name.strip_prefix("refs/heads/")).map(str::to_owned);
 
     let mut polled: BTreeMap<(Timestamp, String), Vec<Line>> = BTreeMap::new();
@@ -203,6 +247,19 @@ fn poll(mut lines: Vec<Line>) -> Vec<Event> {
         polled.entry((line.polled_at(), line.ref_name.clone())).or_default().push(line);
     }
     polled.into_values().map(|lines| Event::new(lines, default_branch.as_deref())).collect()
+}
+
+/// A tag has the commit of its push to the default branch.
+fn share_commits(lines: &mut [Line]) {
+    for push in lines.chunk_by_mut(|one, other| one.push == other.push) {
+        let Some(head) = push.iter().rfind(|line| line.ref_name.starts_with("refs/heads/")).map(|line| line.commit)
+        else {
+            continue;
+        };
+        for tag in push.iter_mut().filter(|line| line.ref_name.starts_with("refs/tags/")) {
+            tag.commit = head;
+        }
+    }
 }
 
 /// The histories do not mark deletions. A push deletes a workflow's file if the workflow then leaves no trace: it neither

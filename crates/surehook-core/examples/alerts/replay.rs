@@ -8,8 +8,8 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::keys::UpdateKeys;
 use surehook_core::model::builds::precedent::{BuildCause, Precedents};
 use surehook_core::model::builds::{
-    ANY_CONTEXT, BuildFacts, LabeledFacts, Lesson, NeededFact, Policy, Queue, RequestedFacts, Rule, StoredBuild,
-    UsualBuilds, UsualFacts, step,
+    ANY_CONTEXT, BuildFacts, LabeledFacts, Lesson, NeededFact, PUSHED_TOGETHER_WITHIN, Policy, Queue, RequestedFacts,
+    Rule, StoredBuild, UsualBuilds, UsualFacts, step,
 };
 use surehook_outbox::internal::endpoints::SendMode;
 
@@ -45,6 +45,8 @@ pub(crate) struct Mistakes {
 struct Replay<'a> {
     learning: Learning,
     fault: &'a Fault,
+    /// The events that polls have found so far.
+    arrived: &'a [Event],
     mistakes: Mistakes,
     learned: Precedents,
     /// It has those of `learned` that the endpoint counts.
@@ -57,6 +59,7 @@ pub(crate) fn run(events: &[Event], learning: Learning, fault: &Fault) -> Mistak
     let mut replay = Replay {
         learning,
         fault,
+        arrived: &[],
         mistakes: Mistakes::default(),
         learned: Precedents::default(),
         usual: UsualBuilds::default(),
@@ -66,18 +69,18 @@ pub(crate) fn run(events: &[Event], learning: Learning, fault: &Fault) -> Mistak
     replay.mistakes
 }
 
-impl Replay<'_> {
-    fn play(&mut self, events: &[Event]) {
-        let mut arrived = 0;
+impl<'a> Replay<'a> {
+    fn play(&mut self, events: &'a [Event]) {
         for (index, event) in events.iter().enumerate() {
             let due_at = event.update.target.pushed_at + WITHIN;
-            while let Some(next) = events.get(arrived).filter(|next| next.update.target.pushed_at <= due_at) {
+            while let Some(next) = events.get(self.arrived.len()).filter(|next| next.update.target.pushed_at <= due_at)
+            {
+                self.arrived = &events[..=self.arrived.len()];
                 self.learn_from_builds(next);
-                arrived += 1;
             }
 
             if event.head().is_measured() {
-                self.apply_deadline(event, &events[index + 1..arrived], due_at);
+                self.apply_deadline(event, &self.arrived[index + 1..], due_at);
             }
         }
     }
@@ -181,7 +184,7 @@ impl Replay<'_> {
     fn decide(&self, event: &Event, later: &[Event], now: Timestamp) -> (Rule, Vec<Lesson>) {
         let push = &event.update.target;
         let labeled = self.labeled(event, later);
-        let queue = Queue::default();
+        let queue = self.queue(event, now);
 
         let mut requested = RequestedFacts::default();
         loop {
@@ -218,10 +221,34 @@ impl Replay<'_> {
         facts.label(policy, &self.usual)
     }
 
+    /// Adds the statuses of an event, and the other events that have its commit.
     fn add_statuses(&self, event: &Event, facts: &mut BuildFacts) {
+        let target = &event.update.target;
         for line in &event.lines {
             facts.statuses.insert(line.sha(), self.fault.reports(line));
         }
+
+        let sharing =
+            Vec::from_iter(self.around(event).filter(|other| other.update.target.commit_sha == target.commit_sha));
+        if sharing.len() > 1 {
+            let mut reports = Vec::from_iter(sharing.iter().flat_map(|other| self.fault.reports(other.head())));
+            reports.sort_by_key(|report| report.status.status_id);
+            facts.statuses.insert(target.commit_sha.clone(), reports);
+            facts.sightings.insert(target.commit_sha.clone(), sharing.iter().map(|other| other.sighting()).collect());
+            facts.shared.insert(target.event_id, sharing.iter().map(|other| other.shared_push()).collect());
+        }
+    }
+
+    fn queue(&self, event: &Event, now: Timestamp) -> Queue {
+        let entries = self.around(event).map(|other| other.queue_entry(self.fault.is_built(other.head())));
+        Queue { entries: entries.collect(), as_of: now }
+    }
+
+    /// The events that have arrived since shortly before this one.
+    fn around(&self, event: &Event) -> impl Iterator<Item = &'a Event> {
+        let from = event.update.target.pushed_at - PUSHED_TOGETHER_WITHIN;
+        let start = self.arrived.partition_point(|other| other.update.target.pushed_at < from);
+        self.arrived[start..].iter()
     }
 
     /// The event's lost builds that no build of a later push to the ref has followed in time. The history alone decides.
