@@ -306,7 +306,7 @@ async fn commits_containing(app: &App, update: &Update, all: &BuildFacts) -> Res
 fn covering_status(mut labeled: LabeledFacts, push: &BuildTarget) -> Option<CommitStatus> {
     let mut covering = None;
     loop {
-        let coverage = labeled.coverage(push);
+        let coverage = labeled.result_coverage(push);
         let Some(status) = coverage.status.cloned() else { return covering };
         if coverage.is_by_later_commit(push) {
             covering = Some(status.clone());

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use super::deadlines::{Expectation, ExpectationState};
 use super::rule::Rule;
-use super::step::{RequestedFacts, StoredBuild, step};
+use super::step::{Decision, RequestedFacts, StoredBuild, step};
 use crate::model::builds::facts::ending::Ending;
 use crate::model::builds::facts::status::{CommitStatus, StatusState};
 use crate::model::builds::facts::update::BuildTarget;
@@ -64,8 +64,8 @@ pub fn show<'a>(
     stored: Option<Expectation>,
     ending: Option<Ending>,
 ) -> ShownBuild<'a> {
-    let any = all.coverage(push);
-    let coverage = if std::ptr::eq(all, containing) { any } else { containing.coverage(push) };
+    let any = all.result_coverage(push);
+    let coverage = if std::ptr::eq(all, containing) { any } else { containing.result_coverage(push) };
     let is_superseded = any.has_result() && !coverage.has_result();
     let deciding = if is_superseded { any } else { coverage };
 
@@ -74,9 +74,10 @@ pub fn show<'a>(
     let has_ended = deciding.has_result() || coverage.ending.is_some();
     let awaited = current.filter(|stored| !has_ended && stored.state != ExpectationState::Finished);
 
+    let decision = stored.and_then(|stored| decide(push, all, stored, ending));
     let shown = ShownBuild {
         state: if is_superseded { BuildState::Superseded } else { BuildState::of(coverage, current, ending) },
-        rule: stored.and_then(|stored| rule_of(push, all, stored, ending)),
+        rule: decision.as_ref().map(|decision| decision.rule),
         status: deciding.status,
         is_by_bystander: false,
         is_later_commit: deciding.is_by_later_commit(push),
@@ -84,6 +85,15 @@ pub fn show<'a>(
         assumed_for: any.assumed_for,
         is_optional: any.is_optional,
     };
+
+    // A build that still pages is shown so, whatever else has reported.
+    if let Some(Decision { next, coverage, .. }) = decision
+        && next.state == ExpectationState::Missing
+        && shown.state != BuildState::Missing
+    {
+        let is_later_commit = coverage.is_by_later_commit(push);
+        return ShownBuild { state: BuildState::Missing, status: coverage.status, is_later_commit, ..shown };
+    }
 
     let Some(status) = shown_bystander(coverage, stored) else { return shown };
     let state = BuildState::of_status(status);
@@ -149,14 +159,21 @@ impl BuildState {
     }
 }
 
-/// The rule by which the deadline check would decide now, if no further deadline had passed.
-fn rule_of(push: &BuildTarget, labeled: &LabeledFacts, stored: Expectation, ending: Option<Ending>) -> Option<Rule> {
+/// What the deadline check would decide now, if no further deadline had passed.
+fn decide<'a>(
+    push: &BuildTarget,
+    labeled: &'a LabeledFacts,
+    stored: Expectation,
+    ending: Option<Ending>,
+) -> Option<Decision<'a>> {
     let known_until = if stored.is_past_deadline() { Timestamp::MAX } else { Timestamp::MIN };
     let build = StoredBuild { expectation: stored, ..StoredBuild::new(push, known_until) };
-    let decision = step(labeled, build, &RequestedFacts::default()).ok()?;
+    let mut decision = step(labeled, build, &RequestedFacts::default()).ok()?;
 
-    let stays_dismissed = stored.state == ExpectationState::Dismissed && decision.next == stored;
-    Some(if stays_dismissed { Rule::leading_to(stored, ending) } else { decision.rule })
+    if stored.state == ExpectationState::Dismissed && decision.next == stored {
+        decision.rule = Rule::leading_to(stored, ending);
+    }
+    Some(decision)
 }
 
 /// The status to show although it proves no build. It may be that of the real CI server, so a deployment that waits for

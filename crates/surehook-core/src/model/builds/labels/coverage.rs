@@ -45,6 +45,15 @@ pub struct Coverage<'a> {
     pub approved_at: Option<Timestamp>,
 }
 
+/// The purpose for which the statuses are read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Question {
+    /// What is the build's result? Any failure is one.
+    Result,
+    /// Is the build still awaited? While a job of the CI server is pending, only the CI server's own failure ends it.
+    Wait,
+}
+
 /// The builds of an update's commit.
 struct Builds<'a> {
     own: Option<Progress<'a>>,
@@ -100,22 +109,33 @@ impl LabeledFacts {
     /// The status with which a commit has passed, whichever ref it was built for.
     pub fn passed_for_any_ref(&self, push: &BuildTarget) -> Option<&CommitStatus> {
         let update = self.facts.update(push);
-        let build = self.proven_progress(&update, &self.statuses_of_head(&update))?;
+        let build = self.proven_progress(&update, &self.statuses_of_head(&update), Question::Result)?;
         build.has_passed().then_some(build.status)
     }
 
-    /// Prefers the commit's own result, then the first result of a later update, then a pending status.
+    /// The evidence that decides the state of a build.
     pub fn coverage(&self, push: &BuildTarget) -> Coverage<'_> {
+        self.coverage_for(push, Question::Wait)
+    }
+
+    /// The evidence that decides the result which is shown.
+    pub fn result_coverage(&self, push: &BuildTarget) -> Coverage<'_> {
+        self.coverage_for(push, Question::Result)
+    }
+
+    /// Prefers the commit's own result, then the first result of a later update, then a pending status.
+    pub(crate) fn coverage_for(&self, push: &BuildTarget, question: Question) -> Coverage<'_> {
         let update = &self.facts.update(push);
-        let builds = self.builds(update);
-        let own = builds.own.or_else(|| self.build_of_earlier_commit(update));
+        let builds = self.builds(update, question);
+        let own =
+            builds.own.or_else(|| self.proven_progress(update, &self.statuses_of_earlier_commit(update), question));
 
         let needs_rebuild = update.needs_rebuild(self.policy.shares_builds);
         let accepted = if needs_rebuild { None } else { builds.accepted };
         let has_nothing_new = accepted.is_some() || (update.kind == UpdateKind::NoCommits && !needs_rebuild);
         let of_commit = own.or(accepted);
 
-        let later = self.later_builds(push.order(), own);
+        let later = self.later_builds(push.order(), own, question);
         let deciding = of_commit.filter(Progress::has_result).or(later.result).or(of_commit).or(later.covering);
 
         // A pull request that is opened after the push joins the queue only then.
@@ -160,7 +180,7 @@ impl LabeledFacts {
         if own.is_some() || deciding.is_some() {
             return own;
         }
-        self.later_updates(update.target.order()).find_map(|later| self.builds(later).bystander)
+        self.later_updates(update.target.order()).find_map(|later| self.builds(later, Question::Result).bystander)
     }
 
     /// The updates between a push and the next ending that have a status, oldest first.
@@ -171,16 +191,15 @@ impl LabeledFacts {
     }
 
     /// `own` is the build of the push at `after`.
-    fn later_builds(&self, after: PushOrder, own: Option<Progress<'_>>) -> LaterBuilds<'_> {
+    fn later_builds(&self, after: PushOrder, own: Option<Progress<'_>>, question: Question) -> LaterBuilds<'_> {
         // A build that still reports after a later update's result was neither combined nor canceled.
         let is_outlasted = |later: &Progress<'_>| {
             own.is_some_and(|own| own.reported_at.duration_since(later.reported_at) > self.facts.time_error)
         };
-        let mut builds = self.later_updates(after).filter_map(|update| self.progress_of_later(update));
-        let result = builds.find(|later| later.has_result() && !is_outlasted(later));
-
-        let covering = result.or_else(|| self.later_updates(after).find_map(|update| self.progress_of_later(update)));
-        let newest = self.later_updates(after).rev().find_map(|update| self.progress_of_later(update));
+        let builds = || self.later_updates(after).filter_map(|update| self.progress_of_later(update, question));
+        let result = builds().find(|later| later.has_result() && !is_outlasted(later));
+        let covering = result.or_else(|| builds().next());
+        let newest = builds().next_back();
         LaterBuilds { result, covering, newest }
     }
 
@@ -190,13 +209,15 @@ impl LabeledFacts {
             |report| !matches!(self.role(&update.class, report), Role::Ignored | Role::Skipped | Role::Proof);
         self.facts.statuses.values().flatten().any(is_foreign)
             || builds.taken_by.is_some()
-            || self.later_updates(update.target.order()).any(|later| self.builds(later).taken_by.is_some())
+            || self
+                .later_updates(update.target.order())
+                .any(|later| self.builds(later, Question::Result).taken_by.is_some())
     }
 
     /// The proofs decide whether there is a build, and all statuses decide its result.
-    fn builds(&self, update: &Update) -> Builds<'_> {
+    fn builds(&self, update: &Update, question: Question) -> Builds<'_> {
         let all = self.statuses_of_head(update);
-        let proofs = Vec::from_iter(all.iter().filter(|dated| self.proves(&update.class, dated.report)).copied());
+        let proofs = self.proofs_among(update, &all);
         let proven = self.builds_among(update, &proofs);
         if proofs.len() == all.len() {
             return proven;
@@ -206,8 +227,11 @@ impl LabeledFacts {
         let accepts_old_build = proven.accepted.is_none() && !update.needs_rebuild(self.policy.shares_builds);
         let unproven = reported.own.or(reported.accepted.filter(|_| accepts_old_build));
         Builds {
-            own: proven.own.map(|own| reported.own.unwrap_or(own)),
-            accepted: proven.accepted.and(reported.accepted),
+            own: proven.own.map(|own| question.choose(own, reported.own.unwrap_or(own))),
+            accepted: proven
+                .accepted
+                .zip(reported.accepted)
+                .map(|(proven, reported)| question.choose(proven, reported)),
             taken_by: proven.taken_by,
             bystander: unproven.map(|progress| progress.status),
         }
@@ -227,10 +251,6 @@ impl LabeledFacts {
         }
     }
 
-    fn build_of_earlier_commit(&self, update: &Update) -> Option<Progress<'_>> {
-        self.proven_progress(update, &self.statuses_of_earlier_commit(update))
-    }
-
     /// A CI server that filters each commit builds the last one that passes. Only a build that started after the push
     /// counts, and if the commit was seen before, only one that started after its webhook can have arrived.
     fn statuses_of_earlier_commit(&self, update: &Update) -> Vec<Dated<'_>> {
@@ -245,23 +265,35 @@ impl LabeledFacts {
     }
 
     /// A build of any commit that the update brought shows that the CI server has moved on.
-    fn progress_of_later(&self, update: &Update) -> Option<Progress<'_>> {
-        let builds = self.builds(update);
+    fn progress_of_later(&self, update: &Update, question: Question) -> Option<Progress<'_>> {
+        let builds = self.builds(update, question);
         builds.own.or(builds.accepted).or_else(|| {
             let mut inner = self.statuses_of(&update.inner_commits);
             inner.retain(|dated| dated.started_at >= self.notified_at(update) && !dated.report.excludes(update));
-            self.proven_progress(update, &inner)
+            self.proven_progress(update, &inner, question)
         })
     }
 
-    fn proven_progress<'a>(&self, update: &Update, statuses: &[Dated<'a>]) -> Option<Progress<'a>> {
-        let has_proof = statuses.iter().any(|dated| self.proves(&update.class, dated.report));
-        if has_proof { Progress::of(statuses) } else { None }
+    fn proven_progress<'a>(&self, update: &Update, statuses: &[Dated<'a>], question: Question) -> Option<Progress<'a>> {
+        let proven = Progress::of(&self.proofs_among(update, statuses))?;
+        Some(question.choose(proven, Progress::of(statuses)?))
+    }
+
+    fn proofs_among<'a>(&self, update: &Update, statuses: &[Dated<'a>]) -> Vec<Dated<'a>> {
+        statuses.iter().filter(|dated| self.proves(&update.class, dated.report)).copied().collect()
     }
 
     /// The earliest time at which the CI server can have got the update's webhook.
     fn notified_at(&self, update: &Update) -> Timestamp {
         if self.policy.has_own_webhook() { update.earliest_at } else { update.target.pushed_at }
+    }
+}
+
+impl Question {
+    /// Chooses between the progress of the proofs alone, and that of all statuses which count.
+    fn choose<'a>(self, proven: Progress<'a>, reported: Progress<'a>) -> Progress<'a> {
+        let has_only_other_failed = !proven.has_result() && reported.has_result() && !reported.has_passed();
+        if has_only_other_failed && self != Self::Result { proven } else { reported }
     }
 }
 

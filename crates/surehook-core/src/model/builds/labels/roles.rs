@@ -9,7 +9,8 @@
 //! | Anything else | Proof | Yes | |
 //!
 //! Only an endpoint that [chooses its contexts](Policy::chooses_contexts) has auxiliary statuses and bystanders. An
-//! unknown context may be the team's real CI server, so the build waits for it.
+//! unknown context may be the team's real CI server, so the build waits for it. No failure but that of a proof ends the
+//! wait for a pending proof.
 
 use std::collections::{HashMap, HashSet};
 

@@ -83,6 +83,13 @@ fn an_auxiliary_status_fails_a_build_but_does_not_prove_it() {
 }
 
 #[test]
+fn a_bystander_that_fails_does_not_end_the_wait_for_a_later_push() {
+    let covered =
+        with_ci("").push(5, "b").status(10, "b", "ci/test", Pending).status(10, "b", "security/snyk", Failure);
+    check([covered.expect(10, Running).expect_status("b", Failure).expect(3600, Missing)]);
+}
+
+#[test]
 fn beside_a_usual_ci_server_nothing_else_proves_a_build() {
     let passed = |context| with_ci(context).with_usual_ci().status(10, "a", context, Success);
     let labeled = with_ci("a labeler").pull_request(false).with_usual_ci().status(10, "a", "label", Success);

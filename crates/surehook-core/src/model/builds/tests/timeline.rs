@@ -413,7 +413,8 @@ impl Timeline {
     /// The status that decides the state.
     pub(super) fn expect_status(mut self, commit: &str, state: StatusState) -> Self {
         let labeled = self.labeled();
-        let found = labeled.coverage(&self.update.target).status.map(|status| (status.sha.as_str(), status.state));
+        let found =
+            labeled.result_coverage(&self.update.target).status.map(|status| (status.sha.as_str(), status.state));
         if found != Some((commit, state)) {
             self.failures.push(format!("{}: expected {state} on {commit}, got {found:?}", self.name));
         }
