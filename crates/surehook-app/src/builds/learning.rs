@@ -14,7 +14,7 @@ pub(super) async fn learn(
     update: &Update,
     lesson: &Lesson,
 ) -> Result<(), DatabaseError> {
-    if let Lesson::Missed(missed) = lesson {
+    if let Some(missed) = lesson.missed() {
         keys::save_missed(database, build, missed).await?;
     }
 

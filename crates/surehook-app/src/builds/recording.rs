@@ -35,7 +35,11 @@ impl<'a> Recorder<'a> {
         deadline: &'a BuildDeadline,
     ) -> Result<Self, DatabaseError> {
         let record = records::find(&database.session().await?, due.endpoint_id, due.repository_id).await?;
-        Ok(Self { database, due, deadline, record: record.for_glob(&deadline.context) })
+        let mut recorder = Self { database, due, deadline, record: record.for_glob(&deadline.context) };
+        if recorder.record.has_doubtful_seeds() {
+            recorder.change(BuildRecord::drop_doubtful_seeds).await?;
+        }
+        Ok(recorder)
     }
 
     pub(super) async fn change(&mut self, rule: impl FnOnce(&mut BuildRecord)) -> Result<(), DatabaseError> {

@@ -133,6 +133,7 @@ impl<'a> Survey<'a> {
             commit: commit.to_owned(),
             ref_name: ref_name.to_owned(),
             branch: branch.to_owned(),
+            is_shared: false,
         };
         let previous = update.previous_head.iter();
         let mut heads = Vec::from_iter(previous.map(|commit| head(commit, &update.target.ref_name, &update.branch)));
@@ -154,7 +155,24 @@ impl<'a> Survey<'a> {
         let mut seen = BTreeSet::from([update.target.commit_sha.clone()]);
         heads.retain(|head| seen.insert(head.commit.clone()));
         heads.truncate(count);
+        for head in &mut heads {
+            head.is_shared = self.is_shared(&update.class, &head.commit);
+        }
         heads
+    }
+
+    /// Whether a ref or pull request of another class has had the commit. A pull request and its branch count as one.
+    fn is_shared(&self, class: &UpdateClass, commit: &str) -> bool {
+        let mut refs =
+            self.refs.iter().filter(|heads| heads.class != *class && heads.commits.iter().any(|id| id == commit));
+        match class {
+            // Its commit was on a branch, which may have been deleted since.
+            UpdateClass::Tag(_) => true,
+            UpdateClass::PullRequest | UpdateClass::OrdinaryBranch => {
+                refs.any(|heads| heads.class != UpdateClass::OrdinaryBranch)
+            }
+            _ => refs.next().is_some() || self.listed.pulls.iter().any(|pull| head_of(pull) == Some(commit)),
+        }
     }
 
     /// Starts the record of an update's class with the heads that precede the `surveyed` updates.

@@ -149,7 +149,7 @@ impl<'a> Replay<'a> {
         for lesson in &lessons {
             // The update's own build has taught its lesson when it arrived.
             let Some(keys) = lesson.keys() else { continue };
-            if let Lesson::Missed(_) = lesson {
+            if lesson.missed().is_some() {
                 missed_keys = Some(keys);
             }
             if self.learning != Learning::Nothing {

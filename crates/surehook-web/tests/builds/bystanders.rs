@@ -226,3 +226,28 @@ async fn a_workflow_has_not_stopped_if_a_push_that_the_endpoint_does_not_get_has
     }
     assert_cleared(test, "workflow_stopped").await;
 }
+
+#[tokio::test]
+async fn the_status_of_a_branch_on_an_old_tag_does_not_hide_the_lost_deployment_of_a_new_one() {
+    let receiver = Receiver::accepting().await;
+    let site = watch(Dialect::Github, &receiver, "never", 4, |site, sha| {
+        site.mock.add_status(APP, sha, "ci/test", "success");
+        site.mock.git(APP, ["tag", &format!("v0.{sha:.7}"), sha]);
+    })
+    .await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    let mut states = Vec::new();
+    for (name, is_deployed) in [("v1", true), ("v2", false)] {
+        let sha = site.mock.commit(APP, "unmerged");
+        site.mock.git(APP, ["tag", name, &sha]);
+        site.mock.git(APP, ["branch", "--delete", "--force", "unmerged"]);
+        deliver(&site).await;
+        if is_deployed {
+            site.mock.add_status(APP, &sha, "deploy", "success");
+        }
+        states.push(settle(&site, &mut check).await);
+    }
+    assert_eq!(states, ["finished", "missing"]);
+}

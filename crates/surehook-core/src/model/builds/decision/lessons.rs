@@ -16,6 +16,8 @@ pub enum Lesson {
     BuiltEarlier(UpdateKeys),
     /// Its build becomes missing without having started.
     Missed(MissedUpdate),
+    /// The same, but another CI server may have built it. Only an operator can say so, with `--remember`.
+    MissedBesideOther(MissedUpdate),
 }
 
 impl Lesson {
@@ -25,13 +27,22 @@ impl Lesson {
             Self::Built | Self::BuiltEarlier(_) => excuses.record_build(keys, pushed_at),
             Self::BuiltLate => excuses.clear(keys),
             Self::Missed(_) => excuses.record_miss(keys, pushed_at),
+            Self::MissedBesideOther(_) => {}
         }
     }
 
     pub fn keys(&self) -> Option<&UpdateKeys> {
         match self {
-            Self::Built | Self::BuiltLate => None,
-            Self::BuiltEarlier(keys) | Self::Missed(MissedUpdate { keys, .. }) => Some(keys),
+            Self::BuiltEarlier(keys) => Some(keys),
+            _ => self.missed().map(|missed| &missed.keys),
+        }
+    }
+
+    /// What `--remember` needs.
+    pub fn missed(&self) -> Option<&MissedUpdate> {
+        match self {
+            Self::Built | Self::BuiltLate | Self::BuiltEarlier(_) => None,
+            Self::Missed(missed) | Self::MissedBesideOther(missed) => Some(missed),
         }
     }
 }

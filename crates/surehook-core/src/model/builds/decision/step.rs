@@ -210,7 +210,12 @@ impl Overdue<'_> {
             return None;
         }
         let unrecognized_contexts = self.labeled.unrecognized_contexts(push);
-        Some(Lesson::Missed(MissedUpdate { keys: usual.keys.head.clone(), unrecognized_contexts }))
+        let missed = MissedUpdate { keys: usual.keys.head.clone(), unrecognized_contexts };
+        Some(if self.labeled.may_have_other_builder(push) {
+            Lesson::MissedBesideOther(missed)
+        } else {
+            Lesson::Missed(missed)
+        })
     }
 }
 

@@ -53,6 +53,11 @@ pub(crate) struct Workflow {
     pub(crate) is_named_by_job: bool,
 }
 
+/// Whether a [`Workflow::id`] is that of a workflow of GitHub Actions.
+pub(crate) fn is_github_workflow(id: &str) -> bool {
+    id.starts_with("workflow ")
+}
+
 /// Whether a context is that of a preview or a bot.
 pub(crate) fn is_auxiliary(context: &str) -> bool {
     Reporter::named_in(context) != Reporter::CiServer

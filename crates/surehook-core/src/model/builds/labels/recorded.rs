@@ -1,28 +1,26 @@
 //! Decides what the record keeps of an update, or of a head that predates it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::roles::LabeledFacts;
+use super::roles::{LabeledFacts, Role};
 use crate::model::builds::facts::checks::{self, Dated};
 use crate::model::builds::facts::class::UpdateClass;
 use crate::model::builds::facts::gathered::BuildFacts;
 use crate::model::builds::facts::keys::UpdateKeys;
 use crate::model::builds::facts::progress::Progress;
-use crate::model::builds::facts::reporter::Workflow;
+use crate::model::builds::facts::reporter::{Reporter, Workflow};
 use crate::model::builds::facts::status::{Report, Trigger};
 use crate::model::builds::facts::update::{BuildTarget, SkipRequest, Update};
 use crate::model::builds::policy::Policy;
 use crate::model::builds::usual::memories::UsualBuilds;
 use crate::model::builds::usual::record::BuildRecord;
-use crate::model::builds::usual::recorded_update::RecordedUpdate;
-use crate::text::shortened;
+use crate::model::builds::usual::recorded_update::{RecordedUpdate, recorded_name};
 
 /// Whoever can report statuses or push chooses the names, so the record limits them.
 const NAMES_PER_UPDATE_MAX: usize = 30;
-const NAME_BYTES_MAX: usize = 100;
 
 /// A commit that a ref or pull request had as its head before surehook recorded its class.
 #[derive(Clone, Debug)]
@@ -31,6 +29,8 @@ pub struct FormerHead {
     pub ref_name: String,
     /// The name by which a forge attributes a build to it. See [`Update::branch`].
     pub branch: String,
+    /// A ref of another class has had the commit too, so a status that names no ref may be that of its build.
+    pub is_shared: bool,
 }
 
 impl BuildRecord {
@@ -41,8 +41,20 @@ impl BuildRecord {
         head: &FormerHead,
         statuses: &[Report],
     ) -> Option<RecordedUpdate> {
+        let is_attributable = |report: &Report| {
+            let names_class =
+                report.trigger().is_some_and(|trigger| !matches!(trigger, Trigger::Push | Trigger::Manual));
+            !head.is_shared || names_class || report.origin.branch.is_some()
+        };
+        // Without the CI server's statuses, the head would seem to have been built by another service.
+        if statuses.iter().any(|report| self.usual_ci.has_reported(report) && !is_attributable(report)) {
+            return None;
+        }
+
         let (labeled, target) = self.label_former_head(class, head, statuses)?;
-        labeled.recorded_update(&target, &UpdateKeys::unknown(class.clone()))
+        let recorded = labeled.recorded_update(&target, &UpdateKeys::unknown(class.clone()))?;
+        // No path filter applies to a tag.
+        Some(RecordedUpdate { directories: class.is_tag().then(BTreeSet::new), ..recorded })
     }
 
     /// The facts about a former head, as if surehook had seen its push. `None` if it has no status.
@@ -101,10 +113,11 @@ impl LabeledFacts {
         let workflows = workflows_of(&statuses);
         Some(RecordedUpdate {
             commit: push.commit_sha.clone(),
-            ref_name: short(&push.ref_name),
+            ref_name: recorded_name(&push.ref_name),
             pushed_at: push.pushed_at,
             is_conclusive: has_started_all(&statuses) && workflows.len() < NAMES_PER_UPDATE_MAX,
             workflows,
+            others: Some(workflows_of(&self.own_statuses_of_others(&update))),
             is_documentation: update.is_documentation,
             is_from_fork: update.is_from_fork,
             directories: keys.directories().filter(|directories| directories.len() <= NAMES_PER_UPDATE_MAX),
@@ -114,6 +127,15 @@ impl LabeledFacts {
     fn own_statuses_of_ci(&self, update: &Update) -> Vec<Dated<'_>> {
         let own = self.labels(update).into_iter().filter(|label| label.is_own).map(|label| label.dated);
         own.filter(|dated| self.is_by_ci(dated.report) && dated.report.fits(&update.class)).collect()
+    }
+
+    fn own_statuses_of_others(&self, update: &Update) -> Vec<Dated<'_>> {
+        let mut labels = self.labels(update);
+        labels.retain(|label| label.is_own && !matches!(label.role, Role::Ignored | Role::Skipped | Role::Unexecuted));
+
+        let is_other =
+            |report: &Report| !self.is_by_ci(report) && !report.is_from_base() && Reporter::of(report) != Reporter::Bot;
+        labels.into_iter().map(|label| label.dated).filter(|dated| is_other(dated.report)).collect()
     }
 
     /// Whether the status is the work of a CI server that surehook recognizes, or that an operator has named.
@@ -138,14 +160,10 @@ fn workflows_of(statuses: &[Dated<'_>]) -> BTreeMap<String, String> {
     let mut workflows = BTreeMap::new();
     for dated in statuses {
         let Workflow { id, name, is_named_by_job } = dated.report.workflow();
-        let id = short(&id);
+        let id = recorded_name(&id);
         if !is_named_by_job || !workflows.contains_key(&id) {
-            workflows.insert(id, short(&name));
+            workflows.insert(id, recorded_name(&name));
         }
     }
     workflows.into_iter().take(NAMES_PER_UPDATE_MAX).collect()
-}
-
-fn short(name: &str) -> String {
-    shortened(name, NAME_BYTES_MAX).0.to_owned()
 }

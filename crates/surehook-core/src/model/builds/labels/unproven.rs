@@ -27,12 +27,23 @@ impl LabeledFacts {
 
     /// The contexts of those [`Self::bystanders`] that may be a CI server which surehook does not recognize.
     pub fn unrecognized_contexts(&self, push: &BuildTarget) -> Vec<String> {
+        let contexts = BTreeSet::from_iter(self.unrecognized(push).into_iter().map(|report| &report.status.context));
+        contexts.into_iter().take(UNRECOGNIZED_MAX).cloned().collect()
+    }
+
+    /// Whether a service has reported in place of the CI server that does not report beside it. That can be a second CI
+    /// server for some directories, unlike a bot that reports on everything.
+    pub(crate) fn may_have_other_builder(&self, push: &BuildTarget) -> bool {
+        let class = self.facts.update(push).class;
+        self.unrecognized(push).iter().any(|report| !self.usual_ci.is_companion(&class, report))
+    }
+
+    fn unrecognized(&self, push: &BuildTarget) -> Vec<&Report> {
         let mut reports = self.bystanders(push);
         reports.retain(|report| {
             self.has_executed(report) && !report.is_from_base() && !self.usual_ci.has_reported(report)
         });
-        let contexts = BTreeSet::from_iter(reports.iter().map(|report| &report.status.context));
-        contexts.into_iter().take(UNRECOGNIZED_MAX).cloned().collect()
+        reports
     }
 
     /// Whether any update has had a build of the commit.

@@ -159,7 +159,7 @@ impl SampledHead {
             Some(number) => format!("refs/pull/{number}/head"),
             None => format!("refs/heads/{}", self.branch),
         };
-        FormerHead { commit: self.commit.clone(), ref_name, branch: self.branch.clone() }
+        FormerHead { commit: self.commit.clone(), ref_name, branch: self.branch.clone(), is_shared: false }
     }
 
     /// `next` follows it in the list. The statuses of a parent show that its child was pushed alone.

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use super::timeline::{Timeline, at, row};
-use crate::model::builds::RecordedUpdate;
 use crate::model::builds::UpdateClass;
 use crate::model::builds::keys::UpdateKeys;
 use crate::model::builds::record::BuildRecord;
 use crate::model::builds::status::StatusState::{Failure, Success};
 use crate::model::builds::status::{StartFailure, Trigger};
+use crate::model::builds::{FormerHead, RecordedUpdate};
 
 fn main() -> UpdateClass {
     UpdateClass::DefaultBranch("main".into())
@@ -42,6 +42,7 @@ fn update(step: &str, second: i64) -> RecordedUpdate {
         ref_name: if property == "same-ref" { "same".into() } else { second.to_string() },
         pushed_at: at(second),
         workflows: workflows.map(|name| (name.into(), name.into())).collect(),
+        others: None,
         is_conclusive: step != "-" && property != "failed",
         is_documentation: property == "docs",
         is_from_fork: property == "fork",
@@ -166,4 +167,56 @@ fn a_workflow_is_recorded_without_its_jobs_and_events() {
     });
     let broken = recorded(&broken).unwrap();
     assert!(broken.is_conclusive && broken.workflows.len() == 1, "{broken:?}");
+}
+
+#[test]
+fn a_shared_commit_seeds_a_class_only_with_statuses_that_name_it() {
+    let tag = UpdateClass::Tag("v".into());
+    let with = |context| row("").status(10, "a", context, Success);
+    for (name, timeline, is_shared, workflows) in [
+        ("a status that may be the branch's", with("ci/test").status(20, "a", "deploy", Success), true, None),
+        ("a push, which can be either", with("CI / test (push)"), true, None),
+        ("the forge names the tag", with("ci/test").of("v1"), true, Some(1)),
+        ("the context names a tag", with("ci/woodpecker/tag/test"), true, Some(1)),
+        ("only an unrecognized service", with("deploy"), true, Some(0)),
+        ("no other ref has had the commit", with("ci/test"), false, Some(1)),
+    ] {
+        let head = FormerHead { commit: "a".into(), ref_name: "refs/tags/v1".into(), branch: "v1".into(), is_shared };
+        let mut record = BuildRecord::default().for_glob("*");
+        let seed = record.of_former_head(&tag, &head, &timeline.labeled().facts.statuses["a"]);
+        assert_eq!(seed.as_ref().map(|seed| seed.workflows.len()), workflows, "{name}");
+
+        record.add(&tag, seed);
+        assert!(!record.has_doubtful_seeds(), "{name}");
+    }
+}
+
+#[test]
+fn the_tags_that_the_previous_release_has_seeded_are_read_again() {
+    let tag = UpdateClass::Tag("v".into());
+    let mut record = play(&tag, "8*ci/test");
+    record.add(&main(), (0..8).map(|second| update("ci/test", second)));
+    assert!(record.usual_ci().builds(&tag) && record.has_doubtful_seeds());
+
+    record.drop_doubtful_seeds();
+    assert!(!record.usual_ci().builds(&tag) && !record.is_seeded(&tag));
+    assert!(record.usual_ci().builds(&main()) && !record.has_doubtful_seeds());
+}
+
+#[test]
+fn a_miss_teaches_nothing_beside_a_context_that_most_builds_of_the_ci_lack() {
+    for (beside_ci, builds, may_be_builder) in [("review", 4, false), ("firmware", 0, true), ("firmware", 2, true)] {
+        let mut timeline = row("").with_precedents(&[main()]).status(10, "a", beside_ci, Success);
+        for number in 0..4 {
+            let mut built = row("").with_precedents(&[]).status(10, "a", "ci/test", Success);
+            if number < builds {
+                built = built.status(10, "a", beside_ci, Success);
+            }
+            let recorded = built.labeled().recorded_update(&built.update.target, &UpdateKeys::unknown(main()));
+            let recorded = RecordedUpdate { commit: number.to_string(), ..recorded.unwrap() };
+            timeline.usual.record.add(&timeline.update.class, [recorded]);
+        }
+        let found = timeline.labeled().may_have_other_builder(&timeline.update.target);
+        assert_eq!(found, may_be_builder, "{beside_ci} beside {builds} of 4 builds");
+    }
 }

@@ -16,12 +16,9 @@ use super::recorded_update::RecordedUpdate;
 use super::stops::{self, StoppedWorkflow};
 use super::usual_ci::UsualCi;
 use crate::model::builds::facts::class::UpdateClass;
+use crate::model::builds::facts::reporter::is_github_workflow;
 use crate::model::builds::facts::status::Report;
 
-/// The share of a recognized CI server is taken over this many updates.
-const SHARE_UPDATES: usize = 20;
-/// It must have built at least this many of them.
-const KNOWN_BUILDS_MIN: usize = 3;
 const UPDATES_PER_CLASS_MAX: usize = 50;
 const CLASSES_MAX: usize = 10;
 /// Whoever can report statuses chooses the contexts, so the record limits them.
@@ -101,18 +98,29 @@ impl BuildRecord {
         known.sort_by_key(|update| update.pushed_at);
         known.drain(..known.len().saturating_sub(UPDATES_PER_CLASS_MAX));
 
-        if is_usually_by_ci(known) {
-            self.usual_ci.classes.insert(key.clone());
-        } else {
-            self.usual_ci.classes.remove(&key);
-        }
-
         for found in stops::find(class, known, self.retired_at) {
             if !self.stopped.iter().any(|stopped| stopped.is_same(&found)) {
                 self.stopped.push(found);
             }
         }
+        self.usual_ci.learn(&key, known);
         self.limit_classes(&key);
+    }
+
+    /// Whether [`Self::drop_doubtful_seeds`] would change it.
+    pub fn has_doubtful_seeds(&self) -> bool {
+        self.classes.iter().any(|(key, known)| known.iter().any(|update| is_doubtful_seed(key, update)))
+    }
+
+    /// Removes the existing tags for which release 0.10.0 may have recorded a branch's build. A class that has no other
+    /// update is seeded again.
+    pub fn drop_doubtful_seeds(&mut self) {
+        self.classes.retain(|key, known| {
+            let was_empty = known.is_empty();
+            known.retain(|update| !is_doubtful_seed(key, update));
+            self.usual_ci.learn(key, known);
+            was_empty || !known.is_empty()
+        });
     }
 
     /// Notes which of these contexts belong to unrecognized services.
@@ -168,14 +176,13 @@ impl BuildRecord {
         let idle = others.min_by_key(|(_, updates)| updates.last().map(|update| update.pushed_at));
         if let Some(key) = idle.map(|(key, _)| key.clone()) {
             self.classes.remove(&key);
-            self.usual_ci.classes.remove(&key);
+            self.usual_ci.learn(&key, &[]);
         }
     }
 }
 
-fn is_usually_by_ci(updates: &[RecordedUpdate]) -> bool {
-    let latest = &updates[updates.len().saturating_sub(SHARE_UPDATES)..];
-    let built = latest.iter().filter(|update| update.is_by_ci()).count();
-    let is_three_quarters = 4 * built >= 3 * latest.len();
-    built >= KNOWN_BUILDS_MIN && is_three_quarters
+/// Every tag that is recorded now has known directories. The runs of GitHub Actions name their ref.
+fn is_doubtful_seed(class_key: &str, update: &RecordedUpdate) -> bool {
+    let has_unnamed_build = update.workflows.keys().any(|id| !is_github_workflow(id));
+    class_key.starts_with("tag ") && update.directories.is_none() && has_unnamed_build
 }

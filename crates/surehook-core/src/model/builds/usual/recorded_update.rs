@@ -5,6 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::text::shortened;
+
+/// Whoever can report statuses or push chooses the names.
+const NAME_BYTES_MAX: usize = 100;
+
 /// One update that has a build of its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -14,6 +19,8 @@ pub struct RecordedUpdate {
     pub(crate) pushed_at: Timestamp,
     /// The name of each workflow that ran, by its id. Empty if only unrecognized services have reported.
     pub(crate) workflows: BTreeMap<String, String>,
+    /// The same for the other services that have reported, except known bots. `None` if release 0.10.0 has recorded it.
+    pub(crate) others: Option<BTreeMap<String, String>>,
     /// Every workflow that it starts should have reported. A failure, for example, keeps later stages from starting.
     pub(crate) is_conclusive: bool,
     pub(crate) is_documentation: bool,
@@ -30,4 +37,9 @@ impl RecordedUpdate {
     pub(super) fn is_by_ci(&self) -> bool {
         !self.workflows.is_empty()
     }
+}
+
+/// The part of an id or a name that is recorded.
+pub(crate) fn recorded_name(name: &str) -> String {
+    shortened(name, NAME_BYTES_MAX).0.to_owned()
 }

@@ -1,12 +1,18 @@
 //! Which services build a repository, as its record shows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use super::precedent::Precedents;
+use super::recorded_update::{RecordedUpdate, recorded_name};
 use crate::model::builds::facts::class::UpdateClass;
 use crate::model::builds::facts::status::Report;
+
+/// The share of a recognized CI server is taken over this many updates.
+const SHARE_UPDATES: usize = 20;
+/// It must have built at least this many of them.
+const KNOWN_BUILDS_MIN: usize = 3;
 
 /// What the [record](super::record) of one repository says about proofs. It is stored, so names must not change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,9 +24,39 @@ pub struct UsualCi {
     pub accepted: BTreeSet<String>,
     /// The contexts, in lowercase, that only unrecognized services have reported.
     pub(crate) unrecognized: BTreeSet<String>,
+    /// By class, the ids of the other services that report beside most builds of the CI server.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) companions: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl UsualCi {
+    /// Replaces what it says about the class with this key. `updates` are oldest first.
+    pub(super) fn learn(&mut self, key: &str, updates: &[RecordedUpdate]) {
+        let latest = &updates[updates.len().saturating_sub(SHARE_UPDATES)..];
+        let built = Vec::from_iter(latest.iter().filter(|update| update.is_by_ci()));
+
+        self.classes.remove(key);
+        self.companions.remove(key);
+        let is_three_quarters = 4 * built.len() >= 3 * latest.len();
+        if built.len() < KNOWN_BUILDS_MIN || !is_three_quarters {
+            return;
+        }
+        self.classes.insert(key.to_owned());
+
+        let others = Vec::from_iter(built.iter().filter_map(|update| update.others.as_ref()));
+        let is_beside_most =
+            |id: &&String| 2 * others.iter().filter(|ids| ids.contains_key(*id)).count() > others.len();
+        let companions = BTreeSet::from_iter(others.iter().flat_map(|ids| ids.keys()).filter(is_beside_most).cloned());
+        if !companions.is_empty() {
+            self.companions.insert(key.to_owned(), companions);
+        }
+    }
+
+    /// Whether the service behind this status also reports on most of the updates that the CI server builds.
+    pub(crate) fn is_companion(&self, class: &UpdateClass, report: &Report) -> bool {
+        self.companions.get(&class.to_key()).is_some_and(|ids| ids.contains(&recorded_name(&report.workflow().id)))
+    }
+
     pub(crate) fn builds(&self, class: &UpdateClass) -> bool {
         self.classes.contains(&class.to_key())
     }
