@@ -96,14 +96,14 @@ async fn a_start_failure_is_stored_until_a_rerun_works() {
         let sha = push(&site, "main").await;
         let facts = async || {
             let origins = origins_of(&site, &sha).await;
-            Vec::from_iter(origins.iter().map(|origin| (origin.start_failure, origin.is_from_base)))
+            Vec::from_iter(origins.iter().map(|origin| (origin.start_failure, origin.is_incidental)))
         };
-        let is_from_base = dialect == Dialect::Github;
+        let is_incidental = dialect == Dialect::Github;
 
         let id = site.mock.add_run(APP, &sha, Run { event, ..PUSH }, NoSteps);
-        assert_eq!(facts().await, [(Some(StartFailure::NoSteps), is_from_base); 2], "{dialect:?}");
+        assert_eq!(facts().await, [(Some(StartFailure::NoSteps), is_incidental); 2], "{dialect:?}");
         site.mock.rerun(APP, id, Passed);
-        assert_eq!(facts().await, [(None, is_from_base); 4], "{dialect:?}");
+        assert_eq!(facts().await, [(None, is_incidental); 4], "{dialect:?}");
     }
 }
 

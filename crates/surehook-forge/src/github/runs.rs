@@ -4,6 +4,7 @@
 //! jobs, as when its file is broken or it awaits approval.
 
 use serde_json::{Value, json};
+use surehook_core::model::builds::INCIDENTAL_EVENTS;
 use surehook_core::model::builds::status::{AWAITS_APPROVAL, StartFailure, StatusOrigin, StatusState, Trigger};
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
 
@@ -125,7 +126,7 @@ impl WorkflowRun {
             origin.source = source;
             origin.branch.clone_from(&self.branch);
             origin.trigger = trigger;
-            origin.is_from_base = self.event == "pull_request_target";
+            origin.is_incidental = INCIDENTAL_EVENTS.contains(&self.event.as_str());
             origin.start_failure = start_failure;
         };
 

@@ -156,15 +156,15 @@ async fn a_flood_of_failed_runs_costs_a_limited_number_of_requests() {
 }
 
 #[tokio::test]
-async fn only_a_run_of_pull_request_target_is_from_the_base() {
+async fn a_run_of_pull_request_target_or_a_review_is_incidental() {
     let site = Site::start(Dialect::Github).await;
-    for event in ["pull_request", "pull_request_target"] {
+    for event in ["pull_request", "pull_request_target", "pull_request_review"] {
         site.forge.add_run(APP, SHA, Run { workflow: event, event, branch: "topic" }, Passed);
     }
     let statuses = site.statuses(SHA).await;
-    assert_eq!(statuses.len(), 4);
+    assert_eq!(statuses.len(), 6);
     for ForgeStatus { context, origin, .. } in statuses {
-        assert_eq!(origin.is_from_base, context.starts_with("pull_request_target"), "{context}");
+        assert_eq!(origin.is_incidental, context.starts_with("pull_request_"), "{context}");
         assert_eq!(origin.trigger, Some(Trigger::PullRequest));
     }
 }

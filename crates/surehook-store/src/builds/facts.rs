@@ -29,7 +29,7 @@ pub(crate) const IS_PUSH_TO_REF: &str = "event_type = 'RepositoryPushed' AND cre
 const REPORT_COLUMNS: &str =
     "s.status_id, s.sha, s.state, s.context, s.description, s.target_url, s.creator, s.created_at,
     s.is_skipped, coalesce(o.source, '') AS source, o.suite_id, o.run_id, o.branch, o.trigger, o.started_at,
-    coalesce(o.is_from_base, false) AS is_from_base, o.start_failure";
+    coalesce(o.is_from_base, false) AS is_incidental, o.start_failure";
 const LATEST_STATUSES_MAX: u32 = 200;
 const LATEST_PUSHES_MAX: u32 = 100;
 const SIGHTINGS_MAX: i64 = 10_000;
@@ -296,7 +296,7 @@ fn report(row: &Row) -> Result<Report, DatabaseError> {
     let trigger = row.try_get::<_, Option<&str>>("trigger")?.and_then(|trigger| trigger.parse().ok());
     let start_failure = row.try_get::<_, Option<&str>>("start_failure")?.and_then(|failure| failure.parse().ok());
     let origin = read_row!(row => StatusOrigin {
-        source, suite_id, run_id, branch, started_at, is_skipped, is_from_base;
+        source, suite_id, run_id, branch, started_at, is_skipped, is_incidental;
         trigger, start_failure,
     });
     Ok(Report { status: statuses::from_row(row)?, origin })

@@ -187,7 +187,7 @@ async fn save_origins(client: &impl Sql, repository_id: Uuid, read: &[ReadStatus
     let branches = Vec::from_iter(runs.iter().map(|run| run.origin.branch.as_deref()));
     let times = Vec::from_iter(runs.iter().map(|run| run.origin.started_at));
     let triggers = Vec::from_iter(runs.iter().map(|run| run.origin.trigger.map(<&str>::from)));
-    let from_base = Vec::from_iter(runs.iter().map(|run| run.origin.is_from_base));
+    let incidental = Vec::from_iter(runs.iter().map(|run| run.origin.is_incidental));
     let failures = Vec::from_iter(runs.iter().map(|run| run.origin.start_failure.map(<&str>::from)));
     let params: Params<'_> = &[
         &repository_id,
@@ -199,7 +199,7 @@ async fn save_origins(client: &impl Sql, repository_id: Uuid, read: &[ReadStatus
         &branches,
         &times,
         &triggers,
-        &from_base,
+        &incidental,
         &failures,
     ];
     client.run(&SAVE_ORIGINS, params).await.map(drop)

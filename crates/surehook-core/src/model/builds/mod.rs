@@ -41,7 +41,7 @@ pub use self::facts::context_glob::{ANY_CONTEXT, ContextGlob};
 pub use self::facts::ending::Ending;
 pub use self::facts::gathered::BuildFacts;
 pub use self::facts::history::History;
-pub use self::facts::reporter::CiKind;
+pub use self::facts::reporter::{CiKind, INCIDENTAL_EVENTS};
 pub use self::facts::sightings::{PUSHED_TOGETHER_WITHIN, SharedPush, Sighting, SightingKind};
 pub use self::facts::status::Report;
 pub use self::facts::update::{BuildTarget, SkipRequest, Update, UpdateKind, short_ref_name};

@@ -17,8 +17,8 @@ const CI_PREFIXES: [&str; 7] =
 const CI_APPS: &str = "github-actions appveyor azure-pipelines bitrise buildkite circleci cirrus-ci codemagic \
     google-cloud-build jenkins semaphore teamcity travis-ci xcode-cloud";
 const ACTIONS_APP: &str = "github-actions";
-/// The event in the context of a workflow that comes from the base branch, such as a labeler.
-const BASE_EVENT: &str = "(pull_request_target)";
+/// The events whose workflows accompany a pull request, such as a labeler or an assistant that answers reviews.
+pub const INCIDENTAL_EVENTS: [&str; 3] = ["pull_request_target", "pull_request_review", "pull_request_review_comment"];
 /// For a branch without earlier builds, a context with one of these words is assumed to be a tag's.
 const TAG_WORDS: [&str; 3] = ["tag", "tags", "release"];
 
@@ -102,7 +102,7 @@ impl CiKind {
 impl Report {
     /// Whether it is known to be a CI server's work on the commit's own code.
     pub fn is_recognized(&self) -> bool {
-        !self.is_from_base() && (self.has_ci_origin() || is_ci_context(&self.status.context.to_lowercase()))
+        !self.is_incidental() && (self.has_ci_origin() || is_ci_context(&self.status.context.to_lowercase()))
     }
 
     /// The kind of CI server that has reported it.
@@ -116,8 +116,9 @@ impl Report {
         }
     }
 
-    pub(crate) fn is_from_base(&self) -> bool {
-        self.origin.is_from_base || self.status.context.ends_with(BASE_EVENT)
+    pub(crate) fn is_incidental(&self) -> bool {
+        let event = self.status.context.strip_suffix(')').and_then(|start| start.rsplit_once('('));
+        self.origin.is_incidental || event.is_some_and(|(_, event)| INCIDENTAL_EVENTS.contains(&event))
     }
 
     /// The forge's id separates workflows where it has one, because the name of each run can differ.

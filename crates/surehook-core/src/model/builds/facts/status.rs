@@ -116,9 +116,9 @@ pub struct StatusOrigin {
     pub started_at: Option<Timestamp>,
     /// The job did not run. Its state is a success.
     pub is_skipped: bool,
-    /// It is a run of `pull_request_target` or one of its jobs, so its workflow comes from the base branch. Its trigger
-    /// is still [`Trigger::PullRequest`].
-    pub is_from_base: bool,
+    /// Its run accompanies a pull request, and usually does not test it: `pull_request_target` or a review has started it.
+    /// Its trigger is still [`Trigger::PullRequest`].
+    pub is_incidental: bool,
     /// Why its whole run executed nothing. `None` if that is unknown.
     pub start_failure: Option<StartFailure>,
 }

@@ -133,14 +133,15 @@ impl LabeledFacts {
         let mut labels = self.labels(update);
         labels.retain(|label| label.is_own && !matches!(label.role, Role::Ignored | Role::Skipped | Role::Unexecuted));
 
-        let is_other =
-            |report: &Report| !self.is_by_ci(report) && !report.is_from_base() && Reporter::of(report) != Reporter::Bot;
+        let is_other = |report: &Report| {
+            !self.is_by_ci(report) && !report.is_incidental() && Reporter::of(report) != Reporter::Bot
+        };
         labels.into_iter().map(|label| label.dated).filter(|dated| is_other(dated.report)).collect()
     }
 
     /// Whether the status is the work of a CI server that surehook recognizes, or that an operator has named.
     fn is_by_ci(&self, report: &Report) -> bool {
-        let is_selected = self.policy.is_glob_chosen() && !report.is_from_base();
+        let is_selected = self.policy.is_glob_chosen() && !report.is_incidental();
         self.has_executed(report) && (is_selected || self.usual_ci.has_reported(report))
     }
 }

@@ -5,7 +5,7 @@
 //! | Outside the glob, or of a scheduled run | Ignored | No | |
 //! | A known bot, or a known preview in a repository with a CI server | Auxiliary | No | Fails the build |
 //! | A run that executed nothing | Unexecuted | No | Fails the build |
-//! | An unknown context or a run of `pull_request_target`, where the class has a [`UsualCi`] | Bystander | No | Delays and fails the build |
+//! | An unknown context, or a run of `pull_request_target` or a review, where the class has a [`UsualCi`] | Bystander | No | Delays and fails the build |
 //! | Anything else | Proof | Yes | |
 //!
 //! Only an endpoint that [chooses its contexts](Policy::chooses_contexts) has auxiliary statuses and bystanders. An

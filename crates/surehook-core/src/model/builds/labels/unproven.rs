@@ -41,7 +41,7 @@ impl LabeledFacts {
     fn unrecognized(&self, push: &BuildTarget) -> Vec<&Report> {
         let mut reports = self.bystanders(push);
         reports.retain(|report| {
-            self.has_executed(report) && !report.is_from_base() && !self.usual_ci.has_reported(report)
+            self.has_executed(report) && !report.is_incidental() && !self.usual_ci.has_reported(report)
         });
         reports
     }

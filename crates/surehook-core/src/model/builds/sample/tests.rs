@@ -25,7 +25,7 @@ fn report(text: &str) -> Report {
     };
     let origin = StatusOrigin {
         start_failure: (detail == "broken").then_some(StartFailure::InvalidFile),
-        is_from_base: detail == "base",
+        is_incidental: detail == "base",
         ..StatusOrigin::default()
     };
     Report { status, origin }

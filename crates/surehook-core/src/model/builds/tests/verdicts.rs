@@ -215,7 +215,7 @@ fn report(timeline: Timeline, status: Status) -> Timeline {
     let timeline = timeline.status(status.seconds, "a", status.context, status.state);
     match status.name {
         "broken" => timeline.started_by(trigger).origin(|origin| origin.start_failure = Some(StartFailure::NoSteps)),
-        "review" => timeline.started_by(Trigger::PullRequest),
+        "review" => timeline.started_by(Trigger::PullRequest).origin(|origin| origin.is_incidental = true),
         _ => timeline,
     }
 }
