@@ -147,6 +147,11 @@ impl<'a> MissingBuild<'a> {
             return Ok(MissCause::Stuck);
         }
 
+        let absent = labeled.absent_workflows(&labeled.facts.update(push));
+        if !absent.is_empty() {
+            return Ok(MissCause::AbsentWorkflows(absent.into_iter().map(String::from).collect()));
+        }
+
         let bystanders = labeled.bystanders(push);
         let failed = bystanders.iter().rev().find_map(|report| Some((&report.status, report.origin.start_failure?)));
         if let Some((status, failure)) = failed {

@@ -251,3 +251,28 @@ async fn the_status_of_a_branch_on_an_old_tag_does_not_hide_the_lost_deployment_
     }
     assert_eq!(states, ["finished", "missing"]);
 }
+
+#[tokio::test]
+async fn a_page_stays_open_while_only_another_workflow_has_run() {
+    let receiver = Receiver::accepting().await;
+    let site = watch(Dialect::Github, &receiver, "never", 3, |site, sha| {
+        site.mock.add_run(APP, sha, TESTS, RunOutcome::Passed);
+        site.mock.add_run(APP, sha, LINT, RunOutcome::Passed);
+    })
+    .await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let lost = push(&site, "main").await;
+    assert_eq!(settle(&site, &mut check).await, "missing");
+
+    site.mock.add_run(APP, &lost, LINT, RunOutcome::Passed);
+    assert_status(test, &lost, Failure, "reported no build in time").await;
+    assert_eq!(settle(&site, &mut check).await, "missing");
+    let alert = assert_reported(test, "build_missing").await.to_string();
+    assert!(alert.contains(r#"have run since, but not \"Tests\""#), "{alert}");
+
+    site.mock.add_run(APP, &lost, TESTS, RunOutcome::Passed);
+    assert_status(test, &lost, Success, "").await;
+    assert_eq!(settle(&site, &mut check).await, "finished");
+}

@@ -122,6 +122,8 @@ pub enum MissCause {
     Stuck,
     /// The build's `context` is that of the run.
     StartFailure(StartFailure),
+    /// Other workflows have run since the page, but not these usual ones.
+    AbsentWorkflows(Vec<String>),
     Conflict,
     /// The account of a workflow's own token has made the update.
     WorkflowToken(String),

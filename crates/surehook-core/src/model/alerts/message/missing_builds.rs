@@ -115,6 +115,13 @@ pub fn explanation(build: &AlertedBuild, diagnosis: &MissDiagnosis) -> Vec<Strin
             let contexts = Vec::from_iter(contexts.iter().map(|context| quoted(context)));
             sentences.push(format!("The commit has only {}", list(&contexts, CONTEXTS_MAX)));
         }
+        MissCause::AbsentWorkflows(names) => {
+            let names = list(&Vec::from_iter(names.iter().map(|name| quoted(name))), CONTEXTS_MAX);
+            return vec![
+                format!("Other workflows have run since, but not {names}"),
+                format!("Start what is absent, or if it is not needed: {dismiss}"),
+            ];
+        }
         MissCause::Bystander(context) => sentences.push(format!("{} is no build", quoted(context))),
         MissCause::UnmatchedContexts(contexts) if !is_usual => {
             let contexts = list(contexts, CONTEXTS_MAX);

@@ -16,7 +16,7 @@ use super::verdict::{BuildStart, OverdueBuild, Precedent, RescueFacts, RescuePro
 use crate::model::builds::facts::ending::Ending;
 use crate::model::builds::facts::keys::{EventKeys, MissedUpdate};
 use crate::model::builds::facts::update::{BuildTarget, Update};
-use crate::model::builds::labels::coverage::Coverage;
+use crate::model::builds::labels::coverage::{Coverage, Question};
 use crate::model::builds::labels::roles::LabeledFacts;
 use crate::model::builds::policy::Policy;
 use crate::model::builds::usual::memories::UsualBuilds;
@@ -89,7 +89,9 @@ pub fn step<'a>(
 ) -> Result<Decision<'a>, NeededFact> {
     let policy = &labeled.policy;
     let stored = build.expectation;
-    let coverage = labeled.coverage(build.push);
+    let has_paged_unstarted = stored.state == ExpectationState::Missing && stored.started_at.is_none();
+    let coverage =
+        labeled.coverage_for(build.push, if has_paged_unstarted { Question::LateStart } else { Question::Wait });
 
     let next = stored.advance(coverage, policy.limits, build.known_until);
     let mut decision = Decision::new(next, coverage);

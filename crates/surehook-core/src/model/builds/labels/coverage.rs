@@ -52,6 +52,9 @@ pub(crate) enum Question {
     Result,
     /// Is the build still awaited? While a job of the CI server is pending, only the CI server's own failure ends it.
     Wait,
+    /// Has a missing build started after all? That also takes the usual workflows, because an edit of a pull request's
+    /// description, for example, starts only a check of its title.
+    LateStart,
 }
 
 /// The builds of an update's commit.
@@ -218,7 +221,10 @@ impl LabeledFacts {
     fn builds(&self, update: &Update, question: Question) -> Builds<'_> {
         let all = self.statuses_of_head(update);
         let proofs = self.proofs_among(update, &all);
-        let proven = self.builds_among(update, &proofs);
+        let mut proven = self.builds_among(update, &proofs);
+        if question == Question::LateStart && !self.absent_workflows(update).is_empty() {
+            proven.own = None;
+        }
         if proofs.len() == all.len() {
             return proven;
         }

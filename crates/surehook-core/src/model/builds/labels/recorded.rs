@@ -1,26 +1,21 @@
 //! Decides what the record keeps of an update, or of a head that predates it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::roles::{LabeledFacts, Role};
-use crate::model::builds::facts::checks::{self, Dated};
+use super::roles::LabeledFacts;
+use super::workflows::{NAMES_PER_UPDATE_MAX, has_started_all, workflows_of};
 use crate::model::builds::facts::class::UpdateClass;
 use crate::model::builds::facts::gathered::BuildFacts;
 use crate::model::builds::facts::keys::UpdateKeys;
-use crate::model::builds::facts::progress::Progress;
-use crate::model::builds::facts::reporter::{Reporter, Workflow};
 use crate::model::builds::facts::status::{Report, Trigger};
 use crate::model::builds::facts::update::{BuildTarget, SkipRequest, Update};
 use crate::model::builds::policy::Policy;
 use crate::model::builds::usual::memories::UsualBuilds;
 use crate::model::builds::usual::record::BuildRecord;
 use crate::model::builds::usual::recorded_update::{RecordedUpdate, recorded_name};
-
-/// Whoever can report statuses or push chooses the names, so the record limits them.
-const NAMES_PER_UPDATE_MAX: usize = 30;
 
 /// A commit that a ref or pull request had as its head before surehook recorded its class.
 #[derive(Clone, Debug)]
@@ -123,48 +118,4 @@ impl LabeledFacts {
             directories: keys.directories().filter(|directories| directories.len() <= NAMES_PER_UPDATE_MAX),
         })
     }
-
-    fn own_statuses_of_ci(&self, update: &Update) -> Vec<Dated<'_>> {
-        let own = self.labels(update).into_iter().filter(|label| label.is_own).map(|label| label.dated);
-        own.filter(|dated| self.is_by_ci(dated.report) && dated.report.fits(&update.class)).collect()
-    }
-
-    fn own_statuses_of_others(&self, update: &Update) -> Vec<Dated<'_>> {
-        let mut labels = self.labels(update);
-        labels.retain(|label| label.is_own && !matches!(label.role, Role::Ignored | Role::Skipped | Role::Unexecuted));
-
-        let is_other = |report: &Report| {
-            !self.is_by_ci(report) && !report.is_incidental() && Reporter::of(report) != Reporter::Bot
-        };
-        labels.into_iter().map(|label| label.dated).filter(|dated| is_other(dated.report)).collect()
-    }
-
-    /// Whether the status is the work of a CI server that surehook recognizes, or that an operator has named.
-    fn is_by_ci(&self, report: &Report) -> bool {
-        let is_selected = self.policy.is_glob_chosen() && !report.is_incidental();
-        self.has_executed(report) && (is_selected || self.usual_ci.has_reported(report))
-    }
-}
-
-/// Whether every workflow that the update starts should be among these statuses.
-fn has_started_all(statuses: &[Dated<'_>]) -> bool {
-    // A CI server that names the event reports all its workflows at once. In another, a stage can wait for the one before.
-    let stages = Vec::from_iter(statuses.iter().filter(|dated| dated.report.trigger().is_none()).copied());
-    let have_stages_passed = Progress::of(&stages).is_none_or(|progress| progress.has_passed());
-
-    let is_automatic = statuses.iter().any(|dated| dated.report.trigger() != Some(Trigger::Manual));
-    let awaits_approval = checks::current(statuses).iter().any(|status| status.awaits_approval());
-    have_stages_passed && is_automatic && !awaits_approval
-}
-
-fn workflows_of(statuses: &[Dated<'_>]) -> BTreeMap<String, String> {
-    let mut workflows = BTreeMap::new();
-    for dated in statuses {
-        let Workflow { id, name, is_named_by_job } = dated.report.workflow();
-        let id = recorded_name(&id);
-        if !is_named_by_job || !workflows.contains_key(&id) {
-            workflows.insert(id, recorded_name(&name));
-        }
-    }
-    workflows.into_iter().take(NAMES_PER_UPDATE_MAX).collect()
 }

@@ -24,6 +24,7 @@ preview   Vercel
 gate      a status that waits for a person: UI Review
 broken    a workflow run that executed nothing
 review    a workflow run that a review has started
+title     a workflow that checks the title, and that an edit of the description starts alone
 page      what is still paged after two hours
 list      the result in lists at that time
 --wait    the exit code of a status --wait that starts with the push, and when it exits
@@ -31,13 +32,14 @@ list      the result in lists at that time
 
 const REFS: [&str; 5] = ["main", "tag", "branch", "branch of a pull request", "pull request"];
 const STATES: [(&str, StatusState); 3] = [("passed", Success), ("failed", Failure), ("pending", Pending)];
-const OTHERS: [(&str, &str); 6] = [
+const OTHERS: [(&str, &str); 7] = [
     ("server", "buildkite/app"),
     ("unknown", "deploy"),
     ("bot", "security/snyk"),
     ("preview", "Vercel"),
     ("gate", "UI Review"),
     ("review", "Assistant"),
+    ("title", "Title"),
 ];
 /// The times of the deadline check in seconds, with their names.
 const CHECKS: [(i64, &str); 4] = [(20, ""), (300, " at 5 min"), (3600, " at 1 h"), (7200, " at 2 h")];
@@ -215,6 +217,7 @@ fn report(timeline: Timeline, status: Status) -> Timeline {
     let timeline = timeline.status(status.seconds, "a", status.context, status.state);
     match status.name {
         "broken" => timeline.started_by(trigger).origin(|origin| origin.start_failure = Some(StartFailure::NoSteps)),
+        "title" => timeline.started_by(trigger),
         "review" => timeline.started_by(Trigger::PullRequest).origin(|origin| origin.is_incidental = true),
         _ => timeline,
     }

@@ -24,6 +24,9 @@ pub struct UsualCi {
     pub accepted: BTreeSet<String>,
     /// The contexts, in lowercase, that only unrecognized services have reported.
     pub(crate) unrecognized: BTreeSet<String>,
+    /// By class, the workflows that all of its latest builds had: the name of each by its id.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) workflows: BTreeMap<String, BTreeMap<String, String>>,
     /// By class, the ids of the other services that report beside most builds of the CI server.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) companions: BTreeMap<String, BTreeSet<String>>,
@@ -36,6 +39,7 @@ impl UsualCi {
         let built = Vec::from_iter(latest.iter().filter(|update| update.is_by_ci()));
 
         self.classes.remove(key);
+        self.workflows.remove(key);
         self.companions.remove(key);
         let is_three_quarters = 4 * built.len() >= 3 * latest.len();
         if built.len() < KNOWN_BUILDS_MIN || !is_three_quarters {
@@ -43,10 +47,11 @@ impl UsualCi {
         }
         self.classes.insert(key.to_owned());
 
-        let others = Vec::from_iter(built.iter().filter_map(|update| update.others.as_ref()));
-        let is_beside_most =
-            |id: &&String| 2 * others.iter().filter(|ids| ids.contains_key(*id)).count() > others.len();
-        let companions = BTreeSet::from_iter(others.iter().flat_map(|ids| ids.keys()).filter(is_beside_most).cloned());
+        let workflows = common_workflows(&built);
+        if !workflows.is_empty() {
+            self.workflows.insert(key.to_owned(), workflows);
+        }
+        let companions = companions(&built);
         if !companions.is_empty() {
             self.companions.insert(key.to_owned(), companions);
         }
@@ -81,4 +86,19 @@ impl UsualCi {
         });
         precedents
     }
+}
+
+fn common_workflows(built: &[&RecordedUpdate]) -> BTreeMap<String, String> {
+    let complete = Vec::from_iter(built.iter().filter(|update| update.is_conclusive && !update.is_documentation));
+    let Some(newest) = complete.last().filter(|_| complete.len() >= KNOWN_BUILDS_MIN) else { return BTreeMap::new() };
+
+    let mut common = newest.workflows.clone();
+    common.retain(|id, _| complete.iter().all(|update| update.workflows.contains_key(id)));
+    common
+}
+
+fn companions(built: &[&RecordedUpdate]) -> BTreeSet<String> {
+    let others = Vec::from_iter(built.iter().filter_map(|update| update.others.as_ref()));
+    let is_beside_most = |id: &&String| 2 * others.iter().filter(|ids| ids.contains_key(*id)).count() > others.len();
+    others.iter().flat_map(|ids| ids.keys()).filter(is_beside_most).cloned().collect()
 }
