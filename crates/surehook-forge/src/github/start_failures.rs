@@ -95,9 +95,37 @@ fn job(fields: &Value) -> Option<Job> {
     let has_steps = fields["steps"].as_array().is_some_and(|steps| !steps.is_empty());
     // GitHub documents null for a job without a runner, and also sends 0.
     let lacks_runner = fields.get("runner_id").is_some_and(|id| id.is_null() || *id == 0);
+    let has_failed_unstarted = match fields["conclusion"].as_str() {
+        Some("failure") => lacks_runner && !has_steps,
+        // In an outage, a run fails while its jobs are cancelled or stay queued.
+        Some("cancelled") => !has_steps,
+        Some(_) => false,
+        None => fields["status"] == "queued" && !has_steps,
+    };
     Some(Job {
         id: fields["id"].as_i64().unwrap_or_default(),
         is_skipped: fields["conclusion"] == "skipped",
-        has_failed_unstarted: fields["conclusion"] == "failure" && lacks_runner && !has_steps,
+        has_failed_unstarted,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_job_of_a_failed_run_is_unstarted_if_it_has_no_step() {
+        for (status, conclusion, steps, expected) in [
+            ("completed", json!("cancelled"), json!([]), true),
+            ("queued", json!(null), json!([]), true),
+            ("completed", json!("cancelled"), json!([{ "name": "Set up job" }]), false),
+            ("in_progress", json!(null), json!([]), false),
+            ("completed", json!("success"), json!([]), false),
+        ] {
+            let fields = json!({ "id": 1, "status": status, "conclusion": conclusion, "steps": steps, "runner_id": 0 });
+            assert_eq!(job(&fields).unwrap().has_failed_unstarted, expected, "{fields}");
+        }
+    }
 }

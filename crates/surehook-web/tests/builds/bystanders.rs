@@ -276,3 +276,22 @@ async fn a_page_stays_open_while_only_another_workflow_has_run() {
     assert_status(test, &lost, Success, "").await;
     assert_eq!(settle(&site, &mut check).await, "finished");
 }
+
+#[tokio::test]
+async fn a_run_that_executed_nothing_beside_a_working_one_warns_at_once() {
+    let receiver = Receiver::accepting().await;
+    let site = watch(Dialect::Github, &receiver, "never", 1, |site, sha| {
+        site.mock.add_run(APP, sha, TESTS, RunOutcome::Passed);
+        site.mock.add_run(APP, sha, LINT, RunOutcome::Passed);
+    })
+    .await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    let sha = push(&site, "main").await;
+    site.mock.add_run(APP, &sha, LINT, RunOutcome::Passed);
+    site.mock.add_run(APP, &sha, TESTS, RunOutcome::StartupFailure);
+    assert_eq!(settle(&site, &mut check).await, "finished");
+    let alert = assert_reported(&site.test, "workflow_stopped").await.to_string();
+    assert!(alert.contains(r#"stopped in acme/app: \"Tests\""#), "{alert}");
+}

@@ -150,7 +150,7 @@ pub enum StartFailure {
     InvalidFile,
     /// It failed for another reason before it had a job.
     Startup,
-    /// Its jobs failed without a runner, as when an account's minutes are used up.
+    /// Its jobs got no runner, as in an outage, or when an account's minutes are used up.
     NoSteps,
 }
 

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::roles::LabeledFacts;
+use super::roles::{LabeledFacts, Role};
 use super::workflows::{NAMES_PER_UPDATE_MAX, has_started_all, workflows_of};
+use crate::model::builds::facts::checks::Dated;
 use crate::model::builds::facts::class::UpdateClass;
 use crate::model::builds::facts::gathered::BuildFacts;
 use crate::model::builds::facts::keys::UpdateKeys;
-use crate::model::builds::facts::status::{Report, Trigger};
+use crate::model::builds::facts::status::{Report, StartFailure, Trigger};
 use crate::model::builds::facts::update::{BuildTarget, SkipRequest, Update};
 use crate::model::builds::policy::Policy;
 use crate::model::builds::usual::memories::UsualBuilds;
@@ -106,16 +107,35 @@ impl LabeledFacts {
         }
 
         let workflows = workflows_of(&statuses);
+        let directories = keys.directories().filter(|directories| directories.len() <= NAMES_PER_UPDATE_MAX);
+        let unexecuted = workflows_of(&self.unexecuted_runs(&update, directories.as_ref())).into_keys();
         Some(RecordedUpdate {
             commit: push.commit_sha.clone(),
             ref_name: recorded_name(&push.ref_name),
             pushed_at: push.pushed_at,
             is_conclusive: has_started_all(&statuses) && workflows.len() < NAMES_PER_UPDATE_MAX,
+            unexecuted: unexecuted.filter(|id| !workflows.contains_key(id)).collect(),
             workflows,
             others: Some(workflows_of(&self.own_statuses_of_others(&update))),
             is_documentation: update.is_documentation,
             is_from_fork: update.is_from_fork,
-            directories: keys.directories().filter(|directories| directories.len() <= NAMES_PER_UPDATE_MAX),
+            directories,
         })
+    }
+
+    /// The update's runs that executed nothing, unless its own unmerged change can be the cause. Its author sees that.
+    fn unexecuted_runs(&self, update: &Update, directories: Option<&BTreeSet<String>>) -> Vec<Dated<'_>> {
+        let is_unmerged = !update.class.is_special_branch() && !update.class.is_tag();
+        let may_edit_workflow = directories.into_iter().flatten().any(|directory| directory.starts_with('.'));
+        if is_unmerged && (may_edit_workflow || update.is_from_fork) {
+            return Vec::new();
+        }
+
+        let is_fault = |report: &Report| {
+            let is_authors_fault = is_unmerged && report.origin.start_failure == Some(StartFailure::InvalidFile);
+            report.fits(&update.class) && !report.is_incidental() && !is_authors_fault
+        };
+        let labels = self.labels(update).into_iter().filter(|label| label.is_own && label.role == Role::Unexecuted);
+        labels.map(|label| label.dated).filter(|dated| is_fault(dated.report)).collect()
     }
 }

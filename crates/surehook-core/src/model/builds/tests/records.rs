@@ -42,6 +42,7 @@ fn update(step: &str, second: i64) -> RecordedUpdate {
         ref_name: if property == "same-ref" { "same".into() } else { second.to_string() },
         pushed_at: at(second),
         workflows: workflows.map(|name| (name.into(), name.into())).collect(),
+        unexecuted: property.strip_prefix("broken-").into_iter().map(String::from).collect(),
         others: None,
         is_conclusive: step != "-" && property != "failed",
         is_documentation: property == "docs",
@@ -80,6 +81,10 @@ fn a_workflow_stops_with_three_misses_after_twenty_runs() {
         ("20*lint,test lint lint,test 2*lint", ""),
         ("20*lint,test 200*lint", "test"),
         ("20*lint,test 3*lint lint,test", ""),
+        ("lint,test lint+broken-test", "test"),
+        ("lint,test lint+broken-test lint,test", ""),
+        ("lint,test lint+broken-test retire lint+broken-test", ""),
+        ("lint lint+broken-test", ""),
         // A rename, and a filtered workflow that happens to run.
         ("20*lint,test 3*lint,tests", ""),
         ("20*lint,test lint,docs 2*lint", "test"),
@@ -118,6 +123,7 @@ fn only_an_update_that_lacks_something_regular_waits_for_its_deadline() {
     for (story, next, is_unusual) in [
         ("20*lint,test", "lint", true),
         ("20*lint,test", "lint,test", false),
+        ("20*lint,test", "lint+broken-test", false),
         ("3*lint,test", "lint", true),
         ("2*lint,test", "lint", false),
         ("19*lint,test lint", "lint", false),
@@ -167,6 +173,13 @@ fn a_workflow_is_recorded_without_its_jobs_and_events() {
     });
     let broken = recorded(&broken).unwrap();
     assert!(broken.is_conclusive && broken.workflows.len() == 1, "{broken:?}");
+    assert_eq!(broken.unexecuted, ["ci/test".into()].into());
+
+    for (failure, is_fault) in [(StartFailure::InvalidFile, false), (StartFailure::NoSteps, true)] {
+        let proposed = with("ci/lint").pull_request(false).status(10, "a", "ci/test", Failure);
+        let proposed = proposed.origin(|origin| origin.start_failure = Some(failure));
+        assert_eq!(recorded(&proposed).unwrap().unexecuted.len(), usize::from(is_fault), "{failure:?}");
+    }
 }
 
 #[test]

@@ -19,7 +19,10 @@ pub struct RecordedUpdate {
     pub(crate) pushed_at: Timestamp,
     /// The name of each workflow that ran, by its id. Empty if only unrecognized services have reported.
     pub(crate) workflows: BTreeMap<String, String>,
-    /// The same for the other services that have reported, except known bots. `None` if release 0.10.0 has recorded it.
+    /// The ids of the workflows whose runs executed nothing.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) unexecuted: BTreeSet<String>,
+    /// Like `workflows`, for the other services except known bots. `None` if release 0.10.0 has recorded it.
     pub(crate) others: Option<BTreeMap<String, String>>,
     /// Every workflow that it starts should have reported. A failure, for example, keeps later stages from starting.
     pub(crate) is_conclusive: bool,

@@ -1,6 +1,7 @@
 //! Finds a workflow that has stopped while others still run, so that no build is missing.
 //!
 //! A workflow is *regular* once it has run for 20 updates of a class in a row. It has *stopped* when it then misses three.
+//! Any workflow that has run before has also stopped as soon as its run executes nothing.
 //!
 //! | These are no misses | Because |
 //! |---|---|
@@ -62,11 +63,17 @@ pub(crate) fn find(
     let mut stopped = Vec::new();
     let Some(newest) = updates.last() else { return stopped };
     for id in absent_workflows(updates, newest) {
-        let Some(streak) = Streak::of(id, updates).filter(Streak::is_regular) else { continue };
-        let misses = streak.first_misses(class);
-        if misses.len() < MISSES_TO_STOP || streak.is_retired(class, retired_at) || streak.is_replaced_in(&misses) {
+        let Some(streak) = Streak::of(id, updates).filter(|streak| !streak.is_retired(class, retired_at)) else {
             continue;
-        }
+        };
+        let misses = streak.first_misses(class);
+        let first_missed = if streak.is_regular() && misses.len() >= MISSES_TO_STOP && !streak.is_replaced_in(&misses) {
+            misses[0]
+        } else if newest.unexecuted.contains(id) {
+            newest
+        } else {
+            continue;
+        };
 
         let last_run = streak.runs[0];
         stopped.push(StoppedWorkflow {
@@ -75,7 +82,7 @@ pub(crate) fn find(
             name: last_run.workflows[id].clone(),
             updates: class.describe(),
             last_run_at: last_run.pushed_at,
-            first_missed: misses[0].commit.clone(),
+            first_missed: first_missed.commit.clone(),
         });
     }
     stopped
@@ -84,7 +91,7 @@ pub(crate) fn find(
 /// Whether `update` would count as a miss of a workflow that is regular in the `known` ones, or is becoming so.
 pub(crate) fn lacks_usual_workflow(known: &[RecordedUpdate], update: &RecordedUpdate) -> bool {
     let others = Vec::from_iter(known.iter().filter(|other| other.commit != update.commit).cloned());
-    let mut absent = absent_workflows(&others, update).into_iter();
+    let mut absent = absent_workflows(&others, update).into_iter().filter(|id| !update.unexecuted.contains(*id));
     let is_usual = |streak: &Streak<'_>| {
         streak.is_regular()
             || (streak.runs.len() >= USUAL_RUNS_MIN && streak.later.iter().all(|other| !other.is_conclusive))
