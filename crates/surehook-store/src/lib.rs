@@ -101,6 +101,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0182_build_counts",
     "m0183_alert_facts",
     "m0189_fork_pipelines",
+    "m0190_release_precedents",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -162,7 +162,8 @@ async fn workflow_runs(client: &Client, full_name: &str, sha: &str) -> Result<Ne
 fn trigger(event: &str) -> Option<Trigger> {
     match event {
         "push" | "create" | "merge_group" => Some(Trigger::Push),
-        "workflow_dispatch" | "release" => Some(Trigger::Manual),
+        "workflow_dispatch" => Some(Trigger::Manual),
+        "release" => Some(Trigger::Release),
         // A webhook of surehook can be the cause.
         "repository_dispatch" => None,
         _ if event.starts_with("pull_request") => Some(Trigger::PullRequest),

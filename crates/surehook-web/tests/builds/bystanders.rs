@@ -295,3 +295,26 @@ async fn a_run_that_executed_nothing_beside_a_working_one_warns_at_once() {
     let alert = assert_reported(&site.test, "workflow_stopped").await.to_string();
     assert!(alert.contains(r#"stopped in acme/app: \"Tests\""#), "{alert}");
 }
+
+#[tokio::test]
+async fn a_tag_without_the_usual_run_of_its_release_pages_and_is_not_rescued() {
+    let receiver = Receiver::accepting().await;
+    let site = watch(Dialect::Github, &receiver, "if-missing", 1, |site, sha| {
+        site.mock.add_run(APP, sha, TESTS, RunOutcome::Passed);
+    })
+    .await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    let sha = site.mock.git(APP, ["rev-parse", "main"]);
+    site.mock.git(APP, ["tag", "v1", &sha]);
+    site.mock.add_run(APP, &sha, Run { workflow: "Publish", event: "release", branch: "v1" }, RunOutcome::Passed);
+    deliver(&site).await;
+    assert_eq!(settle(&site, &mut check).await, "finished");
+
+    site.mock.git(APP, ["tag", "v2", "main~"]);
+    deliver(&site).await;
+    settle(&site, &mut check).await;
+    assert_eq!(settle(&site, &mut check).await, "missing");
+    assert!(receiver.requests().is_empty());
+}

@@ -170,7 +170,7 @@ impl RescueEvidence {
         let mut reports = statuses.iter().map(|dated| dated.report).filter(|report| !report.origin.is_skipped);
         reports.any(|report| match report.trigger() {
             None | Some(Trigger::Push) => !is_tagged,
-            Some(trigger) => trigger != Trigger::Manual && self.update.class.fits(trigger),
+            Some(trigger) => !trigger.is_manual() && self.update.class.fits(trigger),
         })
     }
 
@@ -180,7 +180,7 @@ impl RescueEvidence {
         self.relevant_statuses(commit, server).iter().any(|dated| {
             let trigger = dated.report.trigger();
             let follows_sibling = commit == self.update.target.commit_sha
-                && trigger != Some(Trigger::Manual)
+                && !dated.report.is_manual()
                 && self.sibling_rescued_at.is_some_and(|at| dated.started_at >= at);
             // A pull request's time can be that of a later comment.
             let is_recent = dated.started_at >= self.update.earliest_at
@@ -210,7 +210,7 @@ impl RescueEvidence {
             let report = dated.report;
             match statuses[..index].iter().rfind(|other| other.report.check() == report.check()) {
                 Some(previous) => starts_another_build(previous.report, report),
-                None => is_own_build_over || report.trigger() == Some(Trigger::Manual),
+                None => is_own_build_over || report.is_manual(),
             }
         })
     }
@@ -277,7 +277,7 @@ impl<'a> CiServer<'a> {
 
     fn names_builds_of(&self, class: &UpdateClass) -> bool {
         let mut triggers = self.known.iter().filter_map(|report| report.trigger());
-        triggers.any(|trigger| trigger != Trigger::Manual && class.fits(trigger))
+        triggers.any(|trigger| !trigger.is_manual() && class.fits(trigger))
     }
 }
 

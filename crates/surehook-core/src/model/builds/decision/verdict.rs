@@ -134,7 +134,8 @@ impl Precedent {
         }
     }
 
-    /// Like [`Self::of`], for an update that can be a pull request. Any build of its commit satisfies such a pair.
+    /// Like [`Self::of`], also with the precedents that do not show that a webhook starts the build: those of a release,
+    /// and of a pull request with its branch. Any build of its commit satisfies such a pair.
     pub(crate) fn of_update(
         precedents: &Precedents,
         update: &Update,
@@ -142,8 +143,9 @@ impl Precedent {
         excuses: &Excuses,
         keys: &UpdateKeys,
     ) -> Self {
+        let is_probable = precedents.has_release_for(update) || (precedents.has_pair_for(update) && !is_commit_built);
         match Self::of(precedents, &update.precedent_class(), excuses, keys) {
-            Self::Absent if is_commit_built || !precedents.has_pair_for(update) => Self::Absent,
+            Self::Absent if !is_probable => Self::Absent,
             Self::Absent if excuses.cover(keys) => Self::Excused,
             Self::Absent => Self::Probable,
             known => known,

@@ -26,6 +26,8 @@ pub enum UpdateClass {
     PullRequest,
     /// A pull request and its ordinary branch, which share one build. Only precedents have this class.
     BranchWithPullRequest,
+    /// A family of tags that get a build when their release is published. Only precedents have this class.
+    Release(String),
     /// The updates of another class that change only documentation. Only precedents have this class.
     Documentation(Box<UpdateClass>),
 }
@@ -63,6 +65,7 @@ impl UpdateClass {
             Self::Tag(family) => ("tag", family.clone()),
             Self::PullRequest => ("pull_request", String::new()),
             Self::BranchWithPullRequest => ("branch_with_pull_request", String::new()),
+            Self::Release(family) => ("release", family.clone()),
             Self::Documentation(class) => ("documentation", class.to_key()),
         }
     }
@@ -83,7 +86,8 @@ impl UpdateClass {
             Self::OrdinaryBranch,
             Self::DefaultBranch(family.clone()),
             Self::SpecialBranch(family.clone()),
-            Self::Tag(family),
+            Self::Tag(family.clone()),
+            Self::Release(family),
             Self::PullRequest,
             Self::BranchWithPullRequest,
         ];
@@ -92,6 +96,11 @@ impl UpdateClass {
 
     pub(crate) fn documentation(&self) -> Self {
         Self::Documentation(Box::new(self.clone()))
+    }
+
+    /// `None` unless it is a class of tags.
+    pub(crate) fn release(&self) -> Option<Self> {
+        if let Self::Tag(family) = self { Some(Self::Release(family.clone())) } else { None }
     }
 
     pub(crate) fn without_documentation(&self) -> &Self {
@@ -129,6 +138,7 @@ impl UpdateClass {
             Self::Tag(family) if family.is_empty() => "numbered tags".into(),
             Self::Tag(family) => format!("tags {family}*"),
             Self::PullRequest | Self::BranchWithPullRequest => "pull requests".into(),
+            Self::Release(family) => Self::Tag(family.clone()).describe(),
             Self::Documentation(class) => class.describe(),
         }
     }
@@ -140,7 +150,7 @@ impl UpdateClass {
             Trigger::Branch => *self == Self::OrdinaryBranch || self.is_special_branch(),
             Trigger::Tag => self.is_tag(),
             Trigger::PullRequest => *self == Self::PullRequest,
-            Trigger::Manual => true,
+            Trigger::Manual | Trigger::Release => true,
             Trigger::Unrelated | Trigger::Skipped => false,
         }
     }

@@ -48,6 +48,10 @@ impl Report {
         self.status.state == StatusState::Pending
     }
 
+    pub(crate) fn is_manual(&self) -> bool {
+        self.trigger().is_some_and(Trigger::is_manual)
+    }
+
     /// What the forge says has started the build, or else what the context names.
     pub(crate) fn trigger(&self) -> Option<Trigger> {
         self.origin.trigger.or_else(|| Trigger::named_in(&self.status.context))
@@ -175,6 +179,8 @@ pub enum Trigger {
     Tag,
     PullRequest,
     Manual,
+    /// A release was published for a tag.
+    Release,
     /// A schedule, a comment, or another event that says nothing about the commit's push.
     Unrelated,
     /// A push or pull request whose whole pipeline the forge has skipped.
@@ -182,6 +188,11 @@ pub enum Trigger {
 }
 
 impl Trigger {
+    /// Whether a person can have started the build at any time after its update.
+    pub(crate) fn is_manual(self) -> bool {
+        matches!(self, Self::Manual | Self::Release)
+    }
+
     /// The trigger in a context such as Woodpecker's `ci/woodpecker/pr/test`, Buildbot's `buildbot/pull_request/test`,
     /// or Gitea Actions' `CI / test (push)`.
     pub fn named_in(context: &str) -> Option<Self> {

@@ -93,7 +93,7 @@ fn names_tag_trigger(statuses: &[Dated<'_>]) -> bool {
 /// Whether the status belongs to a build that need not look like the branch's usual one.
 fn is_inconclusive(dated: &Dated<'_>) -> bool {
     let report = dated.report;
-    report.origin.branch.is_some() || report.trigger() == Some(Trigger::Manual) || report.status.awaits_approval()
+    report.origin.branch.is_some() || report.is_manual() || report.status.awaits_approval()
 }
 
 /// Whether a check has run more often than the `explained` times that `causes` account for.

@@ -6,7 +6,7 @@ use super::roles::{LabeledFacts, Role};
 use crate::model::builds::facts::checks::{self, Dated};
 use crate::model::builds::facts::progress::Progress;
 use crate::model::builds::facts::reporter::{Reporter, Workflow};
-use crate::model::builds::facts::status::{Report, Trigger};
+use crate::model::builds::facts::status::Report;
 use crate::model::builds::facts::update::Update;
 use crate::model::builds::usual::recorded_update::recorded_name;
 
@@ -57,7 +57,7 @@ pub(super) fn has_started_all(statuses: &[Dated<'_>]) -> bool {
     let stages = Vec::from_iter(statuses.iter().filter(|dated| dated.report.trigger().is_none()).copied());
     let have_stages_passed = Progress::of(&stages).is_none_or(|progress| progress.has_passed());
 
-    let is_automatic = statuses.iter().any(|dated| dated.report.trigger() != Some(Trigger::Manual));
+    let is_automatic = statuses.iter().any(|dated| !dated.report.is_manual());
     let awaits_approval = checks::current(statuses).iter().any(|status| status.awaits_approval());
     have_stages_passed && is_automatic && !awaits_approval
 }

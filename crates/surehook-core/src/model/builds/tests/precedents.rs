@@ -9,8 +9,8 @@ use crate::model::builds::UpdateKind::Reset;
 use crate::model::builds::excuses::Excuses;
 use crate::model::builds::keys::UpdateKeys;
 use crate::model::builds::precedent::{BuildCause, Precedents};
-use crate::model::builds::status::StartFailure;
 use crate::model::builds::status::StatusState::{Failure, Success};
+use crate::model::builds::status::{StartFailure, Trigger};
 use crate::model::builds::verdict::Precedent;
 use crate::model::builds::{Update, UpdateClass};
 use crate::model::pushes::payload::{Commit, PushEvent};
@@ -203,5 +203,24 @@ fn the_files_of_a_push_show_whether_it_changes_only_documentation() {
         };
         let update = Update::of_push(Uuid::nil(), at(0), push).unwrap();
         assert_eq!((update.is_documentation, update.head_before_documentation.as_deref()), expected, "{paths:?}");
+    }
+}
+
+#[test]
+fn a_release_within_its_tags_deadline_is_enough_for_a_page_but_not_for_a_rescue() {
+    let tag = row("").tag().update;
+    let existing = BuildCause { from: None, until: Timestamp::MAX, ..BuildCause::of_update(&tag, 300) };
+    for (name, trigger, seconds, cause, expected) in [
+        ("in time", Trigger::Release, 300, BuildCause::of_update(&tag, 300), Precedent::Probable),
+        ("published later", Trigger::Release, 301, BuildCause::of_update(&tag, 300), Precedent::Absent),
+        ("a tag of unknown age", Trigger::Release, 10, existing, Precedent::Absent),
+        ("a run by hand", Trigger::Manual, 10, BuildCause::of_update(&tag, 300), Precedent::Absent),
+    ] {
+        let run = row("").status(seconds, "a", "Publish", Success).started_by(trigger).of("v1");
+        let mut precedents = Precedents::default();
+        precedents.learn(&run.labeled().facts.statuses["a"], &[cause]);
+
+        let keys = UpdateKeys::unknown(tag.class.clone());
+        assert_eq!(Precedent::of_update(&precedents, &tag, true, &Excuses::default(), &keys), expected, "{name}");
     }
 }

@@ -78,7 +78,10 @@ impl Precedents {
 
     /// A context that has built such updates, in lowercase.
     pub fn context_for(&self, class: &UpdateClass) -> Option<&str> {
-        let is_similar = |built: &UpdateClass| built.is_precedent_for(class) || (built.is_tag() && class.is_tag());
+        let release = class.release();
+        let is_similar = |built: &UpdateClass| {
+            built.is_precedent_for(class) || (built.is_tag() && class.is_tag()) || Some(built) == release.as_ref()
+        };
         self.0.iter().find(|(built, _)| is_similar(built)).map(|(_, context)| context.as_str())
     }
 
@@ -92,6 +95,11 @@ impl Precedents {
         let pair = UpdateClass::BranchWithPullRequest;
         let needed = if update.is_documentation { pair.documentation() } else { pair };
         is_pair && self.has(&needed) && !self.has(&branch)
+    }
+
+    /// Whether the update is a tag whose release usually starts a build at once.
+    pub(crate) fn has_release_for(&self, update: &Update) -> bool {
+        update.class.release().is_some_and(|release| self.has(&release))
     }
 
     /// Whether the builds of such an update have something left to teach. Releases before 0.9.0 stored only the name of
@@ -141,6 +149,11 @@ impl Precedents {
         }
 
         let possible = possible_causes(report, causes);
+        if trigger == Some(Trigger::Release) {
+            // Where releases are published later, a tag's deadline would pass before each.
+            let is_in_time = |cause: &&BuildCause| cause.from.is_some() && statuses[0].started_at <= cause.until;
+            return possible.into_iter().filter(is_in_time).filter_map(|cause| cause.class.release()).collect();
+        }
         if trigger.is_some()
             && let Some(class) = only_class(&possible)
         {
