@@ -95,9 +95,7 @@ impl LabeledFacts {
     /// What the record keeps of an update with these keys. `None` if it says nothing about what is usual.
     pub fn recorded_update(&self, push: &BuildTarget, keys: &UpdateKeys) -> Option<RecordedUpdate> {
         let update = self.facts.update(push);
-        if self.coverage(push).own.is_none() || update.skip != SkipRequest::None {
-            return None;
-        }
+        let build = self.result_coverage(push).own.filter(|_| update.skip == SkipRequest::None)?;
         let statuses = self.own_statuses_of_ci(&update);
 
         // It is no sign of another CI server if the usual one skips documentation, or has built the commit for another ref.
@@ -117,6 +115,7 @@ impl LabeledFacts {
             unexecuted: unexecuted.filter(|id| !workflows.contains_key(id)).collect(),
             workflows,
             others: Some(workflows_of(&self.own_statuses_of_others(&update))),
+            has_passed: build.has_passed(),
             is_documentation: update.is_documentation,
             is_from_fork: update.is_from_fork,
             directories,

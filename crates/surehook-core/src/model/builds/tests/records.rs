@@ -15,7 +15,7 @@ fn main() -> UpdateClass {
 }
 
 /// Plays steps such as `20*lint,test`, one update a second. `-` is an update that only a bystander has built, and
-/// `retire` deletes a file. `@NAME` is a changed directory, and `+NAME` a property. Each update has its own ref.
+/// `retire` deletes a file. `~NAME` is a service that is no CI server, `@NAME` a changed directory, and `+NAME` a property. Each update has its own ref.
 fn play(class: &UpdateClass, story: &str) -> BuildRecord {
     let mut record = BuildRecord::default();
     let mut second = 0;
@@ -36,14 +36,16 @@ fn play(class: &UpdateClass, story: &str) -> BuildRecord {
 fn update(step: &str, second: i64) -> RecordedUpdate {
     let (step, property) = step.split_once('+').unwrap_or((step, ""));
     let (workflows, directory) = step.split_once('@').map_or((step, None), |(start, name)| (start, Some(name)));
-    let workflows = workflows.split(',').filter(|name| *name != "-");
+    let (others, workflows): (Vec<_>, Vec<_>) = workflows.split(',').partition(|name| name.starts_with('~'));
+    let workflows = workflows.into_iter().filter(|name| *name != "-");
     RecordedUpdate {
         commit: second.to_string(),
         ref_name: if property == "same-ref" { "same".into() } else { second.to_string() },
         pushed_at: at(second),
         workflows: workflows.map(|name| (name.into(), name.into())).collect(),
         unexecuted: property.strip_prefix("broken-").into_iter().map(String::from).collect(),
-        others: None,
+        others: (property != "old").then(|| others.into_iter().map(|name| (name.into(), name.into())).collect()),
+        has_passed: !matches!(property, "failed" | "red"),
         is_conclusive: step != "-" && property != "failed",
         is_documentation: property == "docs",
         is_from_fork: property == "fork",
@@ -104,6 +106,30 @@ fn a_workflow_stops_with_three_misses_after_twenty_runs() {
 }
 
 #[test]
+fn any_steady_service_of_the_default_branch_can_stop() {
+    for (story, expected) in [
+        ("20*lint,~host 3*lint", "~host"),
+        ("20*-,~tests,~host 3*-,~tests", "~host"),
+        ("20*lint,~host 3*lint lint,~host", ""),
+        ("19*lint,~host 3*lint", ""),
+        ("20*lint,~host 3*lint+red", ""),
+        ("20*lint,~host 3*lint,~successor", ""),
+        // The previous release has recorded no such service, and one that appears replaces no workflow.
+        ("20*lint,~host 3*lint+old", ""),
+        ("20*lint,test+old 3*lint,~host", "test"),
+    ] {
+        assert_eq!(stopped(&main(), story), expected, "{story}");
+    }
+    assert_eq!(stopped(&UpdateClass::PullRequest, "20*lint,~host 3*lint"), "");
+
+    let reported = ["Vercel", "codecov/patch", "deploy"];
+    let built = row("").with_precedents(&[main()]).status(10, "a", "ci/test", Success);
+    let built = reported.into_iter().fold(built, |built, context| built.status(10, "a", context, Success));
+    let recorded = built.labeled().recorded_update(&built.update.target, &UpdateKeys::unknown(main())).unwrap();
+    assert_eq!(Vec::from_iter(recorded.others.unwrap().into_values()), ["deploy", "Vercel"]);
+}
+
+#[test]
 fn pull_requests_can_lack_a_workflow_for_their_own_reasons() {
     for (story, expected) in [
         ("20*lint,test 3*lint", "test"),
@@ -127,6 +153,7 @@ fn only_an_update_that_lacks_something_regular_waits_for_its_deadline() {
         ("3*lint,test", "lint", true),
         ("2*lint,test", "lint", false),
         ("19*lint,test lint", "lint", false),
+        ("3*lint,~host", "lint", true),
         ("test", "-", true),
         ("20*-", "-", false),
     ] {

@@ -79,11 +79,11 @@ impl BuildRecord {
     /// update is added after its deadline.
     pub fn is_unusual(&self, class: &UpdateClass, update: &RecordedUpdate) -> bool {
         let known = self.classes.get(&class.to_key()).map_or(&[][..], Vec::as_slice);
-        if update.workflows.is_empty() {
-            known.iter().any(RecordedUpdate::is_by_ci)
-        } else {
-            stops::lacks_usual_workflow(known, update)
-        }
+        let lacks_ci = update.workflows.is_empty() && known.iter().any(RecordedUpdate::is_by_ci);
+        let lacks_other = update
+            .of_others()
+            .is_some_and(|update| stops::lacks_usual_workflow(&watched_others(class, known), &update));
+        lacks_ci || lacks_other || stops::lacks_usual_workflow(known, update)
     }
 
     /// Adds updates of one class, or replaces those with the same commits.
@@ -98,7 +98,8 @@ impl BuildRecord {
         known.sort_by_key(|update| update.pushed_at);
         known.drain(..known.len().saturating_sub(UPDATES_PER_CLASS_MAX));
 
-        for found in stops::find(class, known, self.retired_at) {
+        let of_others = stops::find(class, &watched_others(class, known), self.retired_at);
+        for found in stops::find(class, known, self.retired_at).into_iter().chain(of_others) {
             if !self.stopped.iter().any(|stopped| stopped.is_same(&found)) {
                 self.stopped.push(found);
             }
@@ -178,6 +179,14 @@ impl BuildRecord {
             self.classes.remove(&key);
             self.usual_ci.learn(&key, &[]);
         }
+    }
+}
+
+/// The updates of the services that are no CI server. Only those of the default branch are steady enough to watch.
+fn watched_others(class: &UpdateClass, updates: &[RecordedUpdate]) -> Vec<RecordedUpdate> {
+    match class {
+        UpdateClass::DefaultBranch(_) => updates.iter().filter_map(RecordedUpdate::of_others).collect(),
+        _ => Vec::new(),
     }
 }
 

@@ -26,6 +26,8 @@ pub struct RecordedUpdate {
     pub(crate) others: Option<BTreeMap<String, String>>,
     /// Every workflow that it starts should have reported. A failure, for example, keeps later stages from starting.
     pub(crate) is_conclusive: bool,
+    /// Its build has passed, so a deployment that waits for that should have reported.
+    pub(crate) has_passed: bool,
     pub(crate) is_documentation: bool,
     pub(crate) is_from_fork: bool,
     /// The top-level directories that it changes, if they are known.
@@ -33,8 +35,25 @@ pub struct RecordedUpdate {
 }
 
 impl RecordedUpdate {
-    pub fn has_several_workflows(&self) -> bool {
-        self.workflows.len() > 1
+    /// Whether one of them can stop while another still reports on the default branch.
+    pub fn has_several_reporters(&self) -> bool {
+        self.workflows.len() + self.others.as_ref().map_or(0, BTreeMap::len) > 1
+    }
+
+    pub(super) fn has_reporter(&self, id: &str) -> bool {
+        self.workflows.contains_key(id) || self.others.as_ref().is_some_and(|others| others.contains_key(id))
+    }
+
+    /// The update with its other services in place of its workflows, so that the same rules find one that has stopped.
+    pub(super) fn of_others(&self) -> Option<Self> {
+        let workflows = self.others.clone()?;
+        Some(Self {
+            is_conclusive: self.has_passed,
+            workflows,
+            unexecuted: BTreeSet::new(),
+            others: None,
+            ..self.clone()
+        })
     }
 
     pub(super) fn is_by_ci(&self) -> bool {

@@ -10,6 +10,8 @@
 //! | A change outside the directory that all of its runs were for | It may have a path filter |
 //! | Further updates of one pull request or ordinary branch | That ref may lack the workflow's file |
 //!
+//! On the default branch, every other service except a known bot counts like a workflow, such as a host that deploys it.
+//!
 //! Nor has it stopped if it was retired since its last run, or if a new workflow has appeared in its place.
 
 use std::collections::BTreeSet;
@@ -105,7 +107,7 @@ impl StoppedWorkflow {
     }
 
     pub(crate) fn is_resumed_by(&self, class: &UpdateClass, update: &RecordedUpdate) -> bool {
-        self.class == class.to_key() && update.workflows.contains_key(&self.id) && update.pushed_at > self.last_run_at
+        self.class == class.to_key() && update.has_reporter(&self.id) && update.pushed_at > self.last_run_at
     }
 }
 
