@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_capture::repository::heads;
 use surehook_core::model::builds::record::BuildRecord;
 use surehook_core::model::builds::{
-    ExpectationState, LabeledFacts, RecordedUpdate, RequestedFacts, StoredBuild, Update, step,
+    CiFile, ExpectationState, LabeledFacts, RecordedUpdate, RequestedFacts, StoredBuild, Update, step,
 };
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
@@ -19,6 +19,9 @@ use uuid::Uuid;
 use super::heads::read_repository;
 use super::read_labeled;
 use super::reader::{ExtraRead, ReadError, client_of, read_now};
+
+/// The most deleted files of one push whose workflows are identified.
+const READ_FILES_MAX: usize = 20;
 
 /// The record of one survey's repository and endpoint.
 pub(super) struct Recorder<'a> {
@@ -57,7 +60,7 @@ impl<'a> Recorder<'a> {
         for update in updates {
             let event_id = update.target.event_id;
             if update.retires_workflow() {
-                self.change(|record| record.retire(update.target.pushed_at)).await?;
+                self.retire_files(update).await?;
             }
             if let Some(build) = builds.iter().find(|build| build.push.event_id == event_id)
                 && !Box::pin(self.record_build(build, update)).await?
@@ -105,11 +108,30 @@ impl<'a> Recorder<'a> {
         let Some(since) = self.record.start_of(&update.class) else { return Ok(()) };
 
         let pushes = facts::latest_pushes(self.database, repository_id, &format!("refs/heads/{branch}"), since).await?;
-        let deletions = pushes.iter().filter(|push| push.deletes_ci_file);
-        match deletions.map(|push| push.target.pushed_at).max() {
-            Some(deleted_at) => self.change(|record| record.retire(deleted_at)).await,
-            None => Ok(()),
+        for push in pushes.iter().filter(|push| !push.deleted_ci_files.is_empty()) {
+            self.retire_files(push).await?;
         }
+        Ok(())
+    }
+
+    /// Reads the files that a push deletes from the head before it, because only a workflow's file has its name.
+    async fn retire_files(&mut self, push: &Update) -> Result<(), DatabaseError> {
+        let paths = push.deleted_ci_files.clone();
+        let previous_head = push.previous_head.clone().unwrap_or_default();
+        let read = move |git_dir: &Path, id| {
+            let readable = paths.iter().take(READ_FILES_MAX);
+            Some(Vec::from_iter(readable.map(|path| heads::file(git_dir, id, &previous_head, path))))
+        };
+        let contents = read_repository(self.database, self.due.repository_id, read).await?.unwrap_or_default();
+
+        self.change(|record| {
+            for (index, path) in push.deleted_ci_files.iter().enumerate() {
+                if let Some(file) = CiFile::of(path, contents.get(index).and_then(Option::as_deref)) {
+                    record.retire_file(&file, push.target.pushed_at);
+                }
+            }
+        })
+        .await
     }
 
     /// A finished build is not read again otherwise. Returns false before its deadline, or if the read fails.

@@ -19,6 +19,8 @@ use crate::payload::objects::Objects;
 const REFS_MAX: usize = 5_000;
 /// The most former heads of all branches together.
 const FORMER_HEADS_MAX: usize = 10_000;
+/// The largest file that is read.
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// A branch or tag.
 pub struct RefHeads {
@@ -104,6 +106,22 @@ pub fn default_branch(git_dir: &Path, repository_id: Uuid, count: usize) -> Opti
         commits.push(BranchCommit::new(id.to_string(), author, text(committer.name), committed_at, &text(message)));
     }
     Some((ref_name.strip_prefix("refs/heads/")?.to_owned(), commits))
+}
+
+/// The text of a file in a commit. `None` if the commit lacks it, or it cannot be read.
+pub fn file(git_dir: &Path, repository_id: Uuid, commit: &str, path: &str) -> Option<String> {
+    let repository = directory::open(git_dir, repository_id).ok()?;
+    let objects = Objects::new(&repository);
+    let commit = ObjectId::from_hex(commit.as_bytes()).ok().filter(|id| id.kind() == repository.object_hash())?;
+
+    let mut id = object::commit(&objects.commit(commit).ok()?)?.tree;
+    for name in path.split('/') {
+        id = objects.tree(id).ok()?.into_iter().find(|entry| entry.name == name.as_bytes())?.id;
+    }
+    if repository.find_header(id).ok()?.size() > FILE_BYTES_MAX {
+        return None;
+    }
+    String::from_utf8(objects.read(id).ok()?.1).ok()
 }
 
 fn first_parents(objects: &mut Objects<'_>, head: ObjectId) -> impl Iterator<Item = ObjectId> {

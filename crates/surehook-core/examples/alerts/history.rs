@@ -10,7 +10,7 @@ use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::builds::sample::SampledHead;
 use surehook_core::model::builds::status::{CommitStatus, StatusOrigin, StatusState};
 use surehook_core::model::builds::{
-    BuildTarget, ExpectationState, QueueEntry, Report, SharedPush, Sighting, SightingKind, SkipRequest, Update,
+    BuildTarget, CiFile, ExpectationState, QueueEntry, Report, SharedPush, Sighting, SightingKind, SkipRequest, Update,
     UpdateKind, is_only_documentation, short_ref_name,
 };
 use surehook_core::model::pushes::payload::{Commit, Person, PushEvent, Repository};
@@ -86,6 +86,14 @@ pub(crate) fn measured_seconds(events: &[Event]) -> f64 {
 /// The workflow of a context such as `test (push)`.
 pub(crate) fn workflow_of(context: &str) -> &str {
     context.rsplit_once(" (").map_or(context, |(workflow, _)| workflow)
+}
+
+/// The histories name each workflow after its file.
+pub(crate) fn ci_file(path: &str) -> CiFile {
+    match path.strip_prefix(WORKFLOWS_DIRECTORY).and_then(|name| name.rsplit_once('.')) {
+        Some((name, _)) => CiFile::Workflow(vec![name.to_owned()]),
+        None => CiFile::OtherServer,
+    }
 }
 
 pub(crate) fn is_from_base(context: &str) -> bool {

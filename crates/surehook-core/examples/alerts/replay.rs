@@ -14,7 +14,7 @@ use surehook_core::model::builds::{
 use surehook_outbox::internal::endpoints::SendMode;
 
 use crate::faults::Fault;
-use crate::history::Event;
+use crate::history::{Event, ci_file};
 
 const WITHIN_S: i32 = 300;
 const WITHIN: SignedDuration = SignedDuration::from_secs(WITHIN_S as i64);
@@ -115,7 +115,9 @@ impl<'a> Replay<'a> {
     fn add_to_record(&mut self, event: &Event, labeled: &LabeledFacts, keys: &UpdateKeys) {
         let update = &event.update;
         if update.retires_workflow() {
-            self.usual.record.retire(update.target.pushed_at);
+            for path in &update.deleted_ci_files {
+                self.usual.record.retire_file(&ci_file(path), update.target.pushed_at);
+            }
         }
 
         let was_warned = !self.usual.record.stopped().is_empty();

@@ -119,7 +119,10 @@ pub async fn forget_others(database: &Database, endpoint_ids: &[Uuid]) -> Result
 
 /// A record that cannot be read is started again, and seeded by the next survey.
 fn read_record(row: &Row) -> Result<BuildRecord, DatabaseError> {
-    Ok(serde_json::from_str(row.try_get("record")?).unwrap_or_default())
+    Ok(serde_json::from_str(row.try_get("record")?).unwrap_or_else(|error| {
+        tracing::warn!(%error, "a repository's record of builds cannot be read, and is started again");
+        BuildRecord::default()
+    }))
 }
 
 fn read_summary(row: &Row) -> Result<RecordSummary, DatabaseError> {

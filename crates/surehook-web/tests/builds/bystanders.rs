@@ -318,3 +318,40 @@ async fn a_tag_without_the_usual_run_of_its_release_pages_and_is_not_rescued() {
     assert_eq!(settle(&site, &mut check).await, "missing");
     assert!(receiver.requests().is_empty());
 }
+
+#[tokio::test]
+async fn a_push_that_deletes_one_stopped_workflow_leaves_the_other_stopped() {
+    let receiver = Receiver::accepting().await;
+    let deploy = Run { workflow: "Deploy", ..TESTS };
+    let site = watch(Dialect::Github, &receiver, "never", 1, |site, sha| {
+        for run in [TESTS, LINT, deploy] {
+            site.mock.add_run(APP, sha, run, RunOutcome::Passed);
+        }
+    })
+    .await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    // The mock's next commit has no files, and so deletes these.
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "name: Deploy\njobs:\n").unwrap();
+    let blob = site.mock.git(APP, ["hash-object", "-w", file.path().to_str().unwrap()]);
+    for path in [".github/workflows/a.yml", ".github/workflows/README.md"] {
+        site.mock.git(APP, ["update-index", "--add", "--cacheinfo", "100644", &blob, path]);
+    }
+    let tree = site.mock.git(APP, ["write-tree"]);
+    let added = site.mock.git(APP, ["commit-tree", &tree, "-p", "main", "-m", "Add files"]);
+    site.mock.git(APP, ["update-ref", "refs/heads/main", &added]);
+    deliver(&site).await;
+    for (run, outcome) in [(LINT, RunOutcome::Passed), (TESTS, RunOutcome::NoSteps), (deploy, RunOutcome::NoSteps)] {
+        site.mock.add_run(APP, &added, run, outcome);
+    }
+    settle(&site, &mut check).await;
+    let alert = assert_reported(&site.test, "workflow_stopped").await.to_string();
+    assert!(alert.contains(r#"\"Deploy\", \"Tests\""#), "{alert}");
+
+    site.mock.add_run(APP, &push(&site, "main").await, LINT, RunOutcome::Passed);
+    settle(&site, &mut check).await;
+    let alert = assert_reported(&site.test, "workflow_stopped").await.to_string();
+    assert!(alert.contains(r#"stopped in acme/app: \"Tests\". Other"#), "{alert}");
+}

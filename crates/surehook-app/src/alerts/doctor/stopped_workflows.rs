@@ -1,4 +1,4 @@
-//! Checks that no workflow has stopped. An endpoint has one problem, whose members are the repositories.
+//! Checks that no workflow has stopped. An endpoint has one problem, whose members are the workflows.
 
 use std::collections::BTreeSet;
 
@@ -31,35 +31,39 @@ fn problem(deadline: &BuildDeadline, found: &[RecordSummary]) -> Option<Problem>
     let mut members = Vec::new();
     for summary in found.iter().filter(|summary| summary.endpoint_id == deadline.endpoint_id) {
         let record = summary.record.clone().for_glob(&deadline.context);
-        if let Some(details) = describe(&summary.repository, record.stopped()) {
-            members.push(Member { details: Some(details), ..Member::new(summary.repository_id, &summary.repository) });
+        let mut ids = BTreeSet::new();
+        for workflow in record.stopped() {
+            let id = workflow.member_id(summary.repository_id);
+            if ids.insert(id.clone()) {
+                let details = Some(describe(&summary.repository, workflow, record.stopped()));
+                members.push(Member { details, ..Member::new(id, &summary.repository) });
+            }
         }
     }
 
-    let details = match &mut members[..] {
-        [] => return None,
-        [only] => only.details.take()?,
-        [first, ..] => {
-            let example = first.details.clone()?;
-            let repositories = named(members.iter().map(|member| member.name.as_str()));
-            format!("workflows have stopped in {repositories}. For example, {example}")
-        }
-    };
+    let repositories = BTreeSet::from_iter(members.iter().map(|member| member.name.as_str()));
+    let mut details = members.first()?.details.clone()?;
+    if repositories.len() > 1 {
+        details = format!("workflows have stopped in {}. For example, {details}", named(repositories.into_iter()));
+    }
+    if let [only] = &mut members[..] {
+        only.details = None;
+    }
     Some(Problem::new(Kind::WorkflowStopped, deadline.endpoint_id, &deadline.name, details).with_members(members))
 }
 
-fn describe(repository: &str, stopped: &[StoppedWorkflow]) -> Option<String> {
-    let first = stopped.first()?;
+/// `stopped` are all those of the repository.
+fn describe(repository: &str, workflow: &StoppedWorkflow, stopped: &[StoppedWorkflow]) -> String {
     let names = BTreeSet::from_iter(stopped.iter().map(|workflow| format!("\"{}\"", workflow.name)));
     let subject = if names.len() == 1 { "a workflow has" } else { "workflows have" };
-    Some(format!(
+    format!(
         "{subject} stopped in {repository}: {}. Other workflows still run, but \"{}\" has missed the {} since commit \
          {:.12}",
         named(names.iter().map(String::as_str)),
-        first.name,
-        first.updates,
-        first.first_missed,
-    ))
+        workflow.name,
+        workflow.updates,
+        workflow.first_missed,
+    )
 }
 
 fn named<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {

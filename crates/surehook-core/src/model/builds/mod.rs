@@ -36,6 +36,7 @@ pub use self::decision::rule::Rule;
 pub use self::decision::shown::{BuildState, ShownBuild, show};
 pub use self::decision::step::{Decision, NeededFact, RequestedFacts, StoredBuild, UsualFacts, is_overdue, step};
 pub use self::decision::{rescue, verdict};
+pub use self::facts::ci_files::CiFile;
 pub use self::facts::class::{UpdateClass, is_only_documentation};
 pub use self::facts::context_glob::{ANY_CONTEXT, ContextGlob};
 pub use self::facts::ending::Ending;

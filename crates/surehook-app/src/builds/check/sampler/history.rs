@@ -112,7 +112,7 @@ impl Sampler<'_> {
         let Some((client, source)) = &self.forge else { return Ok(false) };
         for commit in self.heads[..last_run].iter_mut().rev().take(DELETING_COMMITS_MAX) {
             commit.removed_paths = client.removed_paths(source.upstream_id, &source.name, &commit.commit).await?;
-            if commit.deletes_ci_file() {
+            if !commit.deleted_ci_files().is_empty() {
                 return Ok(true);
             }
         }

@@ -3,7 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
-use super::ci_files::is_ci_file;
+use super::ci_files::CiFile;
 use super::class::{UpdateClass, is_only_documentation};
 use super::status::Report;
 use crate::model::endpoints::filter::{SKIP_OPTION, has_skip_marker};
@@ -84,8 +84,8 @@ pub struct Update {
     pub is_documentation: bool,
     /// If its event may end with separate pushes of documentation, the head before those.
     pub head_before_documentation: Option<String>,
-    /// It is a push that deletes the file of a workflow or a CI server.
-    pub deletes_ci_file: bool,
+    /// The paths of the [`CiFile`]s that it deletes, if it is a push.
+    pub deleted_ci_files: Vec<String>,
     /// It is a push that only a poll has found.
     pub is_pusher_unknown: bool,
     /// It is a pull request that the forge has since moved to another target branch, without an event.
@@ -108,7 +108,8 @@ impl Update {
         let unskipped = push.commits.iter().filter(|commit| !push.reconstructed || !has_skip_marker(&commit.message));
         let is_documentation = are_files_known && is_only_documentation(unskipped.flat_map(changed_paths));
         let head_before_documentation = head_before_documentation(&push).filter(|_| are_files_known);
-        let deletes_ci_file = push.commits.iter().flat_map(|commit| &commit.removed).any(|path| is_ci_file(path));
+        let removed = push.commits.iter().flat_map(|commit| &commit.removed);
+        let deleted_ci_files = removed.filter(|path| CiFile::of(path, None).is_some()).cloned().collect();
 
         let previous_head = if push.created || class.is_tag() { None } else { Some(push.before) };
         let commit_sha = match push.head_commit {
@@ -141,7 +142,7 @@ impl Update {
             previous_head,
             is_documentation,
             head_before_documentation,
-            deletes_ci_file,
+            deleted_ci_files,
             is_pusher_unknown: push.pusher.is_none(),
             ..Self::of_target(target)
         })
@@ -162,7 +163,7 @@ impl Update {
             previous_head: None,
             is_documentation: false,
             head_before_documentation: None,
-            deletes_ci_file: false,
+            deleted_ci_files: Vec::new(),
             is_pusher_unknown: false,
             is_retargeted: false,
             target,
@@ -176,7 +177,7 @@ impl Update {
 
     /// Whether it can remove a workflow for the whole repository, and not only for one ordinary branch.
     pub fn retires_workflow(&self) -> bool {
-        self.deletes_ci_file && self.class.is_special_branch()
+        !self.deleted_ci_files.is_empty() && self.class.is_special_branch()
     }
 
     /// Whether it is a force push that needs its own build: a rollback deploys nothing until its commit is built again.

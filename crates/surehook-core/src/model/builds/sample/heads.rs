@@ -10,7 +10,7 @@ use super::{contexts_of, has_run};
 use crate::model::builds::decision::queue::Queue;
 use crate::model::builds::decision::rule::Rule;
 use crate::model::builds::decision::step::{RequestedFacts, StoredBuild, UsualFacts, step};
-use crate::model::builds::facts::ci_files::is_ci_file;
+use crate::model::builds::facts::ci_files::CiFile;
 use crate::model::builds::facts::class::{UpdateClass, is_only_documentation};
 use crate::model::builds::facts::context_glob::ContextGlob;
 use crate::model::builds::facts::gathered::BuildFacts;
@@ -113,8 +113,9 @@ impl SampledHead {
         self.reports.iter().any(|report| report.origin.workflow_id().is_some())
     }
 
-    pub fn deletes_ci_file(&self) -> bool {
-        self.removed_paths.iter().any(|path| is_ci_file(path))
+    /// A check does not read their contents, so the names of workflows are unknown.
+    pub fn deleted_ci_files(&self) -> Vec<CiFile> {
+        self.removed_paths.iter().filter_map(|path| CiFile::of(path, None)).collect()
     }
 
     /// The statuses that can be its build.

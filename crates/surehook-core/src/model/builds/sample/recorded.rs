@@ -59,8 +59,10 @@ impl UsualBuilds {
         let mut record = self.record.clone();
         let mut updates: Vec<RecordedUpdate> = Vec::new();
         for commit in default_branch_of(heads).iter().rev() {
-            if let Some(previous) = updates.last().filter(|_| commit.deletes_ci_file()) {
-                record.retire(previous.pushed_at);
+            if let Some(previous) = updates.last() {
+                for file in commit.deleted_ci_files() {
+                    record.retire_file(&file, previous.pushed_at);
+                }
             }
             updates.extend(self.recorded(commit));
         }

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use uuid::Uuid;
+
 use super::timeline::{Timeline, at, row};
 use crate::model::builds::UpdateClass;
 use crate::model::builds::keys::UpdateKeys;
 use crate::model::builds::record::BuildRecord;
 use crate::model::builds::status::StatusState::{Failure, Success};
 use crate::model::builds::status::{StartFailure, Trigger};
-use crate::model::builds::{FormerHead, RecordedUpdate};
+use crate::model::builds::{CiFile, FormerHead, RecordedUpdate};
 
 fn main() -> UpdateClass {
     UpdateClass::DefaultBranch("main".into())
@@ -259,4 +261,43 @@ fn a_miss_teaches_nothing_beside_a_context_that_most_builds_of_the_ci_lack() {
         let found = timeline.labeled().may_have_other_builder(&timeline.update.target);
         assert_eq!(found, may_be_builder, "{beside_ci} beside {builds} of 4 builds");
     }
+}
+
+#[test]
+fn only_the_deletion_of_its_own_file_retires_a_workflow() {
+    let workflow = ".github/workflows/test.yml";
+    let job = row("").status(10, "a", "Test / unit (push)", Success).labeled().facts.statuses;
+    for (path, content, expected) in [
+        (workflow, Some("name: Test\njobs:"), "jenkins"),
+        (workflow, Some("name: 'Test / all' # Slow\r\njobs:"), "jenkins"),
+        (workflow, Some("name: Release\njobs:\n  test:\n    name: Test"), "jenkins,test"),
+        (".github/workflows/README.md", Some("name: Test\njobs:"), "jenkins,test"),
+        (".circleci/setup.sh", None, "jenkins,test"),
+        ("Jenkinsfile", None, "test"),
+        // Any workflow of Actions may have been deleted.
+        (workflow, None, "jenkins"),
+        (workflow, Some("name: Release\nrun-name: ${{ github.ref }}\njobs:"), "jenkins"),
+        (workflow, Some("name: >\n  Release\njobs:"), "jenkins"),
+    ] {
+        let mut record = play(&main(), "20*lint,jenkins,test 3*lint");
+        record.note_contexts(&job["a"]);
+        if let Some(file) = CiFile::of(path, content) {
+            record.retire_file(&file, at(30));
+        }
+
+        let mut record: BuildRecord = serde_json::from_value(serde_json::json!(record)).unwrap();
+        record.add(&main(), [update("lint", 31)]);
+        let names = Vec::from_iter(record.stopped().iter().map(|workflow| workflow.name.as_str()));
+        assert_eq!(names.join(","), expected, "{path}: {content:?}");
+    }
+}
+
+#[test]
+fn each_stopped_workflow_is_a_member_of_the_alert_unless_the_previous_release_has_paged_it() {
+    let ids =
+        |record: &BuildRecord| BTreeSet::from_iter(record.stopped().iter().map(|stop| stop.member_id(Uuid::nil())));
+    assert_eq!(ids(&play(&main(), "20*lint,test,deploy 3*lint")).len(), 2);
+
+    let released = serde_json::json!({ "retired_at": null, "stopped": [{ "id": "test", "name": "test" }] });
+    assert_eq!(ids(&serde_json::from_value(released).unwrap()), [Uuid::nil().to_string()].into());
 }

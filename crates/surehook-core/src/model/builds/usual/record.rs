@@ -13,8 +13,10 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::recorded_update::RecordedUpdate;
+use super::retirements::Retirements;
 use super::stops::{self, StoppedWorkflow};
 use super::usual_ci::UsualCi;
+use crate::model::builds::facts::ci_files::CiFile;
 use crate::model::builds::facts::class::UpdateClass;
 use crate::model::builds::facts::reporter::is_github_workflow;
 use crate::model::builds::facts::status::Report;
@@ -32,8 +34,8 @@ pub struct BuildRecord {
     glob: String,
     /// By [`UpdateClass::to_key`], oldest first. A class is present once its existing heads have been read.
     classes: BTreeMap<String, Vec<RecordedUpdate>>,
-    /// When a workflow was last removed on purpose: its file was deleted, or an operator has accepted its stop.
-    retired_at: Option<Timestamp>,
+    #[serde(flatten)]
+    retirements: Retirements,
     pub(crate) usual_ci: UsualCi,
     stopped: Vec<StoppedWorkflow>,
 }
@@ -98,8 +100,8 @@ impl BuildRecord {
         known.sort_by_key(|update| update.pushed_at);
         known.drain(..known.len().saturating_sub(UPDATES_PER_CLASS_MAX));
 
-        let of_others = stops::find(class, &watched_others(class, known), self.retired_at);
-        for found in stops::find(class, known, self.retired_at).into_iter().chain(of_others) {
+        let of_others = stops::find(class, &watched_others(class, known), &self.retirements);
+        for found in stops::find(class, known, &self.retirements).into_iter().chain(of_others) {
             if !self.stopped.iter().any(|stopped| stopped.is_same(&found)) {
                 self.stopped.push(found);
             }
@@ -134,28 +136,36 @@ impl BuildRecord {
             }
         }
         for report in recognized {
+            self.retirements.note_reporter(report);
             unrecognized.remove(&report.status.context.to_lowercase());
         }
     }
 
-    /// Records that a workflow was removed on purpose. No workflow counts as stopped unless it runs after this time.
+    /// Accepts the stops so far. No workflow counts as stopped unless it runs after this time.
     pub fn retire(&mut self, at: Timestamp) {
-        self.retired_at = self.retired_at.max(Some(at));
+        self.retirements.retired_at = self.retirements.retired_at.max(Some(at));
         self.stopped.retain(|stopped| stopped.last_run_at > at);
+    }
+
+    /// Like [`Self::retire`], only for what a deleted file has defined.
+    pub fn retire_file(&mut self, file: &CiFile, at: Timestamp) {
+        self.retirements.note_deletion(file, at);
+        self.stopped
+            .retain(|stopped| Some(stopped.last_run_at) > self.retirements.deleted_at(&stopped.id, &stopped.name));
     }
 
     /// Accepts these contexts as those of a CI server. It may replace another one, whose end is then no news.
     pub fn accept(&mut self, contexts: &[String], now: Timestamp) {
         let room = CONTEXTS_MAX.saturating_sub(self.usual_ci.accepted.len());
         self.usual_ci.accepted.extend(contexts.iter().take(room).map(|context| context.to_lowercase()));
-        self.retired_at = self.retired_at.max(Some(now));
+        self.retirements.retired_at = self.retirements.retired_at.max(Some(now));
     }
 
     /// Undoes [`Self::accept`]. The workflows that were recorded for those contexts must not seem to stop.
     pub fn forget_accepted(&mut self, now: Timestamp) {
         if !self.usual_ci.accepted.is_empty() {
             self.usual_ci.accepted.clear();
-            self.retired_at = self.retired_at.max(Some(now));
+            self.retirements.retired_at = self.retirements.retired_at.max(Some(now));
         }
     }
 
@@ -163,7 +173,7 @@ impl BuildRecord {
     pub fn limit_times(&mut self, now: Timestamp) {
         let updates = self.classes.values_mut().flatten().map(|update| &mut update.pushed_at);
         let stops = self.stopped.iter_mut().map(|stopped| &mut stopped.last_run_at);
-        for time in updates.chain(stops).chain(&mut self.retired_at) {
+        for time in updates.chain(stops).chain(self.retirements.times_mut()) {
             *time = now.min(*time);
         }
     }

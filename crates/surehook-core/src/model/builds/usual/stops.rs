@@ -18,8 +18,10 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use super::recorded_update::RecordedUpdate;
+use super::retirements::Retirements;
 use crate::model::builds::facts::class::UpdateClass;
 
 /// The runs in a row that make a workflow regular.
@@ -37,7 +39,7 @@ const FILTERED_RUNS_MIN: usize = 3;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct StoppedWorkflow {
-    id: String,
+    pub(super) id: String,
     /// By [`UpdateClass::to_key`].
     class: String,
     pub name: String,
@@ -46,6 +48,8 @@ pub struct StoppedWorkflow {
     pub last_run_at: Timestamp,
     /// The commit of the first update that it has missed.
     pub first_missed: String,
+    /// False if release 0.10.0 has found it, whose pages name only the repository.
+    is_own_member: bool,
 }
 
 /// The last runs of one workflow in a row, and the updates that have followed them.
@@ -57,17 +61,17 @@ struct Streak<'a> {
 }
 
 /// The workflows that have stopped in these updates of one class, which are oldest first.
-pub(crate) fn find(
-    class: &UpdateClass,
-    updates: &[RecordedUpdate],
-    retired_at: Option<Timestamp>,
-) -> Vec<StoppedWorkflow> {
+pub(super) fn find(class: &UpdateClass, updates: &[RecordedUpdate], retirements: &Retirements) -> Vec<StoppedWorkflow> {
     let mut stopped = Vec::new();
     let Some(newest) = updates.last() else { return stopped };
     for id in absent_workflows(updates, newest) {
-        let Some(streak) = Streak::of(id, updates).filter(|streak| !streak.is_retired(class, retired_at)) else {
+        let Some(streak) = Streak::of(id, updates) else { continue };
+        let last_run = streak.runs[0];
+        let name = &last_run.workflows[id];
+        if streak.is_retired(class, retirements.of(id, name)) {
             continue;
-        };
+        }
+
         let misses = streak.first_misses(class);
         let first_missed = if streak.is_regular() && misses.len() >= MISSES_TO_STOP && !streak.is_replaced_in(&misses) {
             misses[0]
@@ -77,14 +81,14 @@ pub(crate) fn find(
             continue;
         };
 
-        let last_run = streak.runs[0];
         stopped.push(StoppedWorkflow {
             id: id.to_owned(),
             class: class.to_key(),
-            name: last_run.workflows[id].clone(),
+            name: name.clone(),
             updates: class.describe(),
             last_run_at: last_run.pushed_at,
             first_missed: first_missed.commit.clone(),
+            is_own_member: true,
         });
     }
     stopped
@@ -102,6 +106,11 @@ pub(crate) fn lacks_usual_workflow(known: &[RecordedUpdate], update: &RecordedUp
 }
 
 impl StoppedWorkflow {
+    /// Identifies it in an alert, so that each workflow of a repository gets a message.
+    pub fn member_id(&self, repository_id: Uuid) -> String {
+        if self.is_own_member { format!("{repository_id} {}", self.id) } else { repository_id.to_string() }
+    }
+
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.id == other.id && self.class == other.class
     }
