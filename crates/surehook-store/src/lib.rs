@@ -102,6 +102,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0183_alert_facts",
     "m0189_fork_pipelines",
     "m0190_release_precedents",
+    "m0191_other_services",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

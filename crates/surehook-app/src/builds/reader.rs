@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::pull_request::{PullRequestChange, number_in};
-use surehook_core::model::builds::status::{AWAITS_APPROVAL, StatusOrigin, Trigger};
+use surehook_core::model::builds::status::{AWAITS_APPROVAL, AWAITS_START, StatusOrigin, Trigger};
 use surehook_core::model::builds::{BuildTarget, ContextGlob, Update};
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
 use surehook_forge::{Client, ForkBuild, LatestRuns};
@@ -282,8 +282,9 @@ impl<'a> Reader<'a> {
             status.context = plain(&status.context).chars().take(CONTEXT_CHARS_MAX).collect();
             status.description = status.description.as_deref().map(plain);
             status.creator = status.creator.as_deref().map(plain);
-            // A job keeps its state and its time while it waits for an approval.
-            let wait = if status.description.as_deref() == Some(AWAITS_APPROVAL) { " waiting" } else { "" };
+            // A job keeps its state and its time while it waits for an approval or its start.
+            let is_waiting = matches!(status.description.as_deref(), Some(AWAITS_APPROVAL | AWAITS_START));
+            let wait = if is_waiting { " waiting" } else { "" };
             keys.push(format!("{} {} {}{wait}", status.id, status.state, status.reported_at));
         }
 

@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 
 use serde_json::Value;
-use surehook_core::model::builds::status::{AWAITS_APPROVAL, StatusOrigin, StatusState, Trigger};
+use surehook_core::model::builds::status::{AWAITS_APPROVAL, AWAITS_START, StatusOrigin, StatusState, Trigger};
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
 
 use super::start_failures;
@@ -70,6 +70,10 @@ pub(super) async fn combine(
         for job in &mut jobs {
             job.origin.trigger = status.origin.trigger;
             job.origin.start_failure = status.origin.start_failure;
+            // A pipeline is scheduled only while nothing but its delayed jobs remains.
+            if job.state == StatusState::Pending && status.description.as_deref() == Some(AWAITS_START) {
+                job.description = Some(AWAITS_START.into());
+            }
         }
         // The jobs that ran decide, because most manual jobs are never started.
         if is_blocked && !jobs.is_empty() {
@@ -126,13 +130,18 @@ pub(super) fn parse(fields: &Value) -> Option<Pipeline> {
         _ => StatusState::Pending,
     };
     let is_blocked = word == "manual";
+    let description = match word {
+        "manual" => AWAITS_APPROVAL,
+        "scheduled" => AWAITS_START,
+        _ => word,
+    };
     let id = fields["id"].as_i64()?;
     let origin = super::origin(fields);
     let status = ForgeStatus {
         id,
         state,
         context: CONTEXT.into(),
-        description: Some(if is_blocked { AWAITS_APPROVAL } else { word }.into()),
+        description: Some(description.into()),
         target_url: line(&fields["web_url"]),
         creator: None,
         reported_at: time(&fields["updated_at"])?,

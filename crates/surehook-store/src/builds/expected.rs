@@ -22,7 +22,7 @@ pub(crate) const IS_OPEN: &str = "b.state IN ('expected', 'running', 'missing')"
 pub(crate) const IS_UNCONFIRMED: &str = "b.state = 'dismissed'
     AND (SELECT reason FROM build_endings AS e WHERE e.event_id = b.event_id AND e.endpoint_id = b.endpoint_id)
         IN ('no_precedent', 'unknown_precedent', 'usually_unbuilt', 'may_hide_push', 'awaits_approval', 'doubtful_build',
-            'built_in_fork')";
+            'built_in_fork', 'awaits_other_service')";
 /// Whether the server of the storage `$1` checks the repository `r`.
 pub(crate) const IS_CHECKED_HERE: &str = "(r.storage_id = $1
     OR NOT EXISTS (SELECT FROM storage_leases AS l WHERE l.storage_id = r.storage_id AND l.expires_at > now()))";

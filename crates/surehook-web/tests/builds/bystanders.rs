@@ -355,3 +355,20 @@ async fn a_push_that_deletes_one_stopped_workflow_leaves_the_other_stopped() {
     let alert = assert_reported(&site.test, "workflow_stopped").await.to_string();
     assert!(alert.contains(r#"stopped in acme/app: \"Tests\". Other"#), "{alert}");
 }
+
+#[tokio::test]
+async fn a_delayed_job_of_gitlab_is_no_hang_but_a_job_beside_it_can_be() {
+    for (pipeline, expected) in [("scheduled", "dismissed"), ("running", "missing")] {
+        let receiver = Receiver::accepting().await;
+        let (site, _) = prepare(Dialect::Gitlab, &receiver, json!({ "expect_result_within_s": 3600 })).await;
+        let _worker = site.test.start_worker();
+        let mut check = site.test.start_deadline_check().await;
+
+        let sha = push(&site, "main").await;
+        let id = site.mock.add_run(APP, &sha, TESTS, RunOutcome::Passed);
+        site.mock.update(APP, |repository| repository.runs[0]["status"] = pipeline.into());
+        site.mock.add_status_with(APP, &sha, "rollout", "pending", json!({ "pipeline_id": id, "status": "scheduled" }));
+        assert_eq!(check.states_after(2).await, "running");
+        assert_eq!(check.states_after(120).await, expected, "{pipeline}");
+    }
+}

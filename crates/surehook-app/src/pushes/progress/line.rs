@@ -44,7 +44,7 @@ pub struct EndpointProgress {
     #[serde(default)]
     pub is_queued: bool,
     /// The state is `delivered` or `not_sent`. No build has reported, and surehook cannot tell whether one is needed.
-    /// With the state `running`, the build still waits for an approval after its deadline.
+    /// With the state `running`, the build still waits for an approval or another service after its deadline.
     #[serde(default)]
     pub is_unconfirmed: bool,
     /// While the state is `waiting` or `running`, the earlier builds of the endpoint's host that have no result.
@@ -262,7 +262,9 @@ impl EndpointProgress {
             BuildState::Superseded | BuildState::Ended(_) => {
                 (ProgressState::Superseded, format!("no result; {reason}"))
             }
-            BuildState::Excused(Ending::AwaitsApproval) => (ProgressState::Running, reason.clone()),
+            BuildState::Excused(Ending::AwaitsApproval | Ending::AwaitsOtherService) => {
+                (ProgressState::Running, reason.clone())
+            }
             BuildState::Excused(_) => (self.state, format!("{webhook}; no build; {reason}")),
             BuildState::Running if build.status.is_some() && build.builds_ahead > 0 => {
                 let ahead = count(build.builds_ahead, "earlier build has", "earlier builds have");
@@ -329,6 +331,9 @@ fn build_reason(build: &BuildView, is_withheld: bool) -> String {
             BuildState::Passed | BuildState::Failed | BuildState::Running | BuildState::Excused(Ending::AwaitsApproval),
             Some(status),
         ) => reported(status),
+        (BuildState::Excused(ending @ Ending::AwaitsOtherService), Some(status)) => {
+            format!("{} is pending: {}", status.context, ending.describe())
+        }
         (BuildState::Superseded, Some(status)) => format!("the CI built {:.7}, which replaced this commit", status.sha),
         (BuildState::Excused(ending) | BuildState::Ended(ending), _) => ending.describe().to_owned(),
         (BuildState::BuiltInFork, _) => Ending::BuiltInFork.describe().to_owned(),

@@ -24,6 +24,8 @@ pub enum Rule {
     NothingToBuild,
     #[strum(to_string = "On hold")]
     OnHold,
+    #[strum(to_string = "Another service waits")]
+    OtherService,
     #[strum(to_string = "No result in time")]
     NoResult,
     #[strum(to_string = "Asked to skip")]
@@ -61,6 +63,7 @@ impl Rule {
             Ending::Declined => Self::Declined,
             Ending::NoNewCommits => Self::NothingToBuild,
             Ending::AwaitsApproval => Self::OnHold,
+            Ending::AwaitsOtherService => Self::OtherService,
             Ending::SkipRequested | Ending::MayHidePush => Self::Skipped,
             Ending::NoPrecedent | Ending::UnknownPrecedent | Ending::UsuallyUnbuilt => Self::NotUsual,
             Ending::DoubtfulBuild => Self::OtherRef,

@@ -143,7 +143,7 @@ impl Overdue<'_> {
             if policy.expects_only_usual { Some(requested.usual.as_ref().ok_or(NeededFact::Usual)?) } else { None };
 
         let mut overdue = OverdueBuild {
-            start: BuildStart::of(decision.next, decision.coverage),
+            start: BuildStart::of(labeled, build.push, decision.next, decision.coverage),
             skip: self.update.skip,
             precedent: usual.map_or(Precedent::Unneeded, |usual| self.precedent(usual)),
             is_only_sender: !policy.has_own_webhook() && build.is_sent,

@@ -15,8 +15,9 @@ use super::rescue::RescueObstacle;
 use crate::model::builds::facts::class::UpdateClass;
 use crate::model::builds::facts::ending::Ending;
 use crate::model::builds::facts::keys::UpdateKeys;
-use crate::model::builds::facts::update::{SkipRequest, Update};
+use crate::model::builds::facts::update::{BuildTarget, SkipRequest, Update};
 use crate::model::builds::labels::coverage::Coverage;
+use crate::model::builds::labels::roles::LabeledFacts;
 use crate::model::builds::usual::excuses::Excuses;
 use crate::model::builds::usual::precedent::Precedents;
 
@@ -48,6 +49,8 @@ pub(crate) enum BuildStart {
     /// The forge has skipped the whole pipeline.
     Skipped,
     AwaitsApproval,
+    /// See [`Ending::AwaitsOtherService`].
+    AwaitsOtherService,
     Started,
 }
 
@@ -107,9 +110,16 @@ pub(crate) enum Verdict {
 }
 
 impl BuildStart {
-    pub(crate) fn of(expectation: Expectation, coverage: Coverage<'_>) -> Self {
+    pub(crate) fn of(
+        labeled: &LabeledFacts,
+        push: &BuildTarget,
+        expectation: Expectation,
+        coverage: Coverage<'_>,
+    ) -> Self {
         if coverage.awaits_approval {
             Self::AwaitsApproval
+        } else if coverage.status.is_some_and(|pending| labeled.awaits_only_other_service(push, pending)) {
+            Self::AwaitsOtherService
         } else if expectation.started_at.is_some() {
             Self::Started
         } else if coverage.is_skipped {
@@ -175,6 +185,7 @@ impl OverdueBuild {
         match self.start {
             BuildStart::Started => return Verdict::Miss(None),
             BuildStart::AwaitsApproval => return Verdict::Dismiss(Ending::AwaitsApproval),
+            BuildStart::AwaitsOtherService => return Verdict::Dismiss(Ending::AwaitsOtherService),
             BuildStart::Skipped => return Verdict::Dismiss(Ending::SkipRequested),
             BuildStart::Unreported => {}
         }

@@ -27,6 +27,8 @@ pub enum Ending {
     /// The head has a skip marker, but a poll may have combined its push with one that has none.
     MayHidePush,
     AwaitsApproval,
+    /// The usual CI server has finished the build of a pull request. Another service may wait for a person, or hang.
+    AwaitsOtherService,
     /// Only the precedents keep the commit's build from counting.
     DoubtfulBuild,
     /// Only the fork of the pull request has a pipeline. Its author controls that, so it spares the page, but the build
@@ -44,6 +46,7 @@ impl Ending {
                 | Self::UsuallyUnbuilt
                 | Self::MayHidePush
                 | Self::AwaitsApproval
+                | Self::AwaitsOtherService
                 | Self::DoubtfulBuild
         )
     }
@@ -66,7 +69,8 @@ impl Ending {
                 "the CI server has skipped such updates before; the endpoint lists them as not built"
             }
             Self::MayHidePush => "the last commit asks to skip CI, but an earlier one may have been pushed separately",
-            Self::AwaitsApproval => "the build waits for a person's approval",
+            Self::AwaitsApproval => "the build waits for a person's approval, or for its scheduled start",
+            Self::AwaitsOtherService => "the usual CI has finished, and another service may be waiting for a person",
             Self::DoubtfulBuild => "the commit's only build seems to be that of another ref",
             Self::BuiltInFork => "only the fork has a pipeline, which never counts as a result",
         }

@@ -8,6 +8,8 @@ use utoipa::ToSchema;
 
 /// The description of a pending status whose forge says that a person must approve the build.
 pub const AWAITS_APPROVAL: &str = "waiting for approval";
+/// The description of a pending status whose build is delayed on purpose. It counts like a wait for an approval.
+pub const AWAITS_START: &str = "on hold until its scheduled start";
 
 /// The state that a CI server reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, IntoStaticStr, Serialize, Deserialize, ToSchema)]

@@ -48,7 +48,7 @@ pub struct LabeledFacts {
     /// The CI server's precedents, if the endpoint expects only usual builds.
     pub precedents: Option<Precedents>,
     /// Empty unless the endpoint chooses its contexts.
-    pub(super) usual_ci: UsualCi,
+    pub(crate) usual_ci: UsualCi,
     pub(super) glob: ContextGlob,
     /// By the id of the status, the roles that are the same for every class of updates.
     fixed_roles: HashMap<i64, Role>,

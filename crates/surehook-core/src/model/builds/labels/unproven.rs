@@ -2,9 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use super::owners::Label;
 use super::roles::LabeledFacts;
 use crate::model::builds::facts::checks::{Dated, dated};
-use crate::model::builds::facts::status::Report;
+use crate::model::builds::facts::class::UpdateClass;
+use crate::model::builds::facts::progress::Progress;
+use crate::model::builds::facts::status::{CommitStatus, Report};
 use crate::model::builds::facts::update::BuildTarget;
 
 /// The most contexts that are named, or accepted, for one update.
@@ -44,6 +47,32 @@ impl LabeledFacts {
             self.has_executed(report) && !report.is_incidental() && !self.usual_ci.has_reported(report)
         });
         reports
+    }
+
+    /// Whether the `pending` status belongs to a pull request or its branch whose usual CI server has finished. Such
+    /// statuses wait for a review or a merge. On any other ref, one can be a deployment.
+    pub(crate) fn awaits_only_other_service(&self, push: &BuildTarget, pending: &CommitStatus) -> bool {
+        let own = self.facts.update(push);
+        let mut updates = [&own].into_iter().chain(self.facts.later.values());
+        let Some(update) = updates.find(|update| update.target.names(&pending.sha)) else { return false };
+
+        let is_proposed = match update.class {
+            UpdateClass::PullRequest => true,
+            UpdateClass::OrdinaryBranch => self.attribution(update).has_pull_request(),
+            _ => false,
+        };
+        // Many CI servers build only one of the two.
+        let has_usual_ci =
+            [UpdateClass::PullRequest, UpdateClass::OrdinaryBranch].iter().any(|class| self.usual_ci.builds(class));
+
+        let mut labels = self.labels(update);
+        labels.retain(|label| label.is_own && self.has_executed(label.dated.report));
+        let is_by_usual_ci = |label: &Label<'_>| self.usual_ci.has_reported(label.dated.report);
+        let jobs = labels.iter().filter(|label| is_by_usual_ci(label) || label.dated.report.is_incidental());
+        let has_finished =
+            Progress::of(&Vec::from_iter(jobs.map(|label| label.dated))).is_some_and(|jobs| jobs.has_result());
+
+        is_proposed && has_usual_ci && labels.iter().any(is_by_usual_ci) && has_finished
     }
 
     /// Whether any update has had a build of the commit.

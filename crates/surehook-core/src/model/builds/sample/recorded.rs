@@ -77,6 +77,9 @@ impl UsualBuilds {
     pub(super) fn pending_status(&self, head: &SampledHead) -> Option<CommitStatus> {
         let (mut labeled, push) = self.record.label_former_head(&head.class(), &head.former(), &head.reports)?;
         labeled.policy.limits = (0, Some(0));
+        if !head.bystander_ids.is_empty() {
+            labeled.usual_ci.classes.insert(head.class().to_key());
+        }
         match self.decide_overdue(&labeled, &push, head)? {
             (Rule::NoResult, status) => status,
             _ => None,

@@ -61,8 +61,12 @@ fn heads_of(heads: &str) -> Vec<SampledHead> {
             ..SampledHead::default()
         });
     }
-    for (id, report) in (1..).zip(sampled.iter_mut().flat_map(|head| &mut head.reports)) {
-        report.status.status_id = id;
+    let mut ids = 1..;
+    for head in &mut sampled {
+        for (report, id) in head.reports.iter_mut().zip(&mut ids) {
+            report.status.status_id = id;
+            report.status.sha.clone_from(&head.commit);
+        }
     }
     sampled
 }
@@ -242,6 +246,7 @@ fn a_build_is_unfinished_only_if_the_alert_would_report_it() {
         ("main ci/test; parent ci/test=pending", false),
         ("main ci/test; closed ci/test=pending", false),
         ("main:partial ci/test=pending", false),
+        ("pull ci/test tide=pending; closed ci/test; closed ci/test; closed ci/test", false),
         // It is named as unbuilt.
         ("main:a.rs; parent ci/test=pending", false),
     ] {
