@@ -15,7 +15,6 @@ IMAGES = {".png", ".svg"}
 FORWARDING_PAGES = """
 [Links in alerts](operating.md)
 [Links in alert rules](follow.md)
-[Links to builds](reference/builds.md)
 [Links to the watchdog](reference/alerts.md)
 """
 

@@ -161,7 +161,10 @@ def connect_the_forge_and_ci(host: Host, acme: Organization) -> None:
 
 
 def set_up_deadlines_and_alerts(host: Host) -> None:
-    host.follow(commands(5)[0].replace("--expect-within 5m", "--expect-within 1s"))
+    host.follow(commands(5)[0], *commands(5, "Name the status that counts"))
+    host.follow(*commands(5, "Check builds without a forge connection"))
+    [deadlines] = commands(5, "Change the deadlines")
+    host.follow(deadlines.replace("--expect-within 10m", "--expect-within 1s"))
     (host.root / "routing-key.txt").write_text("0" * 32)
     host.follow(*commands(6))
 
@@ -211,7 +214,10 @@ def follow_the_runbook(host: Host) -> None:
 
     [first] = host.received("ci")
     [resolve] = commands(5, "Resolve a missing build")
-    host.follow(resolve.replace("DELIVERY", first.headers["x-webhook-id"]))
+    delivery = first.headers["x-webhook-id"]
+    host.follow(resolve.replace("DELIVERY", delivery))
+    assert host.surehook("build", "list", "--state=missing") == []
+    host.surehook("delivery", "redeliver", delivery)
     assert host.wait_for_request("ci", 2).body == first.body
 
 
