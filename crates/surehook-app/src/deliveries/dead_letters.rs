@@ -207,5 +207,5 @@ pub async fn dismiss_many(app: &App, query: DeadLetterQuery) -> Result<Dismissal
 }
 
 pub(crate) fn not_found(id: Uuid) -> AppError {
-    AppError::not_found(format!("There is no dead letter {id}.")).hint("List dead letters with: surehook dlq list")
+    AppError::not_found(format!("There is no dead letter {id}.")).hint(crate::lookup::ids::NO_DEAD_LETTER_HINT)
 }

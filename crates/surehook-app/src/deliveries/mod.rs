@@ -43,6 +43,10 @@ use crate::lookup::filters;
 use crate::lookup::ids::delivery_not_found;
 use crate::pushes::labels::{Pushes, parse_commit};
 
+/// How to send the events of a removed endpoint.
+const REMOVED_ENDPOINT_HINT: &str =
+    "Add a new endpoint, and send it earlier events with: surehook endpoint backfill NAME --since 7d";
+
 /// Selects deliveries. All conditions that are set must match.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -144,16 +148,19 @@ fn require_done(id: Uuid, outcome: HeadOutcome, if_in_flight: String) -> Result<
             (
                 format!("is queued behind {}{first}", count(ahead, "earlier delivery", "earlier deliveries")),
                 format!(
-                    "Only the first can be retried or skipped. See: surehook delivery explain {}",
+                    "Only the first can be retried or skipped. To retry them all, use `surehook endpoint retry NAME`. \
+                     See: surehook delivery explain {}",
                     head.unwrap_or(id)
                 ),
             )
         }
         HeadOutcome::Leased { .. } => ("is being sent right now".into(), if_in_flight),
         HeadOutcome::Ended(DeliveryStatus::Failed) => {
-            ("is a dead letter".into(), format!("See how to replay it: surehook dlq show {id}"))
+            ("is a dead letter".into(), format!("Send it again with: surehook dlq replay {id}"))
         }
-        HeadOutcome::Ended(DeliveryStatus::Cancelled) => ("was cancelled".into(), "Its endpoint was removed.".into()),
+        HeadOutcome::Ended(DeliveryStatus::Cancelled) => {
+            ("was cancelled".into(), format!("Its endpoint was removed. {REMOVED_ENDPOINT_HINT}"))
+        }
         HeadOutcome::Ended(status) => {
             (format!("was already {}", status.word()), format!("Send it again with: surehook delivery redeliver {id}"))
         }

@@ -179,9 +179,13 @@ fn queued(
         Replayed::Appended { delivery_id, ahead } => return Ok(Some((delivery_id, ahead))),
         Replayed::Revived { delivery_id } => return Ok(Some((delivery_id, 0))),
         Replayed::Unknown => return Ok(None),
-        Replayed::AlreadyReplaying => {
-            (format!("Delivery {id} is still pending."), format!("Find out why with: surehook delivery explain {id}"))
-        }
+        Replayed::AlreadyReplaying => (
+            format!("Delivery {id} is still pending."),
+            format!(
+                "To send it now, use `surehook delivery retry {id}`. \
+                 Find out why it waits with: surehook delivery explain {id}"
+            ),
+        ),
         Replayed::AlreadyDelivered => (format!("A replay of {id} has already been delivered."), force),
         Replayed::AlreadyReplaced { by } => (
             format!("Delivery {id} was replayed under a new id."),
@@ -191,10 +195,9 @@ fn queued(
             let newer = describe_newer(&subject, by, published);
             (format!("{newer}, so this one would arrive out of order."), force)
         }
-        Replayed::EndpointRemoved => (
-            format!("The endpoint of delivery {id} was removed."),
-            "Add a new endpoint, and send it earlier events with a backfill.".into(),
-        ),
+        Replayed::EndpointRemoved => {
+            (format!("The endpoint of delivery {id} was removed."), super::REMOVED_ENDPOINT_HINT.into())
+        }
         Replayed::BodyMissing => (
             format!("The body of delivery {id} is no longer stored."),
             "Only events within the retention period can be sent again.".into(),

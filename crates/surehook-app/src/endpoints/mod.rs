@@ -83,7 +83,10 @@ impl RetriedEndpoint {
         let name = &self.name;
         let pending = count(self.pending, "pending delivery", "pending deliveries");
         match self.pending {
-            0 => format!("Endpoint {name} has no pending deliveries. Dead letters are sent only by a replay."),
+            0 => format!(
+                "Endpoint {name} has no pending deliveries. \
+                 To send its dead letters, run: surehook dlq replay --endpoint {name}"
+            ),
             _ => format!("Retrying {pending} of endpoint {name} now."),
         }
     }

@@ -8,6 +8,10 @@ use crate::{App, AppError};
 
 /// Candidates listed for an ambiguous prefix.
 const CANDIDATES_MAX: i64 = 5;
+/// The hint for an id that names no dead letter. It is often that of a delivery in another state.
+pub(crate) const NO_DEAD_LETTER_HINT: &str = "To send a pending delivery now, use `surehook delivery retry ID`. \
+    To send a delivered or skipped one again, use `surehook delivery redeliver ID`. \
+    List dead letters with: surehook dlq list";
 
 /// Returns the only id that begins with `text`. A complete id is returned without checking that it exists.
 pub async fn resolve(app: &App, kind: Kind, text: &str) -> Result<Uuid, AppError> {
@@ -29,8 +33,14 @@ pub async fn resolve(app: &App, kind: Kind, text: &str) -> Result<Uuid, AppError
     })?;
     match ids::find(&app.database, kind, prefix, CANDIDATES_MAX).await?.as_slice() {
         [id] => Ok(*id),
-        [] => Err(AppError::not_found(format!("No {noun} has an id that begins with {text}."))
-            .hint(format!("List them with: surehook {list}"))),
+        [] => {
+            let hint = if matches!(kind, Kind::DeadLetter) {
+                NO_DEAD_LETTER_HINT.to_owned()
+            } else {
+                format!("List them with: surehook {list}")
+            };
+            Err(AppError::not_found(format!("No {noun} has an id that begins with {text}.")).hint(hint))
+        }
         several => {
             let candidates: Vec<String> = several.iter().map(Uuid::to_string).collect();
             Err(AppError::invalid(format!("The {noun} id prefix {text} is ambiguous."))

@@ -39,7 +39,8 @@ async fn backfill_enqueues_what_its_dry_run_counted_only_once() {
     );
     let pending = world.json(&["delivery", "list", "--state", "pending"]);
     assert_eq!(pending.as_array().unwrap().len(), 4);
-    assert!(world.text(&["endpoint", "backfill", "ci", "--since", "7d"]).contains("0 deliveries were enqueued"));
+    let printed = world.text(&["endpoint", "backfill", "ci", "--since", "7d"]);
+    assert!(printed.contains("0 deliveries were enqueued") && printed.contains("dlq replay"), "{printed}");
     assert!(world.text(&["endpoint", "backfill", "ci", "--since", "7d", "--dry-run"]).contains("nothing since then"));
 }
 

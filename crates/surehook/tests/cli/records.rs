@@ -41,6 +41,12 @@ async fn events_and_deliveries_can_be_searched_explained_retried_and_skipped() {
     );
     let (problem, advice) = world.fails(&["delivery", "retry", &behind]);
     assert!(problem.contains(&head) && advice.contains(&head), "{problem} {advice}");
+    assert!(advice.contains("endpoint retry"), "{advice}");
+    for id in [head.as_str(), &head[..8]] {
+        let advice = world.fails(&["dlq", "replay", id]).1;
+        assert!(advice.contains("delivery retry") && advice.contains("delivery redeliver"), "{advice}");
+    }
+    assert!(world.fails(&["delivery", "redeliver", &head]).1.contains(&format!("delivery retry {head}")));
     assert_eq!(world.json(&["delivery", "retry", &head])["result"], "due");
     world.text(&["endpoint", "pause", "ci", "--reason", "moving"]);
     let printed = world.text(&["delivery", "explain", &head]);
@@ -57,6 +63,7 @@ async fn events_and_deliveries_can_be_searched_explained_retried_and_skipped() {
     world.text(&["endpoint", "remove", "ci"]);
     assert_eq!(world.json(&["delivery", "list", "--state", "cancelled"])[0]["delivery_id"], behind.as_str());
     assert!(world.fails(&["delivery", "retry", &head]).0.contains("skipped"));
+    assert!(world.fails(&["delivery", "retry", &behind]).1.contains("endpoint backfill"));
     assert!(world.fails(&["delivery", "show", &Uuid::new_v4().to_string()]).0.contains("no delivery"));
 }
 
@@ -90,6 +97,7 @@ async fn dead_letters_can_be_listed_replayed_and_dismissed() {
     );
     assert!(world.text(&["delivery", "explain", &dead[0]]).contains("surehook dlq replay"));
 
+    assert!(world.fails(&["delivery", "retry", &dead[0]]).1.contains(&format!("dlq replay {}", dead[0])));
     let printed = world.text(&["dlq", "replay", &dead[0]]);
     assert!(printed.contains("409") && printed.contains("same id"), "{printed}");
     assert!(world.fails(&["dlq", "replay", &dead[0]]).0.contains("still pending"));

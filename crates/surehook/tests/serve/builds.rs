@@ -93,6 +93,34 @@ async fn commands_show_and_dismiss_builds_and_a_status_token_cannot_clone() {
 }
 
 #[tokio::test]
+async fn the_list_omits_what_says_nothing_while_endpoints_only_alert() {
+    let receiver = Receiver::accepting().await;
+    let (world, server) = start(&receiver).await;
+    let checkout = world.checkout(&world.repository(&server, "app")).await;
+    let headings = || {
+        let table = world.run(&["build", "list"]);
+        Vec::from_iter(table.lines().next().unwrap().split_whitespace()).join(" ")
+    };
+
+    world.json(&["endpoint", "set", "ci", "--send", "never"]);
+    push(&checkout, "main", "1").await;
+    assert_eq!(states_after(&world, 2).await, "missing");
+    assert_eq!(headings(), "DELIVERY REPOSITORY REF COMMIT TITLE AUTHOR RESULT PUSHED STARTED REASON");
+
+    // The help lists few states, but the others still work.
+    let help = world.command(&world.database_url, &["build", "list", "--help"]).output().unwrap();
+    let help = String::from_utf8(help.stdout).unwrap();
+    assert!(help.contains("running") && !help.contains("never_built"), "{help}");
+    assert_eq!(world.json(&["build", "list", "--state", "never_built"]).as_array().unwrap().len(), 1);
+
+    world.json(&["endpoint", "set", "ci", "--send", "always"]);
+    push(&checkout, "other", "2").await;
+    assert_eq!(states_after(&world, 0).await, "missing expected");
+    let all = "DELIVERY EVENT ENDPOINT REPOSITORY REF COMMIT TITLE AUTHOR RESULT DELIVERED STARTED REASON";
+    assert_eq!(headings(), all);
+}
+
+#[tokio::test]
 async fn deadlines_survive_kills_and_do_not_count_downtime() {
     let receiver = Receiver::accepting().await;
     let (world, mut server) = start(&receiver).await;

@@ -289,7 +289,10 @@ pub(crate) async fn only_delivery_of(client: Client<'_>, commit: &str) -> Result
 fn no_delivery(commit: &str) -> CliError {
     CliError::new(
         format!("No delivery belongs to the commit {commit}, or has an id that begins with it."),
-        format!("See whether the commit was pushed or filtered: surehook status {commit}"),
+        format!(
+            "If the push is older than the endpoint, use `surehook endpoint backfill`. \
+             See whether the commit was pushed or filtered: surehook status {commit}"
+        ),
     )
 }
 

@@ -1,7 +1,7 @@
 //! `surehook build`: lists the builds that endpoints expect, dismisses missing ones, and forgets what those taught.
 
 use clap::Subcommand;
-use clap::builder::PossibleValuesParser;
+use clap::builder::{PossibleValue, PossibleValuesParser};
 use jiff::Timestamp;
 use surehook_app::builds::{DismissBuilds, ForgetExcuses};
 use surehook_app::lookup::ids::DIGITS_MIN;
@@ -17,6 +17,8 @@ use crate::cli::output::explain::LINE_CHARS_MAX;
 use crate::cli::output::{CliError, Out, Row, cell, page_request, when, when_or};
 
 const NONE_FOUND: &str = "No builds found. Only endpoints with --expect-status have any.";
+/// The values of `--state` that the help lists. The other words of [`BuildFilter`] are accepted too.
+const LISTED_STATES: [&str; 5] = ["failed", "passed", "waiting", "running", "missing"];
 
 /// Expected builds.
 #[derive(Debug, Subcommand)]
@@ -27,8 +29,8 @@ pub enum BuildCommand {
         To see why a build is missing and how to start it, run: surehook delivery explain DELIVERY"
     )]
     List {
-        /// Only builds with this result or mark. Missed ones are or were missing, and are either late or never built. Seen ones got a status, finished ones have any result, and dismissed ones are no longer expected
-        #[arg(long, value_parser = PossibleValuesParser::new(BuildFilter::WORDS))]
+        /// Only builds with this result. A missing build did not start or finish in time
+        #[arg(long, value_parser = state_parser())]
         state: Option<String>,
         /// Only builds of this endpoint
         #[arg(long, value_name = "NAME")]
@@ -109,7 +111,12 @@ pub(crate) async fn run(globals: &Globals, command: BuildCommand, out: Out) -> R
                 page = client.list_builds(query.clone(), page_request(limit, page.next_cursor)).await?;
             }
             let now = client.now().await?;
-            out.page(&page, NONE_FOUND, |build| list_row(build, now))
+            let omitted = omitted_columns(&page.items);
+            out.page(&page, NONE_FOUND, |build| {
+                let mut row = list_row(build, now);
+                row.retain(|(heading, _)| !omitted.contains(heading));
+                row
+            })
         }
         BuildCommand::Dismiss { build, endpoint, event, remember, similar, stopped, repo } => {
             let (endpoint, event_id) = match build {
@@ -132,6 +139,11 @@ pub(crate) async fn run(globals: &Globals, command: BuildCommand, out: Out) -> R
         }
     })
     .await
+}
+
+fn state_parser() -> PossibleValuesParser {
+    let choice = |word: &&'static str| PossibleValue::new(*word).hide(!LISTED_STATES.contains(word));
+    PossibleValuesParser::new(BuildFilter::WORDS.iter().map(choice))
 }
 
 /// Selects the missing build whose delivery, event or commit begins with `id`. Fails unless there is exactly one.
@@ -161,6 +173,22 @@ async fn only_missing_build(
     }
 }
 
+/// The headings of the columns that would say nothing about these builds.
+fn omitted_columns(builds: &[ExpectedBuildView]) -> Vec<&'static str> {
+    // DELIVERED then gives the time.
+    if builds.iter().any(|build| build.is_sent) {
+        return vec!["PUSHED"];
+    }
+
+    // No webhook was sent, as when endpoints only alert. DELIVERY stays, because other commands take that id.
+    let mut omitted = vec!["EVENT", "DELIVERED"];
+    let first_endpoint_id = builds.first().map(|build| build.endpoint_id);
+    if builds.iter().all(|build| Some(build.endpoint_id) == first_endpoint_id) {
+        omitted.push("ENDPOINT");
+    }
+    omitted
+}
+
 fn list_row(build: &ExpectedBuildView, now: Timestamp) -> Row {
     let delivered = match (build.is_sent, build.rescued_at) {
         (false, _) => "withheld".to_owned(),
@@ -178,6 +206,7 @@ fn list_row(build: &ExpectedBuildView, now: Timestamp) -> Row {
         ("TITLE", cell(change.map_or("-", |change| &change.title), 40)),
         ("AUTHOR", cell(change.and_then(|change| change.author.as_deref()).unwrap_or("-"), 20)),
         ("RESULT", build.outcome.as_ref().map_or_else(|| build.result().to_string(), ToString::to_string)),
+        ("PUSHED", when(build.pushed_at, now)),
         ("DELIVERED", delivered),
         ("STARTED", when_or(build.started_at, now, "-")),
         ("REASON", cell(&reason(build), LINE_CHARS_MAX)),

@@ -14,6 +14,9 @@ use crate::cli::client::Client;
 use crate::cli::commands::history::job::{detached_text, follow};
 use crate::cli::output::{CliError, Out, count, table, trimmed};
 
+/// Follows a bulk replay that has found no dead letter.
+const RETRY_HINT: &str = "Pending deliveries are not dead letters. To send them now, run: surehook endpoint retry NAME";
+
 /// Options of `dlq replay`.
 #[derive(Debug, Args)]
 pub struct ReplayArgs {
@@ -88,13 +91,15 @@ fn finished_text(job: &JobView) -> String {
     lines.extend(skipped_lines("Skipped", &job.skipped));
     if job.items_skipped() > 0 {
         lines.push("List the remaining dead letters with: surehook dlq list --state dead-letter".into());
+    } else if job.items_done == 0 {
+        lines.push(RETRY_HINT.into());
     }
     lines.join("\n")
 }
 
 fn preview_text(preview: &ReplayPreview) -> String {
     if preview.letters == 0 {
-        return "No dead letters found.".into();
+        return format!("No dead letters found.\n{RETRY_HINT}");
     }
     let mut table = table(&["ENDPOINT", "REASON", "DEAD LETTERS"]);
     for group in &preview.counts {

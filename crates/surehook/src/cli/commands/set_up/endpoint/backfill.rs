@@ -54,8 +54,19 @@ pub(super) async fn run(client: Client<'_>, args: BackfillArgs, out: Out) -> Res
         if let Some(filtered) = job.skipped.get("filtered") {
             text += &format!("\n{} filtered out.", count(*filtered, "event was", "events were"));
         }
+        if job.items_done == 0 {
+            text += &format!("\n{}", other_commands(name));
+        }
         text + &notice
     })
+}
+
+/// Names the commands for the events that a backfill leaves out.
+fn other_commands(name: &str) -> String {
+    format!(
+        "A backfill skips events that already have a delivery. For those, use `surehook endpoint retry {name}`, \
+         `surehook dlq replay --endpoint {name}` or `surehook delivery redeliver ID`."
+    )
 }
 
 fn warn_outdated(items: i64, verb: &str) {
@@ -70,7 +81,7 @@ fn warn_outdated(items: i64, verb: &str) {
 fn describe_preview(name: &str, preview: &BackfillPreview) -> String {
     if preview.items == 0 {
         let missed = if preview.outdated > 0 { "only outdated events" } else { "nothing" };
-        return format!("Endpoint {name} has missed {missed} since then.");
+        return format!("Endpoint {name} has missed {missed} since then.\n{}", other_commands(name));
     }
     let mut table = table(&["EVENT TYPE", "DELIVERIES", "REPOSITORIES", "OLDEST"]);
     for count in &preview.counts {
