@@ -26,6 +26,17 @@ pytestmark = pytest.mark.organization
 
 CI_SECRET = "0123456789abcdef" * 4
 DAY_S = 24 * 60 * 60
+# The reader's clone, in which the quick start loses a build.
+CLONE = """
+git clone --quiet {remote} ~/app
+git -C ~/app config user.name AUTHOR
+git -C ~/app config user.email author@example.com
+"""
+# The fetch saves the wait for the next poll.
+WAIT_FOR_ALERT = """
+surehook repo fetch acme/app
+until surehook delivery list --endpoint chat --state delivered --json | grep -q surehook.alert; do sleep 0.5; done
+"""
 
 
 def commands(step: int, heading: str = "") -> list[str]:
@@ -121,6 +132,10 @@ class Host:
         return self.received(receiver)[number - 1]
 
 
+def as_slack_shows(message: Request) -> str:
+    return re.sub(r"<[^|>]+\|([^>]+)>", r"\1", message.payload["text"])
+
+
 def try_the_quick_start(trial: Trial, acme: Organization) -> None:
     built = acme.clone.git("rev-parse", "HEAD")
     acme.forge.post(f"repos/acme/app/statuses/{built}", {"state": "success", "context": "ci/test"})
@@ -131,9 +146,15 @@ def try_the_quick_start(trial: Trial, acme: Organization) -> None:
     trial.replacements["--check-builds"] = f"--check-builds; {shorten}"
     trial.replacements["--alerts"] = "--alerts --allow-private"
     with recorder() as (url, messages):
-        output = trial.follow("On a forge", before=f"echo {acme.token} > token.txt\nSLACK_WEBHOOK_URL={url}\n")
-    assert "surehook" in messages[0].payload["text"]
-    assert acme.clone.git("ls-remote", "--refs", acme.remote).split() == [commit, "refs/heads/main"]
+        before = f"echo {acme.token} > token.txt\nSLACK_WEBHOOK_URL={url}\n{CLONE.format(remote=acme.remote)}"
+        output = trial.follow("On a forge", before, WAIT_FOR_ALERT, lambda: map(as_slack_shows, messages))
+    [test, alert] = [message.payload["text"] for message in messages]
+    assert "surehook" in test
+    acme.clone.git("pull", "--ff-only", acme.remote, "main")
+    lost = acme.clone.git("rev-parse", "HEAD")
+    assert f"/acme/app/commit/{lost}|" in alert
+    assert re.search(rf"<http://127\.0\.0\.1:{trial.replacements['8080']}/-/\S+\|Details>", alert), alert
+    assert acme.clone.git("ls-remote", "--refs", acme.remote).split() == [lost, "refs/heads/main"]
     assert f"acme/app, main, {commit[:7]}" in output
     assert [line for line in complaints(output) if "unencrypted" not in line] == []
 

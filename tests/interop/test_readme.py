@@ -24,9 +24,14 @@ STOP_AT_EXIT = "trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n"
 NO_EXPORTED_SECRET = 'test -z "$(printenv SUREHOOK_SECRET)"\n'
 # The clean-up leaves the shell in a directory that exists, and later commands do not create the trial again.
 USABLE_SHELL = 'test -d "$PWD"\ntest -z "$(printenv SUREHOOK_DATA)"\n'
-# The receiver starts the build after it has responded.
+INTENDED_FAILURES = "delivery failed; retrying endpoint=hello-ci|a build is missing|build_missing"
+# The receiver starts each build after it has responded.
 WAIT_FOR_BUILD = """
-until surehook receive log 1 2>/dev/null | grep -x "building $(git rev-parse HEAD)"; do sleep 0.1; done
+build=0
+for commit in $(git rev-list --reverse HEAD); do
+    build=$((build + 1))
+    until surehook receive log $build 2>/dev/null | grep -x "building $commit"; do sleep 0.1; done
+done
 surehook receive list
 """
 
@@ -73,10 +78,11 @@ class Trial:
         assert all(" --url http://127.0.0.1:" in line for line in re.findall("forge add .*", script)), script
         return script
 
-    def follow(self, title, before="", after=""):
+    def follow(self, title, before="", after="", chat=list):
         """Runs a quick start, checks its result, and returns the output.
 
         The test's own commands run `before` and `after` the sections between the server's start and the clean-up.
+        `chat` returns the messages that the reader has received outside the shell.
         """
         text = quick_start(title)
         [sections] = re.findall(r"## Start the server\n(.*?)(\n## .*)## Clean up\n(.*)", text, re.DOTALL)
@@ -93,13 +99,16 @@ class Trial:
         output = self.log.read_text()
         assert status == 0, output
         assert not Path(self.home, "trial").exists()
+        seen = "\n".join([output, *chat()])
         for line in comparable_lines(blocks(text, "text")):
-            assert line in comparable_lines(output), output
+            assert line in comparable_lines(seen), seen
         return output
 
 
 def complaints(output):
-    return re.findall(r"^.*(?:Z +(?:WARN|ERROR) |[Ww]arning:|[Ee]rror:).*", output, re.MULTILINE)
+    """The warnings and errors, except those about the failures that a quick start causes on purpose."""
+    lines = re.findall(r"^.*(?:Z +(?:WARN|ERROR) |[Ww]arning:|[Ee]rror:).*", output, re.MULTILINE)
+    return [line for line in lines if not re.search(INTENDED_FAILURES, line)]
 
 
 @pytest.fixture
