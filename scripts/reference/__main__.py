@@ -1,4 +1,4 @@
-"""Generates the tables of limits, metrics and settings in docs/reference from the source code. Needs no Rust build."""
+"""Generates the tables of limits, metrics and settings in the manual from the source code. Needs no Rust build."""
 
 import argparse
 import difflib
@@ -30,9 +30,14 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog=COMMAND, description=__doc__)
     parser.add_argument("--check", action="store_true", help="write nothing; fail if a page differs from the code")
     arguments = parser.parse_args()
-    pages = {"limits.md": limits.tables(), "metrics.md": metrics.tables(), "configuration.md": settings.blocks()}
+    pages = {
+        "reference/limits.md": limits.tables(),
+        "reference/metrics.md": metrics.tables(),
+        "reference/configuration.md": settings.blocks(),
+        "development/details.md": limits.internal_tables(),
+    }
     for name, blocks in pages.items():
-        path = ROOT / "docs/reference" / name
+        path = ROOT / "docs" / name
         stored = path.read_text("utf-8")
         current = with_blocks(stored, blocks)
         if current == stored:

@@ -28,6 +28,7 @@ SAME = "The same"
 
 
 def tables() -> dict[str, str]:
+    """The limits that a user can act on."""
     sections = {
         "HTTP": http(),
         "Git": git(),
@@ -35,16 +36,28 @@ def tables() -> dict[str, str]:
         "Watched repositories": watched_repositories(),
         "API, dashboard and inbound hooks": api(),
         "Commit statuses": statuses(),
-        "`surehook receive`": receiver(),
         "Published events": published_events(),
         "Names and settings": names_and_settings(),
         "Templates": templates(),
-        "Responses to surehook": responses(),
         "Files": files(),
         "Disks": disks(),
+    }
+    return render(sections)
+
+
+def internal_tables() -> dict[str, str]:
+    """The fixed limits that only protect the server."""
+    sections = {
+        "Requests to surehook": requests(),
+        "`surehook receive`": receiver(),
+        "Responses to surehook": responses(),
         "Time": time(),
         "Memory": memory(),
     }
+    return render(sections)
+
+
+def render(sections: dict[str, Rows]) -> dict[str, str]:
     # A table has no third column if its section says what happens to all of its inputs.
     head = ["Input", "Limit", "If exceeded"]
     return {title: table(head[: len(rows[0])], rows) for title, rows in sections.items()}
@@ -116,6 +129,17 @@ def watched_repositories() -> Rows:
 
 
 def api() -> Rows:
+    return [
+        ("API body", size("web/api/extract.rs:BODY_BYTES_MAX"), "413"),
+        ("JSON nesting", count("core/model/json.rs:DEPTH_MAX", "levels"), "400"),
+        ("List page", count("outbox/store/operate/lists.rs:LIMIT_MAX", "items"), REJECTED),
+        ("Results in a list page", count("app/pushes/progress/mod.rs:OUTCOMES_MAX"), "Further `outcome`s are null"),
+        ("Repositories in the statistics", count("app/deliveries/statistics.rs:REPOSITORIES_MAX"), "Omitted"),
+        ("Inbound hook body", size("web/hooks.rs:BODY_LIMIT.bytes_max"), "413"),
+    ]
+
+
+def requests() -> Rows:
     anonymous = f"{count('web/state.rs:ANONYMOUS_MAX')} of the requests in flight"
     fields = f"{count('forge/outline.rs:FIELDS_MAX')}, outside arrays"
     budget, overhead = (size(f"store/forges/unselected_hooks.rs:{name}") for name in ("BYTES_MAX", "OVERHEAD_BYTES"))
@@ -124,14 +148,8 @@ def api() -> Rows:
         ("Requests in flight", count("web/state.rs:REQUESTS_MAX"), "503"),
         ("Forms without a session", anonymous, DISPLACED),
         ("Inbound hooks", anonymous, DISPLACED),
-        ("API body", size("web/api/extract.rs:BODY_BYTES_MAX"), "413"),
-        ("JSON nesting", count("core/model/json.rs:DEPTH_MAX", "levels"), "400"),
-        ("List page", count("outbox/store/operate/lists.rs:LIMIT_MAX", "items"), REJECTED),
-        ("Results in a list page", count("app/pushes/progress/mod.rs:OUTCOMES_MAX"), "Further `outcome`s are null"),
-        ("Repositories in the statistics", count("app/deliveries/statistics.rs:REPOSITORIES_MAX"), "Omitted"),
         ("Form", size("web/dashboard/dispatch.rs:FORM_LIMIT.bytes_max"), "413"),
         ("Form fields", count("web/dashboard/dispatch.rs:FIELDS_MAX"), "413"),
-        ("Inbound hook body", size("web/hooks.rs:BODY_LIMIT.bytes_max"), "413"),
         ("Push body that is passed on", size("forge/hooks/claims.rs:BODY_BYTES_MAX"), "surehook writes its own"),
         ("Unsent push bodies of a repository", size("store/forges/reports/mod.rs:PENDING_BYTES_MAX"), SAME),
         ("Unsent push hooks of a repository", count("store/forges/reports/mod.rs:PENDING_MAX"), "Pushes are combined"),
