@@ -1,21 +1,107 @@
-//! The embedded PostgreSQL server under a command that gets a signal.
+//! The embedded PostgreSQL server on an ordinary host: signals, package updates, volumes and containers.
 
+use std::ffi::OsStr;
+use std::fs;
+use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
-use std::process::Stdio;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 use surehook_store::postgres::{self, Role};
 use surehook_testkit::postgres::connect;
-use surehook_testkit::{DEADLINE, eventually};
+use surehook_testkit::{DEADLINE, eventually, prerequisite};
 
 use crate::world::isolated_command;
 
+/// A directory that PostgreSQL's account can traverse, and the path of a data directory in it.
+fn data_directory() -> (tempfile::TempDir, PathBuf) {
+    let directory = tempfile::tempdir().unwrap();
+    fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o711)).unwrap();
+    let data = directory.path().canonicalize().unwrap().join("data");
+    (directory, data)
+}
+
+fn surehook(data: &Path, arguments: &[&str]) -> Command {
+    let mut command = isolated_command();
+    command.env_remove("SUREHOOK_DATABASE_URL").arg("--data").arg(data).args(arguments).stdin(Stdio::null());
+    command
+}
+
+/// Runs a command that must succeed, and returns its standard output.
+#[track_caller]
+fn output_of(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Runs a shell script that must succeed, with `argument` as `$1`.
+#[track_caller]
+fn shell(script: &str, argument: impl AsRef<OsStr>) {
+    output_of(Command::new("sh").args(["-ec", script, "sh"]).arg(argument));
+}
+
+/// A running `serve`. Dropping it kills the process, but not its PostgreSQL.
+struct Service(Child);
+
+impl Service {
+    const ARGUMENTS: &[&str] = &["serve", "--listen", "127.0.0.1:0"];
+
+    fn start(command: &mut Command) -> Self {
+        let mut service = Self(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
+        let mut line = String::new();
+        BufReader::new(service.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
+        assert!(line.contains("serves on"), "{command:?} has ended");
+        service
+    }
+}
+
+impl Drop for Service {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[tokio::test]
+async fn a_package_update_breaks_no_connection_and_doctor_asks_for_a_restart() {
+    if !prerequisite::programs(&["/usr/lib/postgresql/15/bin/postgres"]) {
+        return;
+    }
+    // Debian's `postgres` finds its libraries in `../lib`, so these copies act as an installed package.
+    let install = r#"cd "$1"; umask 022; mkdir bin lib; from=/usr/lib/postgresql/15
+                     cp $from/bin/postgres $from/bin/initdb bin
+                     cp $from/lib/plpgsql.so $from/lib/auto_explain.so lib"#;
+    let update = r#"cd "$1"; cp bin/postgres new; mv new bin/postgres; echo incompatible > new; mv new lib/plpgsql.so"#;
+    let (package, data) = data_directory();
+    shell(install, package.path());
+    let path = format!("{}/bin:{}", package.path().display(), std::env::var("PATH").unwrap());
+
+    output_of(&mut surehook(&data, &["migrate"]));
+    if fs::read_to_string(data.join("postgres/PG_VERSION")).unwrap().trim() != "15" {
+        // A newer PostgreSQL is installed too, and the copies cannot run its cluster.
+        return;
+    }
+    shell(r#"echo "shared_preload_libraries = auto_explain" >> "$1/postgres/postgresql.conf""#, &data);
+    let service = Service::start(surehook(&data, Service::ARGUMENTS).env("PATH", path));
+    let joined = postgres::open(&data, Role::Surehook).await.unwrap();
+    assert!(!output_of(&mut surehook(&data, &["doctor"])).contains("restart surehook"));
+
+    shell(update, package.path());
+    let client = connect(joined.url()).await;
+    client.batch_execute("DO $$ BEGIN END $$").await.unwrap();
+    client.batch_execute("SHOW auto_explain.log_format").await.expect("the operator's library is loaded");
+    assert!(output_of(&mut surehook(&data, &["doctor"])).contains("restart surehook"));
+
+    client.close().await;
+    drop(service);
+    joined.stop().await.unwrap();
+}
+
 #[tokio::test]
 async fn interrupted_command_stops_its_server() {
-    // PostgreSQL's account must be able to traverse the directory.
-    let directory = tempfile::tempdir().unwrap();
-    std::fs::set_permissions(directory.path(), std::fs::Permissions::from_mode(0o711)).unwrap();
-    let data = directory.path().join("data");
+    let (_directory, data) = data_directory();
     let mut command = isolated_command();
     // It waits for the secret, with the database open.
     let arguments = ["endpoint", "add", "ci", "--repo", "*", "--url", "https://ci.example.com/", "--secret-file", "-"];

@@ -38,6 +38,7 @@ pub use error::EmbeddedError;
 use existing_data::ExistingData;
 use layout::Layout;
 use locks::{LockAttempt, Locks};
+use processes::Running;
 use startup::Startup;
 use supervision::{Supervision, SupervisionState};
 use tokio::{sync::Mutex, task::JoinHandle};
@@ -103,6 +104,16 @@ pub async fn open(data: &Path, role: Role) -> Result<Embedded, EmbeddedError> {
 /// Whether `data` certainly has no installation. If it cannot be inspected or has lost its cluster, [`open`] reports that.
 pub fn is_absent(data: &Path, role: Role) -> bool {
     matches!(data.join("postgres").try_exists(), Ok(false)) && existing_data::check_cluster(data, role).is_ok()
+}
+
+/// Whether `cluster` belongs to an embedded server whose program has been updated since it started. False if this
+/// process cannot inspect the server.
+pub fn awaits_restart(cluster: &Path) -> bool {
+    let is_embedded = cluster.ends_with("postgres") && cluster.with_file_name("postgres.socket").exists();
+    match processes::running(cluster) {
+        Running::Postmaster(pid) => is_embedded && processes::has_replaced_program(pid),
+        Running::SingleUser(_) | Running::Stopped => false,
+    }
 }
 
 async fn bring_up_or_join(supervision: &mut Supervision, role: Role) -> Result<String, EmbeddedError> {

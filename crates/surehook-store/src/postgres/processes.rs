@@ -58,6 +58,12 @@ pub(super) fn belongs(pid: Pid, cluster: &Path) -> bool {
     }
 }
 
+/// Whether the file that the process was started from has been replaced or deleted.
+pub(super) fn has_replaced_program(pid: Pid) -> bool {
+    let program = std::fs::read_link(format!("/proc/{}/exe", pid.as_raw_nonzero()));
+    program.is_ok_and(|program| program.as_os_str().as_bytes().ends_with(b" (deleted)"))
+}
+
 fn is_postgres(program: &Path) -> bool {
     program.file_name().is_some_and(|name| name.to_string_lossy().starts_with("postgres"))
 }

@@ -85,9 +85,10 @@ pub(super) async fn bring_up(layout: &Layout, slot: &mut Option<Server>) -> Resu
             Running::Stopped if kill_orphans(&cluster, started_at.elapsed())? == Orphans::None => {
                 let socket = layout.socket()?;
                 layout.remove_stale_files(&socket);
+                let libraries = preloaded_libraries(layout, &binaries).await;
                 let log = layout.open_log()?;
                 let startup = Startup::begin(layout);
-                *slot = Some(spawn(layout, &binaries, &socket, log)?);
+                *slot = Some(spawn(layout, &binaries, &socket, &libraries, log)?);
                 if until_ready(layout, slot, &socket, &startup).await? == Started::Ready {
                     return Ok(socket);
                 }
@@ -129,7 +130,31 @@ async fn create(layout: &Layout) -> Result<Binaries, EmbeddedError> {
     Ok(binaries)
 }
 
-fn spawn(layout: &Layout, binaries: &Binaries, socket: &Path, log: std::fs::File) -> Result<Server, EmbeddedError> {
+/// The value for `shared_preload_libraries`: the operator's own libraries, and PL/pgSQL.
+///
+/// A package update replaces `plpgsql.so` under the running server, which may be unable to load the new one.
+/// Connections inherit a preloaded library, so they never read the file. It is the only library that surehook's SQL
+/// needs.
+async fn preloaded_libraries(layout: &Layout, binaries: &Binaries) -> String {
+    let mut show = command(layout, &binaries.program("postgres"));
+    show.args(["-C", "shared_preload_libraries", "-D"]).arg(layout.cluster());
+    let output = tokio::process::Command::from(show).kill_on_drop(true).output().await;
+
+    // If the configuration cannot be read, the start fails too, and reports why.
+    let printed = output.map(|output| output.stdout).unwrap_or_default();
+    match String::from_utf8_lossy(&printed).trim() {
+        "" => "plpgsql".to_owned(),
+        configured => format!("{configured},plpgsql"),
+    }
+}
+
+fn spawn(
+    layout: &Layout,
+    binaries: &Binaries,
+    socket: &Path,
+    libraries: &str,
+    log: std::fs::File,
+) -> Result<Server, EmbeddedError> {
     let program = binaries.program("postgres");
     let mut postgres = command(layout, &program);
     postgres.arg("-D").arg(layout.cluster()).arg("-k").arg(socket);
@@ -137,6 +162,7 @@ fn spawn(layout: &Layout, binaries: &Binaries, socket: &Path, log: std::fs::File
     // Startup errors are read from the log.
     postgres.args(["-c", "logging_collector=off", "-c", "log_destination=stderr", "-c", "lc_messages=C"]);
     postgres.args(["-c", "cluster_name=surehook"]);
+    postgres.arg("-c").arg(format!("shared_preload_libraries={libraries}"));
     // logind removes the POSIX shared memory of an ordinary account when its last session ends.
     postgres.args(["-c", "dynamic_shared_memory_type=mmap"]);
     // A separate process group keeps Ctrl-C from stopping the server before surehook has finished.

@@ -7,8 +7,10 @@ use surehook_outbox::store::monitoring::diagnostics;
 use surehook_store::access::database_roles;
 use surehook_store::alerts::capacity;
 use surehook_store::installation;
+use surehook_store::postgres;
 use surehook_store::repositories::lookup::Health;
 
+use super::storage::on_disk;
 use super::{Finding, Level, Purpose, duplicate_ids};
 use crate::AppError;
 
@@ -47,9 +49,25 @@ pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose
     if purpose == Purpose::Report {
         findings.extend(check_owning_login(database).await?);
         findings.extend(check_row_security(database).await?);
+        findings.extend(check_pending_update(database).await?);
     }
     findings.extend(duplicate_ids::check(database).await?);
     Ok(findings)
+}
+
+/// No package restarts the embedded server. It keeps working after an update, so this opens no alert.
+async fn check_pending_update(database: &Database) -> Result<Option<Finding>, AppError> {
+    let Some(cluster) = capacity::local_directory(database).await? else { return Ok(None) };
+    let path = cluster.clone();
+    // The check of the disks reports one that does not respond.
+    if !on_disk(&path, move || postgres::awaits_restart(&cluster)).await.unwrap_or(false) {
+        return Ok(None);
+    }
+
+    let found = "its package was updated, but the embedded server still runs the earlier version";
+    let advice =
+        "To apply the update, restart surehook. If several services share the data directory, stop them all first.";
+    Ok(Some(Finding::warn("PostgreSQL", found, advice)))
 }
 
 /// A permanent login can own the installation on purpose, so this opens no alert.
