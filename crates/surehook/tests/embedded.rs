@@ -119,3 +119,21 @@ async fn interrupted_command_stops_its_server() {
     assert_eq!(child.wait().unwrap().code(), Some(130));
     eventually(DEADLINE, async || (!cluster.exists()).then_some(())).await;
 }
+
+#[tokio::test]
+async fn a_volume_that_became_group_writable_starts_at_the_same_url() {
+    let (_directory, data) = data_directory();
+    let service = Service::start(&mut surehook(&data, Service::ARGUMENTS));
+    let socket = fs::read_to_string(data.join("postgres.socket")).unwrap();
+    drop(service);
+    shell(r#"kill -INT "$(head -n 1 "$1/postgres/postmaster.pid")""#, &data);
+    eventually(DEADLINE, async || (!data.join("postgres/postmaster.pid").exists()).then_some(())).await;
+
+    // Kubernetes does this to a volume with an `fsGroup`.
+    shell(r#"chmod -R g+rwX "$1"; find "$1" -type d -exec chmod g+s {} +"#, &data);
+    let service = Service::start(&mut surehook(&data, Service::ARGUMENTS));
+    assert_eq!(fs::read_to_string(data.join("postgres.socket")).unwrap(), socket);
+
+    drop(service);
+    postgres::open(&data, Role::Surehook).await.unwrap().stop().await.unwrap();
+}

@@ -142,6 +142,19 @@ impl Layout {
         synced.map_err(EmbeddedError::file("write", &self.data))
     }
 
+    /// Makes the directories of the cluster and the socket private again. Kubernetes makes everything on a volume with
+    /// an `fsGroup` group-writable at each mount. PostgreSQL would refuse the cluster, and [`Self::socket`] would
+    /// choose a directory that the running processes do not know.
+    pub(super) fn restore_modes(&self) {
+        let is_inside = |socket: &PathBuf| socket.parent() == Some(self.data.as_path()) && has_socket_prefix(socket);
+        if let Some(socket) = self.recorded_socket().filter(is_inside) {
+            // After a failure, another directory is used.
+            let _ = make_private(&socket, 0o700);
+        }
+        // After a failure, PostgreSQL reports the mode. It lets the group read, as a backup's account may need to.
+        let _ = make_private(&self.cluster(), 0o750);
+    }
+
     /// The socket's directory. Reuses the recorded one if it is still private, so that other processes' URLs stay
     /// valid.
     pub(super) fn socket(&self) -> Result<PathBuf, EmbeddedError> {
@@ -265,6 +278,17 @@ fn create_for_group(data: &Path, group: u32) -> io::Result<()> {
         Err(rustix::io::Errno::INVAL) => std::fs::rename(staged.path(), data),
         renamed => renamed.map_err(io::Error::from),
     }
+}
+
+/// Sets a directory's mode to 0700 if it has any permission beyond `allowed`. Fails for a link.
+fn make_private(path: &Path, allowed: u32) -> io::Result<()> {
+    let flags = no_follow() | rustix::fs::OFlags::DIRECTORY.bits().cast_signed();
+    let directory = OpenOptions::new().read(true).custom_flags(flags).open(path)?;
+    let permissions = directory.metadata()?.mode() & 0o777;
+    if permissions & !allowed != 0 {
+        directory.set_permissions(Permissions::from_mode(0o700))?;
+    }
+    Ok(())
 }
 
 /// PostgreSQL parses the directory as a list, a socket's path has at most 107 bytes, and some file systems have no

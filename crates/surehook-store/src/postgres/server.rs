@@ -83,6 +83,7 @@ pub(super) async fn bring_up(layout: &Layout, slot: &mut Option<Server>) -> Resu
                 }
             }
             Running::Stopped if kill_orphans(&cluster, started_at.elapsed())? == Orphans::None => {
+                layout.restore_modes();
                 let socket = layout.socket()?;
                 layout.remove_stale_files(&socket);
                 let libraries = preloaded_libraries(layout, &binaries).await;

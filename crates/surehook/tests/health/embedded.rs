@@ -33,14 +33,11 @@ async fn commands_show_why_the_server_of_another_process_is_unusable() {
         assert!(!is_success && text.contains(expected) && !text.contains("another surehook process"), "{text}");
     };
 
-    fs::set_permissions(&cluster, Permissions::from_mode(0o777)).unwrap();
-    signal("-INT");
-    eventually(DEADLINE, async || (!cluster.join("postmaster.pid").exists()).then_some(())).await;
-    assert_quotes(&["doctor"], "has invalid permissions");
-
     let settings = fs::read_to_string(cluster.join("postgresql.conf")).unwrap();
     fs::write(cluster.join("postgresql.conf"), format!("{settings}no_such_setting = 1\n")).unwrap();
-    fs::set_permissions(&cluster, Permissions::from_mode(0o700)).unwrap();
+    signal("-INT");
+    eventually(DEADLINE, async || (!cluster.join("postmaster.pid").exists()).then_some(())).await;
+    assert_quotes(&["doctor"], "no_such_setting");
     assert_quotes(&["repo", "list"], "no_such_setting");
 
     let rules = fs::read(cluster.join("pg_hba.conf")).unwrap();
