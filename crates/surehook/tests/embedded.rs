@@ -12,7 +12,7 @@ use surehook_store::postgres::{self, Role};
 use surehook_testkit::postgres::connect;
 use surehook_testkit::{DEADLINE, eventually, prerequisite};
 
-use crate::world::isolated_command;
+use crate::world::{isolated_command, program};
 
 /// A directory that PostgreSQL's account can traverse, and the path of a data directory in it.
 fn data_directory() -> (tempfile::TempDir, PathBuf) {
@@ -136,4 +136,27 @@ async fn a_volume_that_became_group_writable_starts_at_the_same_url() {
 
     drop(service);
     postgres::open(&data, Role::Surehook).await.unwrap().stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_server_in_another_container_is_used_and_left_alone() {
+    const CONTAINER: [&str; 4] = ["--pid", "--ipc", "--fork", "--mount-proc"];
+    if !Command::new("unshare").args(CONTAINER).arg("true").status().is_ok_and(|status| status.success()) {
+        return prerequisite::skip("unshare --pid");
+    }
+    let (_directory, data) = data_directory();
+    drop(Service::start(&mut surehook(&data, Service::ARGUMENTS)));
+    let guards = || ["postgres/postmaster.pid", "postgres.socket"].map(|name| fs::read_to_string(data.join(name)).ok());
+    let before = guards();
+
+    // The second command needs the socket that the first one has left.
+    for name in ["first", "second"] {
+        let mut command = Command::new("unshare");
+        command.env("SUREHOOK_CONFIG", "/dev/null").env_remove("SUREHOOK_DATABASE_URL");
+        output_of(command.args(CONTAINER).args([program(), "repo", "create", name, "--data"]).arg(&data));
+        assert_eq!(guards(), before);
+    }
+
+    // This command can see the server, and stops it.
+    assert!(output_of(&mut surehook(&data, &["repo", "list"])).contains("second"));
 }

@@ -50,6 +50,15 @@ pub(super) async fn probe(socket: &Path) -> Readiness {
     }
 }
 
+/// Whether a server has the socket open, whatever its state. This does not wait for a response.
+pub(super) async fn is_listening(socket: &Path) -> bool {
+    match tokio::net::UnixStream::connect(socket.join(".s.PGSQL.5432")).await {
+        Ok(_) => true,
+        // The queue of a frozen server's socket is full.
+        Err(error) => error.kind() == std::io::ErrorKind::WouldBlock,
+    }
+}
+
 /// Whether the cluster has this database.
 #[expect(clippy::disallowed_methods, reason = "the statement is declared, and the error must be the driver's")]
 pub(super) async fn exists(socket: &Path, database: &str) -> Result<bool, EmbeddedError> {

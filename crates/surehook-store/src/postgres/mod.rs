@@ -14,6 +14,10 @@
 //! supervisor that cannot restart it releases its lock between attempts, so that a command makes its own attempt and
 //! reports the cause.
 //!
+//! **Containers.** A server in another container is missing from `/proc`, but its socket on the shared volume accepts
+//! connections. The supervisor uses that server and leaves its files alone, and starts its own once the socket is
+//! closed.
+//!
 //! **Access.** The socket's directory has mode 0700, so only the server's account and root can connect. Both can read
 //! the cluster's files anyway, so there is no password. Under root, the server runs as an unprivileged account.
 

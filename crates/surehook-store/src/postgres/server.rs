@@ -59,7 +59,8 @@ impl Server {
 }
 
 /// Initializes the cluster if needed, starts or adopts its server, and returns the socket directory. `slot` is set
-/// before the server is ready, so that a caller that cancels can stop it.
+/// before the server is ready, so that a caller that cancels can stop it. It is empty if the server is in another
+/// container.
 pub(super) async fn bring_up(layout: &Layout, slot: &mut Option<Server>) -> Result<PathBuf, EmbeddedError> {
     let cluster = layout.cluster();
     let binaries = if cluster.exists() { Binaries::of_cluster(&cluster)? } else { create(layout).await? };
@@ -79,6 +80,12 @@ pub(super) async fn bring_up(layout: &Layout, slot: &mut Option<Server>) -> Resu
                     && until_ready(layout, slot, &socket, &Startup::begin(layout)).await? == Started::Ready
                 {
                     layout.record_socket(&socket)?;
+                    return Ok(socket);
+                }
+            }
+            Running::Stopped if is_listening(layout).await => {
+                if let Some(socket) = join_other_container(layout, started_at).await? {
+                    *slot = None;
                     return Ok(socket);
                 }
             }
@@ -106,6 +113,31 @@ pub(super) async fn bring_up(layout: &Layout, slot: &mut Option<Server>) -> Resu
             return Err(EmbeddedError::NotReady { cluster, log: layout.log(), waited: started_at.elapsed() });
         }
         poll_delay().await;
+    }
+}
+
+/// Whether a server has the cluster's socket open. One in another container does, although `/proc` does not show it.
+pub(super) async fn is_listening(layout: &Layout) -> bool {
+    match layout.recorded_socket() {
+        Some(socket) => database::is_listening(&socket).await,
+        None => false,
+    }
+}
+
+/// The socket directory of a server that this process can reach, but not signal. `None` while it starts or stops.
+async fn join_other_container(layout: &Layout, started_at: Instant) -> Result<Option<PathBuf>, EmbeddedError> {
+    let Some(socket) = layout.recorded_socket() else { return Ok(None) };
+    match database::probe(&socket).await {
+        // The caller's first connection reports a rejection, with its reason.
+        Readiness::Ready | Readiness::Rejecting => {
+            tracing::info!("PostgreSQL is running in another container; using it until it stops");
+            Ok(Some(socket))
+        }
+        Readiness::NotYet | Readiness::ShuttingDown => Ok(None),
+        Readiness::Unresponsive => {
+            let waited = Duration::from_secs(started_at.elapsed().as_secs());
+            Err(EmbeddedError::NotReady { cluster: layout.cluster(), log: layout.log(), waited })
+        }
     }
 }
 

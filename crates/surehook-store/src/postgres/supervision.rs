@@ -75,7 +75,12 @@ impl Supervision {
     async fn poll(&mut self) -> Result<(), EmbeddedError> {
         match self.state {
             SupervisionState::Supervisor => {
-                if self.server.as_mut().is_some_and(|server| server.is_running(&self.layout.cluster())) {
+                let is_running = match &mut self.server {
+                    Some(server) => server.is_running(&self.layout.cluster()),
+                    // It is in another container.
+                    None => server::is_listening(&self.layout).await,
+                };
+                if is_running {
                     return Ok(());
                 }
                 tracing::warn!(data = %self.layout.data().display(), "PostgreSQL exited; restarting it");
@@ -113,7 +118,8 @@ impl Supervision {
             self.state = SupervisionState::Joined;
             if self.locks.exclude_users()? == LockAttempt::Taken {
                 let ended = server::stop(&self.layout, &mut self.server).await;
-                if ended.is_ok() {
+                // A server in another container was not stopped, and only its socket prevents a second one.
+                if ended.is_ok() && !server::is_listening(&self.layout).await {
                     self.layout.remove_socket();
                 }
                 self.locks.stop_using()?;
