@@ -11,7 +11,12 @@ NAME = re.compile(r'"(surehook_\w+|outbox_pending_count)"')
 HELP = re.compile(r',\s+(?:"([^"]+)"|help)')
 LABELS = re.compile(r'&\[("[^]]*)\]')
 # The metrics in `Metrics::new` belong to the process. So do these, which are created for each scrape.
-OF_THE_PROCESS = ["surehook_loop_age_seconds", "surehook_storage_active", "surehook_watchdog_messages_total"]
+OF_THE_PROCESS = [
+    "surehook_log_lines_dropped_total",
+    "surehook_loop_age_seconds",
+    "surehook_storage_active",
+    "surehook_watchdog_messages_total",
+]
 
 
 def tables() -> dict[str, str]:

@@ -2,6 +2,7 @@
 
 use tracing_subscriber::EnvFilter;
 
+use crate::telemetry::log_queue::StandardError;
 use crate::telemetry::terminal::LogWriter;
 
 /// The modules that a filter may name as `surehook::MODULE`, with the target under which each logs.
@@ -41,7 +42,7 @@ pub fn start(style: Style, filter: Option<&str>) -> Result<(), String> {
     let filter = EnvFilter::try_new(directives).map_err(|error| error.to_string())?;
     // A full disk or a closed pipe must not stop the process.
     let lines = tracing_subscriber::fmt().with_env_filter(filter).log_internal_errors(false);
-    let lines = lines.with_writer(|| LogWriter(std::io::stderr())).with_target(false);
+    let lines = lines.with_writer(|| LogWriter(StandardError)).with_target(false);
     // Keep the subscriber of an embedding program, if it has installed one.
     let _ = match style {
         Style::Text => lines.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr())).try_init(),

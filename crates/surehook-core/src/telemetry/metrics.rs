@@ -17,6 +17,7 @@ use surehook_outbox::worker::ObservedAttempt;
 use surehook_outbox::worker::notifications::ListenerState;
 
 use super::family::{counter_vec, gauge_vec, register, set_gauges};
+use super::log_queue;
 use super::remotes::PollResult;
 use crate::model::repositories::maintenance::{Ended, Task};
 
@@ -242,15 +243,7 @@ impl Metrics {
         for (table, rows) in &bloat.dead_rows {
             dead.with_label_values(&[table]).set(*rows);
         }
-        let ages = Opts::new("surehook_loop_age_seconds", "Time since a background loop last made progress.");
-        let ages = register(&now, GaugeVec::new(ages, &["loop"])?)?;
-        for age in self.liveness.ages() {
-            ages.with_label_values(&[age.name]).set(age.age.as_secs_f64());
-        }
-        let messages = counter_vec(&now, "surehook_watchdog_messages_total", "Watchdog messages.", &["result"])?;
-        for (result, count) in [("accepted", &self.watchdog.accepted), ("failed", &self.watchdog.failed)] {
-            messages.with_label_values(&[result]).inc_by(count.load(Ordering::Relaxed));
-        }
+        self.read_process(&now)?;
         let alerts = gauge_vec(&now, "surehook_alerts_open", "Open alerts.", &["kind"])?;
         for (kind, count) in alerts_open {
             alerts.with_label_values(&[kind]).set(*count);
@@ -265,5 +258,21 @@ impl Metrics {
         let mut text = Vec::new();
         TextEncoder::new().encode(&families, &mut text)?;
         Ok(text)
+    }
+
+    /// Registers the metrics of this process whose values are kept elsewhere.
+    fn read_process(&self, now: &Registry) -> Result<(), prometheus::Error> {
+        let ages = Opts::new("surehook_loop_age_seconds", "Time since a background loop last made progress.");
+        let ages = register(now, GaugeVec::new(ages, &["loop"])?)?;
+        for age in self.liveness.ages() {
+            ages.with_label_values(&[age.name]).set(age.age.as_secs_f64());
+        }
+        let messages = counter_vec(now, "surehook_watchdog_messages_total", "Watchdog messages.", &["result"])?;
+        for (result, count) in [("accepted", &self.watchdog.accepted), ("failed", &self.watchdog.failed)] {
+            messages.with_label_values(&[result]).inc_by(count.load(Ordering::Relaxed));
+        }
+        let dropped = IntCounter::new("surehook_log_lines_dropped_total", "Log lines that were not read in time.")?;
+        register(now, dropped)?.inc_by(log_queue::dropped_lines());
+        Ok(())
     }
 }

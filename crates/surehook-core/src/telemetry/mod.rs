@@ -3,6 +3,7 @@
 pub mod builds;
 pub mod endpoints;
 mod family;
+pub mod log_queue;
 pub mod logs;
 pub mod metrics;
 pub mod problems;

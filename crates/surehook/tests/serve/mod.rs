@@ -12,6 +12,7 @@ mod endpoint_test;
 mod faults;
 mod idle;
 mod jobs;
+mod log_collector;
 mod lost_storage;
 mod metrics;
 mod pager;

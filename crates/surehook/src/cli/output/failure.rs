@@ -34,9 +34,9 @@ impl CliError {
 
     /// Prints both lines to standard error and gives the exit code.
     pub fn report(&self) -> ExitCode {
-        eprintln!("error: {}", one_line(&self.problem));
+        super::print_to_stderr(&format!("error: {}", one_line(&self.problem)));
         if !self.advice.is_empty() {
-            eprintln!("{}", super::suggestions::complete(&one_line(&self.advice)));
+            super::print_to_stderr(&super::suggestions::complete(&one_line(&self.advice)));
         }
         ExitCode::FAILURE
     }

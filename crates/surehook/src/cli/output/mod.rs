@@ -17,6 +17,7 @@ use serde::Serialize;
 pub(super) use surehook_app::wording::{count, span_words, when};
 use surehook_app::{Page, PageRequest};
 use surehook_core::model::json;
+use surehook_core::telemetry::log_queue::StandardError;
 use surehook_core::telemetry::terminal;
 
 pub use self::failure::CliError;
@@ -131,7 +132,12 @@ pub(super) fn page_request(limit: i64, cursor: Option<String>) -> PageRequest {
 
 /// Prints a warning to standard error, with suggested commands completed.
 pub(super) fn warn(message: &str) {
-    eprintln!("warning: {}", terminal::escape(&suggestions::complete(message)));
+    print_to_stderr(&format!("warning: {}", terminal::escape(&suggestions::complete(message))));
+}
+
+/// In a service, the line follows the queued log lines, and never blocks. A failure cannot be reported anywhere.
+fn print_to_stderr(line: &str) {
+    let _ = StandardError.write_all(format!("{line}\n").as_bytes());
 }
 
 fn copy_escaped(from: impl Read, mut to: impl Write) -> io::Result<()> {

@@ -22,12 +22,16 @@ const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// Whether this is process 1, and the command runs for long enough to collect zombies.
 pub(super) fn is_needed(command: &Command) -> bool {
-    let is_service = match command {
+    is_service(command) && getpid().is_init()
+}
+
+/// Whether the command runs unattended until it is stopped.
+pub(super) fn is_service(command: &Command) -> bool {
+    match command {
         Command::Serve(_) | Command::Worker(_) => true,
         Command::Receive(args) => args.command.is_none(),
         _ => false,
-    };
-    is_service && getpid().is_init()
+    }
 }
 
 /// Runs this command line in a child process, and returns its exit code.

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use clap::CommandFactory as _;
 use surehook_capture::payload::formats::template::sandbox;
+use surehook_core::telemetry::log_queue::LogQueue;
 use surehook_receiver::runner;
 use tokio::task::JoinSet;
 
@@ -77,6 +78,8 @@ fn run_with(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> ExitCode {
             return failure.report();
         }
     };
+    // It is dropped after the last error has been reported, and also after a panic.
+    let _log_queue = if init::is_service(&cli.command) { LogQueue::start() } else { None };
     let result = runtime.block_on(dispatch(cli, abbreviated));
     // The timeout keeps a thread that is blocked on terminal input from delaying the exit.
     runtime.shutdown_timeout(Duration::from_secs(1));
