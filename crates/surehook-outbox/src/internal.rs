@@ -8,6 +8,7 @@ pub use crate::client::worker::{Listener, WorkerParts};
 pub use crate::http::api::{ApiBody, ApiClient, ApiError};
 pub use crate::http::connect::resolve_public;
 use crate::http::direct::Direct;
+pub use crate::http::proxy::{ProxyUse, proxy_use};
 use crate::http::{Exchange, Sender, Sent};
 pub use crate::model::random::{generate_secret, random_key};
 use crate::model::target::Target;

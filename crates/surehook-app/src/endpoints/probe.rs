@@ -6,6 +6,7 @@ use serde_json::json;
 use surehook_capture::payload::formats::Format;
 use surehook_capture::routing::configure::is_for_alerts;
 use surehook_capture::routing::preview;
+use surehook_core::config::network::ignored_proxy_variable;
 use surehook_core::manual;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::alerts::problem::advice::PROXY_FIX;
@@ -13,8 +14,9 @@ use surehook_outbox::Database;
 use surehook_outbox::http::{Exchange, Sender};
 use surehook_outbox::internal::bodies::{find_by_key, list_subscribed_keys};
 use surehook_outbox::internal::endpoints::StoredEndpoint;
-use surehook_outbox::internal::{admission, exchange_code, retry_recovered};
+use surehook_outbox::internal::{ProxyUse, admission, exchange_code, proxy_use, retry_recovered};
 use surehook_outbox::model::delivery::Delivery;
+use surehook_outbox::model::retry::AttemptResponse;
 use surehook_outbox::model::routing::{Decision, Webhook};
 use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::lanes::claim::target_of;
@@ -145,7 +147,7 @@ async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> 
     let (event_type, aggregate_id) = event.map(|event| (event.event_type, event.aggregate_id)).unwrap_or_default();
     let sender = Sender::new();
     let mut attempts = Vec::new();
-    let mut has_proxy_failed = false;
+    let mut proxy_advice = None;
     for webhook in webhooks {
         let now = database_time(database).await?;
         let render_error = webhook.error().map(String::from);
@@ -165,7 +167,7 @@ async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> 
             body: None,
         };
         let exchange = sender.inspect(&target, &delivery, webhook.body, now.as_second()).await;
-        has_proxy_failed |= exchange_code(&exchange).map(Cause::parse) == Some(Cause::Proxy);
+        proxy_advice = proxy_advice.or_else(|| proxy_hint(name, proxy_use(&target)?, &exchange));
         let attempt = TestAttempt::from(exchange);
         // The sender may only notice that a failed rendering has no body.
         attempts.push(TestAttempt { error: render_error.or(attempt.error), ..attempt });
@@ -178,7 +180,7 @@ async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> 
     Ok(TestReport {
         event_id,
         accepted: failed.is_none(),
-        hint: failed.map(|attempt| if has_proxy_failed { PROXY_FIX.into() } else { hint(endpoint, subject, attempt) }),
+        hint: failed.map(|attempt| proxy_advice.unwrap_or_else(|| hint(endpoint, subject, attempt))),
         caveat: caveat(endpoint, subject).filter(|_| failed.is_none()),
         attempts,
         custom_headers: endpoint.settings.headers.keys().map(|name| name.to_ascii_lowercase()).collect(),
@@ -221,6 +223,36 @@ fn has_unrelated_sample(endpoint: &StoredEndpoint, subject: TestSubject) -> bool
 
 fn real_alert_advice() -> String {
     format!("To cause a real alert, see {}.", manual::page("docs/guides/alerts.md"))
+}
+
+/// The hint for a request that got no connection, if a proxy, or the lack of one, may be the cause.
+fn proxy_hint(name: &str, proxy: ProxyUse, exchange: &Exchange) -> Option<String> {
+    if exchange.sent.answer != (AttemptResponse::Silence { sent: false }) {
+        return None;
+    }
+    let cause = exchange_code(exchange).map(Cause::parse).unwrap_or_default();
+    let is_unreached = matches!(cause, Cause::Dns | Cause::Timeout | Cause::Unreachable | Cause::ConnectionRefused);
+    let send_name = format!(
+        "surehook resolves the host itself, to check its address, and gives the proxy that address. If the proxy needs \
+         the name, turn that check off with: surehook endpoint set {name} --allow-private true"
+    );
+
+    match (proxy, cause) {
+        (ProxyUse::ResolvedAddress, Cause::Proxy) => Some(format!("{PROXY_FIX} {send_name}")),
+        (_, Cause::Proxy) => Some(PROXY_FIX.into()),
+        // A proxy that drops the request, or responds with 5xx, looks like a receiver that is down.
+        (ProxyUse::ResolvedAddress, Cause::Dns | Cause::Timeout | Cause::Unspecified) => {
+            Some(format!("Check the receiver and its URL. {send_name}"))
+        }
+        (ProxyUse::NoProxy, _) if is_unreached => {
+            let variable = ignored_proxy_variable()?;
+            Some(format!(
+                "surehook ignores {variable}. If the receiver is behind that proxy, set outbound.proxy or \
+                 SUREHOOK_PROXY. Otherwise check the receiver, and the settings in: surehook endpoint show {name}"
+            ))
+        }
+        _ => None,
+    }
 }
 
 fn hint(endpoint: &StoredEndpoint, subject: TestSubject, failed: &TestAttempt) -> String {

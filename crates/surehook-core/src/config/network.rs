@@ -96,6 +96,12 @@ impl OutboundConfig {
     }
 }
 
+/// The name of a variable that sets a proxy for other programs, if this process has one. surehook ignores them.
+pub fn ignored_proxy_variable() -> Option<&'static str> {
+    let names = ["HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"];
+    names.into_iter().find(|name| super::variable(name).is_some())
+}
+
 pub(super) fn check(http: &HttpConfig, metrics: &MetricsConfig, outbound: &OutboundConfig) -> Result<(), InvalidKey> {
     if http.tls_cert_file.is_empty() != http.tls_key_file.is_empty() {
         let given = if http.has_tls() { "http.tls_cert_file" } else { "http.tls_key_file" };

@@ -12,7 +12,7 @@ mod idle;
 mod inspect;
 mod lookup;
 mod pool;
-mod proxy;
+pub(crate) mod proxy;
 mod traffic;
 
 use std::sync::Arc;

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,6 +18,7 @@ use url::Url;
 
 use super::connect::Connector;
 use crate::error::error_chain;
+use crate::model::target::Target;
 
 /// The longest head of a response to `CONNECT`.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
@@ -51,6 +53,32 @@ impl Proxy {
 /// The proxy through which `destination` must be reached, if any.
 pub(super) fn select(destination: &Uri) -> Option<Intercept> {
     INSTALLED.read().as_ref()?.0.intercept(destination)
+}
+
+/// How this process reaches an endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProxyUse {
+    /// Directly, because no proxy is installed.
+    NoProxy,
+    /// Directly, because the host is in `no_proxy`.
+    Bypassed,
+    /// The proxy is given the host as it is written in the URL.
+    WrittenHost,
+    /// The host's name is resolved here, and the proxy is given the checked address.
+    ResolvedAddress,
+}
+
+/// How this process reaches the endpoint. `None` if its settings allow no request.
+pub fn proxy_use(target: &Target) -> Option<ProxyUse> {
+    let origin = &target.route().ok()?.origin;
+    if INSTALLED.read().is_none() {
+        return Some(ProxyUse::NoProxy);
+    }
+    if select(&origin.uri).is_none() {
+        return Some(ProxyUse::Bypassed);
+    }
+    let is_address = origin.uri.host()?.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+    Some(if origin.allow_private || is_address { ProxyUse::WrittenHost } else { ProxyUse::ResolvedAddress })
 }
 
 /// Why there is no tunnel. It has no source, so that a failure of the proxy is never classified as the receiver's.

@@ -121,3 +121,36 @@ async fn a_rejection_names_the_form_of_a_plain_secret_for_standard_webhooks() {
         assert!(!text.contains(SECRET), "{text}");
     }
 }
+
+#[tokio::test]
+async fn a_failure_behind_a_proxy_names_the_setting_that_helps() {
+    let (world, proxy) = (World::new().await, Receiver::accepting().await);
+    proxy.respond_to_all(MockResponse::status(403));
+    // A label of this length fails to resolve without a DNS query.
+    let unresolvable = format!("http://{}.test/", "a".repeat(64));
+    let loopback = ["--allow-range", "127.0.0.0/8", "--allow-range", "::1/128"];
+    let local = proxy.url("/").replace("127.0.0.1", "localhost");
+    for (name, url) in [("unresolvable", unresolvable.as_str()), ("local", local.as_str())] {
+        world.run(&[&["endpoint", "add", name, "--repo", "*", "--url", url][..], &loopback[..]].concat());
+    }
+    let hint = |name: &str, variable: &str| {
+        let mut command = world.command(&world.database_url, &["endpoint", "test", name, "--json"]);
+        let output = command.env(variable, proxy.url("/")).output().unwrap();
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        report["hint"].as_str().unwrap().to_owned()
+    };
+
+    for (name, variable, expected) in [
+        ("unresolvable", "HTTPS_PROXY", "set outbound.proxy"),
+        ("unresolvable", "SUREHOOK_PROXY", "--allow-private true"),
+        ("local", "SUREHOOK_PROXY", "--allow-private true"),
+    ] {
+        let text = hint(name, variable);
+        assert!(text.contains(expected), "{name} with {variable}: {text}");
+    }
+
+    // The receiver has responded, or the proxy already gets the name.
+    assert!(!hint("local", "HTTPS_PROXY").contains("proxy"));
+    world.run(&["endpoint", "set", "unresolvable", "--allow-private", "true"]);
+    assert!(!hint("unresolvable", "SUREHOOK_PROXY").contains("--allow-private"));
+}
