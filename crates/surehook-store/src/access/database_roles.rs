@@ -1,4 +1,5 @@
-//! Finds the database roles that have privileges on surehook's tables without needing them, or own them by accident.
+//! Finds the database roles that have privileges on surehook's tables without needing them, or own them by accident,
+//! and those whose activity surehook cannot see.
 
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
@@ -35,5 +36,21 @@ pub async fn owning_login(database: &Database) -> Result<Option<(String, String)
            AND home.owner <> c.relowner AND pg_has_role(c.relowner, home.owner, 'USAGE')"
     );
     let row = database.session().await?.fetch_optional(&FIND_OWNING_LOGIN, &[]).await?;
+    row.map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).transpose()
+}
+
+/// Up to five roles that are connected to this database, and whose transactions the current role cannot see. Also
+/// returns the statement that shows them.
+pub async fn hidden_roles(database: &Database) -> Result<Option<(String, String)>, DatabaseError> {
+    // Background processes, such as autovacuum, have no role.
+    statement!(
+        FIND_HIDDEN_ROLES = "
+        SELECT string_agg(name, ', ' ORDER BY name), format('GRANT pg_read_all_stats TO %I', current_user)
+          FROM (SELECT DISTINCT usename::text AS name FROM pg_stat_activity
+                 WHERE datname = current_database() AND usename IS NOT NULL AND query = '<insufficient privilege>'
+                 ORDER BY name LIMIT 5) AS hidden
+        HAVING count(*) > 0"
+    );
+    let row = database.session().await?.fetch_optional(&FIND_HIDDEN_ROLES, &[]).await?;
     row.map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).transpose()
 }

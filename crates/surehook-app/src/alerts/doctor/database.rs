@@ -49,10 +49,20 @@ pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose
     if purpose == Purpose::Report {
         findings.extend(check_owning_login(database).await?);
         findings.extend(check_row_security(database).await?);
+        findings.extend(check_hidden_transactions(database).await?);
         findings.extend(check_pending_update(database).await?);
     }
     findings.extend(duplicate_ids::check(database).await?);
     Ok(findings)
+}
+
+/// Separate roles are the recommended set-up, and the grant also reveals their queries, so this is no warning.
+async fn check_hidden_transactions(database: &Database) -> Result<Option<Finding>, AppError> {
+    let Some((roles, grant)) = database_roles::hidden_roles(database).await? else { return Ok(None) };
+    let found = format!("surehook cannot see whether these roles have a long transaction: {roles}");
+    let advice =
+        format!("To check them too, run as an administrator: {grant}\nThat also shows their queries to surehook.");
+    Ok(Some(Finding::new("transactions", Level::Ok, found, Some(advice))))
 }
 
 /// No package restarts the embedded server. It keeps working after an update, so this opens no alert.

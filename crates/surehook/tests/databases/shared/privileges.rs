@@ -194,3 +194,24 @@ async fn a_worker_that_cannot_create_partitions_says_so_and_so_does_doctor() {
     connect_as(&world, &role).await.batch_execute("SELECT outbox_ensure_partitions(9)").await.unwrap();
     assert_eq!(world.log().matches(PROBLEM).count(), 1);
 }
+
+#[tokio::test]
+async fn doctor_says_that_it_cannot_see_the_transactions_of_another_role() {
+    let world = World::new().await;
+    let own = create_role(&world, "own", "GRANT pg_read_all_data, pg_write_all_data TO ROLE").await;
+    let shop = create_role(&world, "shop", "").await;
+    let _application = connect_as(&world, &shop).await;
+    let finding = || {
+        let report = world.command(&url_as(&world, &own), &["doctor", "--json"]).output().unwrap().stdout;
+        let report: serde_json::Value = serde_json::from_slice(&report).unwrap();
+        report["findings"].as_array().unwrap().iter().find(|finding| finding["check"] == "transactions").cloned()
+    };
+
+    let hidden = finding().expect("a finding about transactions");
+    assert_eq!(hidden["result"], "ok");
+    assert_mentions(hidden["found"].as_str().unwrap(), &["cannot see", shop.as_str()]);
+
+    let advice = hidden["advice"].as_str().unwrap().lines().next().unwrap();
+    execute(&world, &advice[advice.find("GRANT").unwrap()..]).await;
+    assert_eq!(finding(), None);
+}
