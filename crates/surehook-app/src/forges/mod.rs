@@ -1,7 +1,8 @@
 //! Forge connections, which follow every repository of an organization with one credential and one inbound hook.
 //!
 //! - This file saves connections, from `requests` and `credential`. `views`, `steps`, `access`, `budget` and
-//!   `app_setup` describe them. `git_probe` checks that Git can fetch from a new one.
+//!   `app_setup` describe them. `git_probe` checks that Git can fetch from a new one, and `removal` warns of builds
+//!   that stop without one.
 //! - `listing` reads a connection's repositories, `coverage` selects them, and `reconcile` registers them by the
 //!   forge's ids and creation times. Their first poll clones them, like any mirror whose files are missing.
 //! - `relay` verifies the forge's webhooks. `push_hooks` stores one about a ref update and makes a poll due; any other
@@ -24,6 +25,7 @@ mod reconcile;
 pub mod recovery;
 pub mod relay;
 pub mod remotes;
+mod removal;
 mod requests;
 pub mod steps;
 mod views;
@@ -197,7 +199,9 @@ pub async fn sync(app: &App, name: &str, request: SyncForge) -> Result<ForgeView
 
 /// Removes a connection with its secrets. Its mirrors keep their endpoints, and a new connection takes them over.
 pub async fn remove(app: &App, name: &str, request: RemoveForge) -> Result<WithWarnings<RemovedForge>, AppError> {
-    let id = find(app, name).await?.connection_id;
+    let forge = find(app, name).await?;
+    let id = forge.connection_id;
+    let mut warnings = Vec::from_iter(Box::pin(removal::stopped_builds_warning(app, &forge)).await?);
     let remove = async {
         let mut session = app.database.session().await?;
         let transaction = session.transaction().await?;
@@ -207,7 +211,6 @@ pub async fn remove(app: &App, name: &str, request: RemoveForge) -> Result<WithW
     };
     let released = app.audited("forge.remove", name, json!(request), remove).await?;
     let mut mirrors_deleted = 0;
-    let mut warnings = Vec::new();
     for id in released.iter().filter(|_| request.delete_mirrors) {
         let Some(mirror) = repositories::find_by_id(&app.database, *id).await? else { continue };
         let request = DeleteRepository { expected_id: Some(*id), ..Default::default() };

@@ -39,7 +39,7 @@ pub struct ComparedRepository {
     pub repository_id: Uuid,
     pub name: String,
     pub created_at: Timestamp,
-    /// The endpoints that select its pull requests.
+    /// The endpoints that select its events of the requested type.
     pub endpoint_ids: Vec<Uuid>,
 }
 

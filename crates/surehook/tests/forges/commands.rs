@@ -171,3 +171,27 @@ async fn the_flag_and_the_hint_add_the_same_endpoint() {
         assert!(output(line).contains(warning), "{line}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removing_says_to_turn_the_webhook_of_the_ci_back_on() {
+    let site = Site::new(Dialect::Gitea).await;
+    site.create("acme/app", &[]);
+    let receiver = Receiver::accepting().await;
+    let url = receiver.url("/");
+    let remove = || {
+        site.run("forge add acme {forge} --org acme");
+        let output = site.command("forge remove acme").output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+
+    let rescue = ["--format", "gitea", "--expect-status", "ci/*", "--send", "if-missing"];
+    site.world.endpoint("ci", "acme/*", &url, &rescue);
+    site.world.endpoint("elsewhere", "other/*", &url, &["--format", "gitea"]);
+    let warnings = remove();
+    assert!(!warnings.contains("back on"), "{warnings}");
+
+    site.run("endpoint set ci --send always");
+    let warnings = remove();
+    assert!(warnings.contains("own webhook back on") && warnings.contains("connection: ci."), "{warnings}");
+}

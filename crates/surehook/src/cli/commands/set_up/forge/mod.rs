@@ -60,6 +60,7 @@ pub enum ForgeCommand {
     },
     /// Remove a connection and its token; its mirrors remain and are no longer polled
     #[command(after_help = "Example:\n  surehook forge remove acme\n\n\
+        If an endpoint has --send always, first turn the CI's own webhook back on, or its builds stop.\n\n\
         A new connection to the same organization takes over the mirrors and their endpoints. To stop temporarily, use \
         `forge set --paused true`.")]
     Remove {
