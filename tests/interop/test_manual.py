@@ -182,7 +182,8 @@ def connect_the_forge_and_ci(host: Host, acme: Organization) -> None:
 
 
 def set_up_deadlines_and_alerts(host: Host) -> None:
-    host.follow(commands(5)[0], *commands(5, "Name the status that counts"))
+    # The endpoint has a URL by now, so its test would send a sample push to the CI.
+    host.follow(re.sub("surehook endpoint test .*", "", commands(5)[0]))
     host.follow(*commands(5, "Check builds without a forge connection"))
     [deadlines] = commands(5, "Change the deadlines")
     host.follow(deadlines.replace("--expect-within 10m", "--expect-within 1s"))
@@ -237,9 +238,10 @@ def follow_the_runbook(host: Host) -> None:
     [resolve] = commands(5, "Resolve a missing build")
     delivery = first.headers["x-webhook-id"]
     host.follow(resolve.replace("DELIVERY", delivery))
-    assert host.surehook("build", "list", "--state=missing") == []
+    assert host.surehook("build", "list", "--state=missing", "--endpoint=acme-builds") == []
     host.surehook("delivery", "redeliver", delivery)
     assert host.wait_for_request("ci", 2).body == first.body
+    host.follow(*commands(5, "Name the status that counts"))
 
 
 def restore(host: Host, backup: Path) -> None:

@@ -24,7 +24,7 @@ STOP_AT_EXIT = "trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n"
 NO_EXPORTED_SECRET = 'test -z "$(printenv SUREHOOK_SECRET)"\n'
 # The clean-up leaves the shell in a directory that exists, and later commands do not create the trial again.
 USABLE_SHELL = 'test -d "$PWD"\ntest -z "$(printenv SUREHOOK_DATA)"\n'
-INTENDED_FAILURES = "delivery failed; retrying endpoint=hello-ci|a build is missing|build_missing"
+INTENDED_FAILURES = "delivery failed; retrying endpoint=hello-ci|a build is missing"
 # The receiver starts each build after it has responded.
 WAIT_FOR_BUILD = """
 build=0
