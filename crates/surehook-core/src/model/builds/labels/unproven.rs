@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use super::owners::Label;
 use super::roles::LabeledFacts;
 use crate::model::builds::facts::checks::{Dated, dated};
 use crate::model::builds::facts::class::UpdateClass;
@@ -67,12 +66,16 @@ impl LabeledFacts {
 
         let mut labels = self.labels(update);
         labels.retain(|label| label.is_own && self.has_executed(label.dated.report));
-        let is_by_usual_ci = |label: &Label<'_>| self.usual_ci.has_reported(label.dated.report);
-        let jobs = labels.iter().filter(|label| is_by_usual_ci(label) || label.dated.report.is_incidental());
-        let has_finished =
-            Progress::of(&Vec::from_iter(jobs.map(|label| label.dated))).is_some_and(|jobs| jobs.has_result());
+        let progress_of = |is_selected: &dyn Fn(&Report) -> bool| {
+            let statuses = labels.iter().map(|label| label.dated).filter(|dated| is_selected(dated.report));
+            Progress::of(&Vec::from_iter(statuses))
+        };
+        let has_ci_finished =
+            progress_of(&|report| self.usual_ci.has_reported(report)).is_some_and(|ci| ci.has_result());
+        // Such a run is a job of the forge's CI, and waits for no person.
+        let has_pending_run = progress_of(&Report::is_incidental).is_some_and(|run| !run.has_result());
 
-        is_proposed && has_usual_ci && labels.iter().any(is_by_usual_ci) && has_finished
+        is_proposed && has_usual_ci && has_ci_finished && !has_pending_run
     }
 
     /// Whether any update has had a build of the commit.
