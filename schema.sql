@@ -3655,6 +3655,8 @@ END $function$;
 --  73. crates/surehook-store/migrations/m0182_build_counts.sql
 --  74. crates/surehook-store/migrations/m0183_alert_facts.sql
 --  75. crates/surehook-store/migrations/m0189_fork_pipelines.sql
+--  76. crates/surehook-store/migrations/m0190_release_precedents.sql
+--  77. crates/surehook-store/migrations/m0191_other_services.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -3854,7 +3856,7 @@ CREATE TABLE build_endings (
     endpoint_id uuid NOT NULL,
     -- ref_deleted, closed, draft, unfollowed, excluded (by expect_pull_requests), no_new_commits, out_of_scope,
     -- skip_requested, filtered, declined (by the CI server) or built_in_fork. For an unconfirmed build: no_precedent,
-    -- unknown_precedent, usually_unbuilt, may_hide_push, awaits_approval or doubtful_build.
+    -- unknown_precedent, usually_unbuilt, may_hide_push, awaits_approval, awaits_other_service or doubtful_build.
     reason text NOT NULL,
     CONSTRAINT build_endings_pkey PRIMARY KEY (event_id, endpoint_id),
     CONSTRAINT build_endings_event_id_endpoint_id_fkey FOREIGN KEY (event_id, endpoint_id)
@@ -3863,7 +3865,7 @@ CREATE TABLE build_endings (
         'draft'::text, 'unfollowed'::text, 'excluded'::text, 'no_new_commits'::text, 'out_of_scope'::text,
         'skip_requested'::text, 'filtered'::text, 'declined'::text, 'no_precedent'::text, 'unknown_precedent'::text,
         'usually_unbuilt'::text, 'may_hide_push'::text, 'awaits_approval'::text, 'doubtful_build'::text,
-        'built_in_fork'::text]))
+        'built_in_fork'::text, 'awaits_other_service'::text]))
 );
 
 -- Internal. The keys of the updates whose builds have never started, and those that alone have started builds. They
@@ -3901,8 +3903,9 @@ CREATE TABLE build_excuses (
 CREATE TABLE build_precedents (
     -- The repository.
     repository_id uuid NOT NULL,
-    -- ordinary_branch, default_branch, special_branch, tag, pull_request, branch_with_pull_request (one build for both)
-    -- or documentation. Before 0.9.0, the default branch was stored as a special one.
+    -- ordinary_branch, default_branch, special_branch, tag, pull_request, branch_with_pull_request (one build for
+    -- both), release (a tag whose release was built) or documentation. Before 0.9.0, the default branch was stored as a
+    -- special one.
     kind text NOT NULL,
     -- The name of the default branch, or the start of the name of a special branch or a tag. For documentation, the
     -- kind of its ref, a space, and that family. Otherwise empty.
@@ -3913,7 +3916,7 @@ CREATE TABLE build_precedents (
     CONSTRAINT build_precedents_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
     CONSTRAINT build_precedents_kind_check CHECK (kind = ANY (ARRAY['ordinary_branch'::text, 'default_branch'::text,
         'special_branch'::text, 'tag'::text, 'pull_request'::text, 'branch_with_pull_request'::text,
-        'documentation'::text]))
+        'documentation'::text, 'release'::text]))
 );
 
 -- Internal. What has built the latest updates of a repository. It outlasts the events, the builds and their statuses.
@@ -5272,10 +5275,10 @@ CREATE TABLE status_origins (
     branch text,
     -- When the build started, by the database's clock.
     started_at timestamp with time zone,
-    -- What started the build: push, pull_request, manual, unrelated (such as a schedule), or skipped for a pipeline
-    -- that did not run. NULL: unknown.
+    -- What started the build: push, pull_request, manual, release, unrelated (such as a schedule), or skipped for a
+    -- pipeline that did not run. NULL: unknown.
     trigger text,
-    -- Whether it is a run of pull_request_target, whose workflow comes from the base branch.
+    -- Whether its run only accompanies a pull request: pull_request_target or a review has started it.
     is_from_base boolean NOT NULL DEFAULT false,
     -- Why the run executed nothing: invalid_file, startup or no_steps. NULL: it did, or that is unknown.
     start_failure text,

@@ -7,12 +7,15 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use strum::VariantNames;
 use surehook::alerting::runbook;
 use surehook::config::file::{self, Config};
 use surehook::store::alerts::{KINDS, kind_names};
+use surehook_core::model::builds::Rule;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_webhook::{Secret, Secrets, Verifier};
 
+const BUILD_RULES: &str = include_str!("../../../../docs/reference/builds.md");
 const CONFIGURATION: &str = include_str!("../../../../docs/reference/configuration.md");
 const OPERATING: &str = include_str!("../../../../docs/operating.md");
 const RUNBOOK: &str = include_str!("../../../../docs/runbook.md");
@@ -112,6 +115,17 @@ fn every_alert_kind_is_documented() {
     for anchor in kinds {
         assert!(references::has_anchor(OPERATING, anchor), "docs/operating.md lacks #{anchor}");
     }
+}
+
+#[test]
+fn the_manual_lists_the_rules_about_builds_under_their_names() {
+    let (_, table) = BUILD_RULES.split_once("\n| Rule |").unwrap();
+    let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
+    let mut documented: Vec<&str> = rows.map(|row| row.split('|').nth(1).unwrap().trim()).collect();
+    let mut rules = Rule::VARIANTS.to_vec();
+    documented.sort_unstable();
+    rules.sort_unstable();
+    assert_eq!(documented, rules);
 }
 
 #[test]
