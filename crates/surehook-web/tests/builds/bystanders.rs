@@ -8,7 +8,7 @@ use surehook_testkit::forge::{Dialect, Run, RunOutcome};
 use surehook_testkit::receiver::Receiver;
 
 use super::deadlines::assert_status;
-use super::forge_results::{APP, deliver, prepare, push};
+use super::forge_results::{APP, deliver, prepare, push, seconds_ago};
 use crate::problems::{assert_cleared, assert_reported};
 
 const TESTS: Run<'_> = Run { workflow: "Tests", event: "push", branch: "main" };
@@ -23,8 +23,10 @@ async fn watch(
     report: impl Fn(&ForgeSite, &str),
 ) -> ForgeSite {
     let (site, _) = prepare(dialect, receiver, json!({ "send": send, "expect_builds": "usual" })).await;
+    // A survey would ignore a status from the second of the last poll.
+    site.test.execute("UPDATE remotes SET last_success_at = now() - interval '2 minutes'").await;
     for _ in 0..commits {
-        report(&site, &site.mock.commit(APP, "main"));
+        seconds_ago(&site, 60, || report(&site, &site.mock.commit(APP, "main")));
     }
     // They arrive while the endpoint has no deadline.
     let worker = site.test.start_worker();
@@ -360,7 +362,7 @@ async fn a_push_that_deletes_one_stopped_workflow_leaves_the_other_stopped() {
 async fn a_delayed_job_of_gitlab_is_no_hang_but_a_job_beside_it_can_be() {
     for (pipeline, expected) in [("scheduled", "dismissed"), ("running", "missing")] {
         let receiver = Receiver::accepting().await;
-        let (site, _) = prepare(Dialect::Gitlab, &receiver, json!({ "expect_result_within_s": 3600 })).await;
+        let (site, _) = prepare(Dialect::Gitlab, &receiver, json!({ "expect_result_within_s": 3 * 3600 })).await;
         let _worker = site.test.start_worker();
         let mut check = site.test.start_deadline_check().await;
 
@@ -369,6 +371,6 @@ async fn a_delayed_job_of_gitlab_is_no_hang_but_a_job_beside_it_can_be() {
         site.mock.update(APP, |repository| repository.runs[0]["status"] = pipeline.into());
         site.mock.add_status_with(APP, &sha, "rollout", "pending", json!({ "pipeline_id": id, "status": "scheduled" }));
         assert_eq!(check.states_after(2).await, "running");
-        assert_eq!(check.states_after(120).await, expected, "{pipeline}");
+        assert_eq!(check.states_after(2).await, expected, "{pipeline}");
     }
 }

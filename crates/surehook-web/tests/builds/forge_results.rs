@@ -42,7 +42,7 @@ pub(crate) async fn deliver(site: &ForgeSite) {
 }
 
 /// Dates the reports that `report` makes.
-fn seconds_ago(site: &ForgeSite, seconds: i64, report: impl FnOnce()) {
+pub(crate) fn seconds_ago(site: &ForgeSite, seconds: i64, report: impl FnOnce()) {
     site.mock.set_clock_offset(SignedDuration::from_secs(-seconds));
     report();
     site.mock.set_clock_offset(SignedDuration::ZERO);
