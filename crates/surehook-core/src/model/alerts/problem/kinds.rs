@@ -117,7 +117,7 @@ kinds! {
         "Show the cause, and how to start the build: surehook delivery explain DELIVERY",
         "If the build is not needed (with usual builds, --remember also silences similar ones): surehook build dismiss DELIVERY",
     ];
-    /// A workflow or CI server ran for 20 updates in a row, and has missed three while another still runs.
+    /// One of several workflows or services has missed three updates after 20 in a row, or has executed nothing.
     WorkflowStopped = "workflow_stopped", "A workflow has stopped",
     Some(Warning), explained_by: [], remedy: [
         "Check that its file is valid, that it is enabled, and that its triggers still match. Its next run resolves the alert.",

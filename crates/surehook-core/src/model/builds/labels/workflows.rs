@@ -18,7 +18,9 @@ impl LabeledFacts {
     pub fn absent_workflows(&self, update: &Update) -> Vec<&str> {
         let Some(usual) = self.usual_ci.workflows.get(&update.class.to_key()) else { return Vec::new() };
         let statuses = self.own_statuses_of_ci(update);
-        if update.is_documentation || !has_started_all(&statuses) {
+        // An operator has accepted such a context for a build that had none of the usual workflows.
+        let is_accepted = statuses.iter().any(|dated| self.usual_ci.is_accepted(dated.report));
+        if is_accepted || update.is_documentation || !has_started_all(&statuses) {
             return Vec::new();
         }
 

@@ -67,7 +67,11 @@ impl UsualCi {
     }
 
     pub(crate) fn has_reported(&self, report: &Report) -> bool {
-        report.is_recognized() || self.accepted.contains(&report.status.context.to_lowercase())
+        report.is_recognized() || self.is_accepted(report)
+    }
+
+    pub(crate) fn is_accepted(&self, report: &Report) -> bool {
+        self.accepted.contains(&report.status.context.to_lowercase())
     }
 
     /// Whether the status is of another service than the CI server that usually builds the class.
