@@ -80,8 +80,7 @@ async fn a_package_update_breaks_no_connection_and_doctor_asks_for_a_restart() {
 
     output_of(&mut surehook(&data, &["migrate"]));
     if fs::read_to_string(data.join("postgres/PG_VERSION")).unwrap().trim() != "15" {
-        // A newer PostgreSQL is installed too, and the copies cannot run its cluster.
-        return;
+        return prerequisite::skip("PostgreSQL 15 as the newest installed version");
     }
     shell(r#"echo "shared_preload_libraries = auto_explain" >> "$1/postgres/postgresql.conf""#, &data);
     let service = Service::start(surehook(&data, Service::ARGUMENTS).env("PATH", path));
@@ -92,7 +91,12 @@ async fn a_package_update_breaks_no_connection_and_doctor_asks_for_a_restart() {
     let client = connect(joined.url()).await;
     client.batch_execute("DO $$ BEGIN END $$").await.unwrap();
     client.batch_execute("SHOW auto_explain.log_format").await.expect("the operator's library is loaded");
-    assert!(output_of(&mut surehook(&data, &["doctor"])).contains("restart surehook"));
+    let pid_file = fs::read_to_string(data.join("postgres/postmaster.pid")).unwrap();
+    if fs::read_link(format!("/proc/{}/exe", pid_file.lines().next().unwrap())).is_ok() {
+        assert!(output_of(&mut surehook(&data, &["doctor"])).contains("restart surehook"));
+    } else {
+        prerequisite::skip("CAP_SYS_PTRACE, to see the server's program");
+    }
 
     client.close().await;
     drop(service);
@@ -136,6 +140,21 @@ async fn a_volume_that_became_group_writable_starts_at_the_same_url() {
 
     drop(service);
     postgres::open(&data, Role::Surehook).await.unwrap().stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_lingering_server_of_a_replaced_cluster_is_not_used() {
+    let (_directory, data) = data_directory();
+    output_of(&mut surehook(&data, &["migrate"]));
+    shell(r#"cp -a "$1/postgres" "$1/restored""#, &data);
+    let service = Service::start(&mut surehook(&data, Service::ARGUMENTS));
+    output_of(&mut surehook(&data, &["repo", "create", "discarded"]));
+    drop(service);
+
+    shell(r#"cd "$1"; mv postgres replaced; mv restored postgres"#, &data);
+    let listed = output_of(&mut surehook(&data, &["repo", "list"]));
+    shell(r#"kill -QUIT "$(head -n 1 "$1/replaced/postmaster.pid")""#, &data);
+    assert!(!listed.contains("discarded"), "{listed}");
 }
 
 #[tokio::test]

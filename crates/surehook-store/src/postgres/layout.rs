@@ -198,6 +198,14 @@ impl Layout {
         cluster.is_some_and(|cluster| are_distinct(Path::new(OsStr::from_bytes(cluster)), &self.cluster()))
     }
 
+    /// Whether one process has locked both the socket and the cluster. The server of a cluster that was moved away, to
+    /// make room for a restored one, still has the socket.
+    pub(super) fn has_one_server_for(&self, socket: &Path) -> bool {
+        let holder = |lock: PathBuf| Some(std::fs::read(lock).ok()?.split(|byte| *byte == b'\n').next()?.to_vec());
+        let of_cluster = holder(self.cluster().join("postmaster.pid"));
+        of_cluster.is_some() && of_cluster == holder(socket.join(".s.PGSQL.5432.lock"))
+    }
+
     /// Records the socket's directory atomically.
     pub(super) fn record_socket(&self, directory: &Path) -> Result<(), EmbeddedError> {
         let path = self.data.join("postgres.socket");

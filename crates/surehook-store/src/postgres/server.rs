@@ -119,7 +119,7 @@ pub(super) async fn bring_up(layout: &Layout, slot: &mut Option<Server>) -> Resu
 /// Whether a server has the cluster's socket open. One in another container does, although `/proc` does not show it.
 pub(super) async fn is_listening(layout: &Layout) -> bool {
     match layout.recorded_socket() {
-        Some(socket) => database::is_listening(&socket).await,
+        Some(socket) => layout.has_one_server_for(&socket) && database::is_listening(&socket).await,
         None => false,
     }
 }
@@ -177,6 +177,8 @@ async fn preloaded_libraries(layout: &Layout, binaries: &Binaries) -> String {
     let printed = output.map(|output| output.stdout).unwrap_or_default();
     match String::from_utf8_lossy(&printed).trim() {
         "" => "plpgsql".to_owned(),
+        // Each reload logs a value that differs from the file's.
+        configured if configured.split(',').any(|name| name.trim() == "plpgsql") => configured.to_owned(),
         configured => format!("{configured},plpgsql"),
     }
 }
