@@ -234,7 +234,8 @@ fn proxy_hint(name: &str, proxy: ProxyUse, exchange: &Exchange) -> Option<String
     let is_unreached = matches!(cause, Cause::Dns | Cause::Timeout | Cause::Unreachable | Cause::ConnectionRefused);
     let send_name = format!(
         "surehook resolves the host itself, to check its address, and gives the proxy that address. If the proxy needs \
-         the name, turn that check off with: surehook endpoint set {name} --allow-private true"
+         the name, turn that check off with: surehook endpoint set {name} --allow-private true. If that does not \
+         help, set it back to false."
     );
 
     match (proxy, cause) {

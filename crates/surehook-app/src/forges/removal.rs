@@ -28,8 +28,8 @@ pub(super) async fn stopped_builds_warning(app: &App, forge: &Forge) -> Result<O
         names.push(format!("and {} more", unnamed.len()));
     }
     let text = format!(
-        "Turn the CI's own webhook back on in the forge, or its builds stop. These endpoints got every webhook from \
-         this connection: {}.",
+        "These endpoints got every webhook from this connection: {}. If one is a CI server, turn its own webhook back \
+         on in the forge, or its builds stop.",
         names.join(", ")
     );
     Ok(Some(text.into()))
