@@ -301,3 +301,22 @@ fn each_stopped_workflow_is_a_member_of_the_alert_unless_the_previous_release_ha
     let released = serde_json::json!({ "retired_at": null, "stopped": [{ "id": "test", "name": "test" }] });
     assert_eq!(ids(&serde_json::from_value(released).unwrap()), [Uuid::nil().to_string()].into());
 }
+
+#[test]
+fn a_workflow_for_reviews_that_the_previous_release_has_recorded_does_not_stop() {
+    let class = UpdateClass::PullRequest;
+    let review = row("").status(1, "a", "Assistant / answer (pull_request_review)", Success).labeled().facts.statuses;
+    let id = review["a"][0].workflow().id;
+
+    for (reports, expected) in [(&review["a"][..], 0), (&[], 1)] {
+        let mut record = BuildRecord::default();
+        for second in 1..=20 {
+            let mut released = update("test+old", second);
+            released.workflows.insert(id.clone(), "Assistant".into());
+            record.add(&class, [released]);
+        }
+        record.note_contexts(reports);
+        record.add(&class, (21..24).map(|second| update("test", second)));
+        assert_eq!(record.stopped().len(), expected);
+    }
+}

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::recorded_update::RecordedUpdate;
+use super::recorded_update::{RecordedUpdate, recorded_name};
 use super::retirements::Retirements;
 use super::stops::{self, StoppedWorkflow};
 use super::usual_ci::UsualCi;
@@ -129,6 +129,13 @@ impl BuildRecord {
     /// Notes which of these contexts belong to unrecognized services.
     pub fn note_contexts<'r>(&mut self, reports: impl IntoIterator<Item = &'r Report>) {
         let (recognized, others): (Vec<_>, Vec<_>) = reports.into_iter().partition(|report| report.is_recognized());
+        for report in others.iter().filter(|report| report.is_incidental()) {
+            let id = report.workflow().id;
+            if recognized.iter().all(|other| other.workflow().id != id) {
+                self.drop_incidental_workflow(&recorded_name(&id));
+            }
+        }
+
         let unrecognized = &mut self.usual_ci.unrecognized;
         for report in others {
             if unrecognized.len() < CONTEXTS_MAX {
@@ -176,6 +183,16 @@ impl BuildRecord {
         for time in updates.chain(stops).chain(self.retirements.times_mut()) {
             *time = now.min(*time);
         }
+    }
+
+    /// Release 0.10.0 has recorded the runs for reviews as builds. Their workflow would now seem to have stopped.
+    fn drop_incidental_workflow(&mut self, id: &str) {
+        let key = UpdateClass::PullRequest.to_key();
+        let Some(known) = self.classes.get_mut(&key) else { return };
+        for update in known.iter_mut().filter(|update| update.others.is_none()) {
+            update.workflows.remove(id);
+        }
+        self.usual_ci.learn(&key, known);
     }
 
     /// Forgets the class that has been idle longest, other than `kept`. It is seeded again with its next update.

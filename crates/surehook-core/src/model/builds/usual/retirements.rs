@@ -50,7 +50,7 @@ impl Retirements {
     pub(super) fn note_deletion(&mut self, file: &CiFile, at: Timestamp) {
         match file {
             CiFile::UnknownWorkflow => {
-                self.unknown_workflow_deleted_at = self.unknown_workflow_deleted_at.max(Some(at))
+                self.unknown_workflow_deleted_at = self.unknown_workflow_deleted_at.max(Some(at));
             }
             CiFile::OtherServer => self.other_server_deleted_at = self.other_server_deleted_at.max(Some(at)),
             CiFile::Workflow(names) => {
