@@ -3904,8 +3904,8 @@ CREATE TABLE build_precedents (
     -- The repository.
     repository_id uuid NOT NULL,
     -- ordinary_branch, default_branch, special_branch, tag, pull_request, branch_with_pull_request (one build for
-    -- both), release (a tag whose release was built) or documentation. Before 0.9.0, the default branch was stored as a
-    -- special one.
+    -- both), release or late_release (a tag whose release was built within its deadline, or after it) or documentation.
+    -- Before 0.9.0, the default branch was stored as a special one.
     kind text NOT NULL,
     -- The name of the default branch, or the start of the name of a special branch or a tag. For documentation, the
     -- kind of its ref, a space, and that family. Otherwise empty.
@@ -3916,7 +3916,7 @@ CREATE TABLE build_precedents (
     CONSTRAINT build_precedents_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
     CONSTRAINT build_precedents_kind_check CHECK (kind = ANY (ARRAY['ordinary_branch'::text, 'default_branch'::text,
         'special_branch'::text, 'tag'::text, 'pull_request'::text, 'branch_with_pull_request'::text,
-        'documentation'::text, 'release'::text]))
+        'documentation'::text, 'release'::text, 'late_release'::text]))
 );
 
 -- Internal. What has built the latest updates of a repository. It outlasts the events, the builds and their statuses.
@@ -5275,13 +5275,15 @@ CREATE TABLE status_origins (
     branch text,
     -- When the build started, by the database's clock.
     started_at timestamp with time zone,
-    -- What started the build: push, pull_request, manual, release, unrelated (such as a schedule), or skipped for a
-    -- pipeline that did not run. NULL: unknown.
+    -- What started the build: push, pull_request, manual, unrelated (such as a schedule), or skipped for a pipeline
+    -- that did not run. NULL: unknown.
     trigger text,
     -- Whether its run only accompanies a pull request: pull_request_target or a review has started it.
     is_from_base boolean NOT NULL DEFAULT false,
     -- Why the run executed nothing: invalid_file, startup or no_steps. NULL: it did, or that is unknown.
     start_failure text,
+    -- Whether a release has started its run. Its trigger is then manual.
+    is_release boolean NOT NULL DEFAULT false,
     CONSTRAINT status_origins_pkey PRIMARY KEY (status_id),
     CONSTRAINT status_origins_status_id_fkey FOREIGN KEY (status_id)
         REFERENCES commit_statuses(status_id) ON DELETE CASCADE

@@ -28,7 +28,8 @@ pub(crate) const IS_PUSH_TO_REF: &str = "event_type = 'RepositoryPushed' AND cre
 /// The columns that [`report`] needs, of the status `s` and its origin `o`.
 const REPORT_COLUMNS: &str =
     "s.status_id, s.sha, s.state, s.context, s.description, s.target_url, s.creator, s.created_at,
-    s.is_skipped, coalesce(o.source, '') AS source, o.suite_id, o.run_id, o.branch, o.trigger, o.started_at,
+    s.is_skipped, coalesce(o.source, '') AS source, o.suite_id, o.run_id, o.branch, o.started_at,
+    CASE WHEN o.is_release THEN 'release' ELSE o.trigger END AS trigger,
     coalesce(o.is_from_base, false) AS is_incidental, o.start_failure";
 const LATEST_STATUSES_MAX: u32 = 200;
 const LATEST_PUSHES_MAX: u32 = 100;

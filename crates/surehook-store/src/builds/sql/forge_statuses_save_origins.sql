@@ -3,9 +3,10 @@
 -- $1         The repository.
 -- $2 to $11  Parallel arrays with one element for each run, and the columns of `n`.
 
-INSERT INTO status_origins AS o (status_id, source, suite_id, run_id, branch, started_at, trigger, is_from_base,
-                                 start_failure)
-SELECT DISTINCT ON (s.status_id) s.status_id, n.source, n.suite_id, n.run_id, n.branch, n.started_at, n.trigger,
+INSERT INTO status_origins AS o (status_id, source, suite_id, run_id, branch, started_at, trigger, is_release,
+                                 is_from_base, start_failure)
+SELECT DISTINCT ON (s.status_id) s.status_id, n.source, n.suite_id, n.run_id, n.branch, n.started_at,
+       CASE n.trigger WHEN 'release' THEN 'manual' ELSE n.trigger END, n.trigger IS NOT DISTINCT FROM 'release',
        n.is_from_base, n.start_failure
   FROM unnest($2::text[], $3::text[], $4::text[], $5::bigint[], $6::bigint[], $7::text[], $8::timestamptz[], $9::text[],
               $10::boolean[], $11::text[])
@@ -17,7 +18,7 @@ SELECT DISTINCT ON (s.status_id) s.status_id, n.source, n.suite_id, n.run_id, n.
  ORDER BY s.status_id
     ON CONFLICT (status_id) DO UPDATE
    SET source = excluded.source, suite_id = excluded.suite_id, branch = excluded.branch, trigger = excluded.trigger,
-       is_from_base = excluded.is_from_base, start_failure = excluded.start_failure
- WHERE (o.source, o.suite_id, o.branch, o.trigger, o.is_from_base, o.start_failure)
-       IS DISTINCT FROM (excluded.source, excluded.suite_id, excluded.branch, excluded.trigger, excluded.is_from_base,
-                         excluded.start_failure)
+       is_release = excluded.is_release, is_from_base = excluded.is_from_base, start_failure = excluded.start_failure
+ WHERE (o.source, o.suite_id, o.branch, o.trigger, o.is_release, o.is_from_base, o.start_failure)
+       IS DISTINCT FROM (excluded.source, excluded.suite_id, excluded.branch, excluded.trigger, excluded.is_release,
+                         excluded.is_from_base, excluded.start_failure)

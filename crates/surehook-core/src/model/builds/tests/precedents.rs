@@ -224,3 +224,22 @@ fn a_release_within_its_tags_deadline_is_enough_for_a_page_but_not_for_a_rescue(
         assert_eq!(Precedent::of_update(&precedents, &tag, true, &Excuses::default(), &keys), expected, "{name}");
     }
 }
+
+#[test]
+fn one_late_release_ends_the_expectation() {
+    let tag = row("").tag().update;
+    let mut precedents = Precedents::default();
+    for (seconds, is_expected) in [(10, true), (1800, false), (10, false)] {
+        let run = row("").status(seconds, "a", "Publish", Success).started_by(Trigger::Release).of("v1");
+        precedents.learn(&run.labeled().facts.statuses["a"], &[BuildCause::of_update(&tag, 300)]);
+        assert_eq!(precedents.has_release_for(&tag), is_expected, "{seconds}");
+    }
+}
+
+#[test]
+fn a_release_leaves_a_preview_as_the_build_of_pushes() {
+    let tag = row("").tag().update;
+    let learned = [(class(MAIN), "vercel".into()), (tag.class.release().unwrap(), "publish".into())];
+    let precedents = Precedents(learned.into()).matching("*");
+    assert!(precedents.has(&class(MAIN)) && precedents.has_release_for(&tag));
+}

@@ -62,7 +62,7 @@ impl Precedents {
     pub fn matching(mut self, glob: &str) -> Self {
         if glob == ANY_CONTEXT {
             let builder = self.builder();
-            self.0.retain(|(_, context)| Reporter::named_in(context) == builder);
+            self.0.retain(|(class, context)| class.is_release() || Reporter::named_in(context) == builder);
         }
         let glob = ContextGlob::parse(&glob.to_lowercase()).ok();
         self.0.retain(|(_, context)| glob.as_ref().is_some_and(|glob| glob.matches(context)));
@@ -97,9 +97,11 @@ impl Precedents {
         is_pair && self.has(&needed) && !self.has(&branch)
     }
 
-    /// Whether the update is a tag whose release usually starts a build at once.
+    /// Whether the update is a tag whose release always starts a build at once. Where one has been published later, a
+    /// tag's deadline could pass before each.
     pub(crate) fn has_release_for(&self, update: &Update) -> bool {
-        update.class.release().is_some_and(|release| self.has(&release))
+        let is_known = |class: Option<UpdateClass>| class.is_some_and(|class| self.has(&class));
+        is_known(update.class.release()) && !is_known(update.class.late_release())
     }
 
     /// Whether the builds of such an update have something left to teach. Releases before 0.9.0 stored only the name of
@@ -115,8 +117,10 @@ impl Precedents {
         glob == ANY_CONTEXT && self.builder() != Reporter::CiServer
     }
 
+    /// A workflow for releases does not replace the preview that is the only build of a repository's pushes.
     pub(crate) fn builder(&self) -> Reporter {
-        Reporter::builder_among(self.0.iter().map(|(_, context)| Reporter::named_in(context)))
+        let of_updates = self.0.iter().filter(|(class, _)| !class.is_release());
+        Reporter::builder_among(of_updates.map(|(_, context)| Reporter::named_in(context)))
     }
 
     /// Adds what the statuses of one commit prove. `reports` are in the order of their ids.
@@ -150,9 +154,10 @@ impl Precedents {
 
         let possible = possible_causes(report, causes);
         if trigger == Some(Trigger::Release) {
-            // Where releases are published later, a tag's deadline would pass before each.
-            let is_in_time = |cause: &&BuildCause| cause.from.is_some() && statuses[0].started_at <= cause.until;
-            return possible.into_iter().filter(is_in_time).filter_map(|cause| cause.class.release()).collect();
+            let class_of = |cause: &BuildCause| {
+                if statuses[0].started_at <= cause.until { cause.class.release() } else { cause.class.late_release() }
+            };
+            return possible.into_iter().filter(|cause| cause.from.is_some()).filter_map(class_of).collect();
         }
         if trigger.is_some()
             && let Some(class) = only_class(&possible)
