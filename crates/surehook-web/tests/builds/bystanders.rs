@@ -1,5 +1,6 @@
 //! Only the CI server's own work proves a build. Core's `reporters` and `records` tests have the cases.
 
+use jiff::SignedDuration;
 use serde_json::{Value, json};
 use surehook_app::pushes::progress::ProgressResult::{Failure, Success};
 use surehook_app::{builds, endpoints};
@@ -257,26 +258,40 @@ async fn the_status_of_a_branch_on_an_old_tag_does_not_hide_the_lost_deployment_
 #[tokio::test]
 async fn a_page_stays_open_while_only_another_workflow_has_run() {
     let receiver = Receiver::accepting().await;
-    let site = watch(Dialect::Github, &receiver, "never", 3, |site, sha| {
-        site.mock.add_run(APP, sha, TESTS, RunOutcome::Passed);
-        site.mock.add_run(APP, sha, LINT, RunOutcome::Passed);
-    })
-    .await;
+    let options = json!({ "format": "github", "event_types": ["pull_request"], "expect_builds": "usual" });
+    let (site, _) = prepare(Dialect::Github, &receiver, options).await;
     let test = &site.test;
+    test.execute("UPDATE forges SET created_at = now() - interval '1 hour'").await;
     let _worker = test.start_worker();
     let mut check = test.start_deadline_check().await;
-    let lost = push(&site, "main").await;
-    assert_eq!(settle(&site, &mut check).await, "missing");
+    let [tests, title] = ["Tests", "Title"].map(|workflow| Run { workflow, event: "pull_request", branch: "topic" });
+    let open = |digit: &str| {
+        let head = digit.repeat(40);
+        let age = SignedDuration::from_mins(10);
+        let number = site.mock.open_pull(APP, &head, age);
+        site.mock.update_pull(APP, number, age, |pull| pull.branch = Some("topic".into()));
+        head
+    };
 
-    site.mock.add_run(APP, &lost, LINT, RunOutcome::Passed);
+    for head in ["1", "2", "3"].map(open) {
+        for run in [tests, title] {
+            seconds_ago(&site, 60, || _ = site.mock.add_run(APP, &head, run, RunOutcome::Passed));
+        }
+    }
+    let lost = open("4");
+    test.compare_pull_requests().await;
+    settle(&site, &mut check).await;
+    assert_eq!(check.states_after(2).await.matches("missing").count(), 1);
+
+    site.mock.add_run(APP, &lost, title, RunOutcome::Passed);
     assert_status(test, &lost, Failure, "reported no build in time").await;
-    assert_eq!(settle(&site, &mut check).await, "missing");
+    assert_eq!(check.states_after(2).await.matches("missing").count(), 1);
     let alert = assert_reported(test, "build_missing").await.to_string();
     assert!(alert.contains(r#"have run since, but not \"Tests\""#), "{alert}");
 
-    site.mock.add_run(APP, &lost, TESTS, RunOutcome::Passed);
+    site.mock.add_run(APP, &lost, tests, RunOutcome::Passed);
     assert_status(test, &lost, Success, "").await;
-    assert_eq!(settle(&site, &mut check).await, "finished");
+    assert_eq!(check.states_after(2).await, "finished finished finished finished");
 }
 
 #[tokio::test]
@@ -319,6 +334,9 @@ async fn a_tag_without_the_usual_run_of_its_release_pages_and_is_not_rescued() {
     settle(&site, &mut check).await;
     assert_eq!(settle(&site, &mut check).await, "missing");
     assert!(receiver.requests().is_empty());
+
+    // The previous release would learn from a trigger that it does not know.
+    assert_eq!(site.test.count("SELECT count(*) FROM status_origins WHERE trigger = 'release'").await, 0);
 }
 
 #[tokio::test]

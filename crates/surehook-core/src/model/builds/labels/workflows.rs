@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use super::roles::{LabeledFacts, Role};
 use crate::model::builds::facts::checks::{self, Dated};
+use crate::model::builds::facts::class::UpdateClass;
 use crate::model::builds::facts::progress::Progress;
-use crate::model::builds::facts::reporter::{Reporter, Workflow};
+use crate::model::builds::facts::reporter::{Reporter, Workflow, is_github_workflow};
 use crate::model::builds::facts::status::Report;
 use crate::model::builds::facts::update::Update;
 use crate::model::builds::usual::recorded_update::recorded_name;
@@ -14,9 +15,13 @@ use crate::model::builds::usual::recorded_update::recorded_name;
 pub(super) const NAMES_PER_UPDATE_MAX: usize = 30;
 
 impl LabeledFacts {
-    /// The names of the workflows that the update's class usually has, and that have not run although others have.
+    /// The names of the workflows that a pull request usually gets, and that have not run although others have.
+    ///
+    /// Only a pull request has events that start some of its workflows, such as an edit. For a push, a path filter is the
+    /// likelier cause.
     pub fn absent_workflows(&self, update: &Update) -> Vec<&str> {
-        let Some(usual) = self.usual_ci.workflows.get(&update.class.to_key()) else { return Vec::new() };
+        let usual = self.usual_ci.workflows.get(&update.class.to_key());
+        let Some(usual) = usual.filter(|_| update.class == UpdateClass::PullRequest) else { return Vec::new() };
         let statuses = self.own_statuses_of_ci(update);
         // An operator has accepted such a context for a build that had none of the usual workflows.
         let is_accepted = statuses.iter().any(|dated| self.usual_ci.is_accepted(dated.report));
@@ -28,7 +33,9 @@ impl LabeledFacts {
         if present.len() >= NAMES_PER_UPDATE_MAX {
             return Vec::new();
         }
-        usual.iter().filter(|(id, _)| !present.contains_key(*id)).map(|(_, name)| name.as_str()).collect()
+        // Another CI server may skip forks.
+        let is_due = |id: &str| !update.is_from_fork || is_github_workflow(id);
+        usual.iter().filter(|(id, _)| is_due(id) && !present.contains_key(*id)).map(|(_, name)| name.as_str()).collect()
     }
 
     pub(super) fn own_statuses_of_ci(&self, update: &Update) -> Vec<Dated<'_>> {
