@@ -111,7 +111,7 @@ def test_stored_and_waiting_webhooks_survive_every_change_of_the_key(installatio
 
         keyed("key", "decrypt")
         keyless("delivery", "redeliver", first["delivery_id"])
-        site.assert_received("ci", "a")
+        site.assert_received("ci", "a", second)
         site.push("d")
         site.assert_received("ci", "d", second)
 

@@ -258,7 +258,7 @@ async fn a_missing_build_is_explained_and_redelivered_under_the_current_name() {
     let id = delivery_of(&test, &sha).await;
     let explained = view(deliveries::explain(&test.app, id).await.unwrap());
     assert_eq!(explained["build"]["state"], "missing");
-    let notes = explained["explanation"]["notes"].as_array().unwrap();
+    let notes = explained["explanation"].as_array().unwrap();
     assert!(notes.contains(&json!("The deciding rule is \"No status in time\".")), "{notes:?}");
     let browser = Browser::sign_in(&test).await;
     let status_for = async |rights: Value| {
