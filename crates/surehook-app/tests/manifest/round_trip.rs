@@ -49,7 +49,8 @@ const STORED: &str = "
     SELECT jsonb_build_object('name', name, 'branches', protected_branches, 'web_url', web_url, 'read', public_read)::text
       FROM repositories
     UNION ALL
-    SELECT (to_jsonb(e) - '{endpoint_id,created_at,updated_at,scopes,aggregate_id}'::text[])::text FROM endpoints AS e
+    SELECT (to_jsonb(e) - '{endpoint_id,created_at,updated_at,url_changed_at,scopes,aggregate_id}'::text[])::text
+      FROM endpoints AS e
     ORDER BY 1";
 
 fn text(rng: &mut SeededRng) -> String {
