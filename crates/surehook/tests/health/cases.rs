@@ -210,7 +210,9 @@ pub(super) const CASES: &[Case] = &[
     Case {
         kind: "drift",
         details: "without a push",
-        provoke: "git -C $APP update-ref refs/heads/direct refs/heads/main",
+        // A push that ends during a scan accounts for its findings, so this repository has had none.
+        provoke: "surehook repo create unpushed
+                  git -C $APP/../unpushed.git fetch --quiet $APP main:refs/heads/direct",
         repair: r#"sql "UPDATE alerts SET seen_at = now() - interval '2 hours' WHERE kind = 'drift'""#,
     },
     Case {
