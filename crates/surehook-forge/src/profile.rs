@@ -29,7 +29,7 @@ pub struct Profile {
     /// What a credential needs to read builds and pull requests, in whole sentences.
     pub results_permission: &'static str,
     /// In the address of a pull request's page, the part between the repository and the number.
-    pub(crate) pull_request_path: &'static str,
+    pub pull_request_path: &'static str,
     /// Its webhooks.
     pub hooks: HookProfile,
 }
@@ -54,6 +54,10 @@ pub struct HookProfile {
     pub has_site_headers: bool,
     /// Whether Git can fetch the commits of any fork from a repository, so that a reported id proves nothing.
     pub shares_commits_with_forks: bool,
+    /// The page of a repository's webhooks, below that of the repository.
+    pub settings_path: &'static str,
+    /// The name of the list from which a person can send a webhook again.
+    pub deliveries_page: &'static str,
     /// Where to add the webhook of an organization.
     pub place: fn(org: &str) -> String,
     /// The values to enter besides the URL and the secret, one a line.

@@ -4,9 +4,12 @@
 use surehook_core::model::alerts::builds::{
     AlertedBuild, BuildLinks, BuildResult, CiResponse, EarlierBuild, MissCause, MissDiagnosis, WebhookOutcome,
 };
+use surehook_core::model::builds::pull_request::number_in;
+use surehook_core::model::builds::status::CommitStatus;
 use surehook_core::model::builds::{CiKind, ContextGlob, LabeledFacts, Policy, Report, UpdateClass};
 use surehook_core::model::pushes::payload::PushEvent;
 use surehook_core::model::wording::truncate;
+use surehook_forge::Profile;
 use surehook_forge::hooks::PullRequestHeading;
 use surehook_outbox::Database;
 use surehook_outbox::internal::bodies::inspect_payloads;
@@ -15,6 +18,7 @@ use surehook_outbox::model::target::NATIVE;
 use surehook_outbox::store::operate;
 use surehook_store::builds::expected::{self, ExpectedBuild};
 use surehook_store::builds::{facts, forge_statuses, missing};
+use surehook_store::forges;
 use url::Url;
 
 use super::statuses::plain;
@@ -37,12 +41,14 @@ pub(crate) struct MissingBuild<'a> {
     build: &'a ExpectedBuild,
     deadline: &'a BuildDeadline,
     home_page: Option<Url>,
+    /// That of the forge connection which follows the repository.
+    profile: Option<&'static Profile>,
     /// The pusher, or the sender of a pull request's webhook. If a poll has found the push, its committer.
     actor: Option<String>,
 }
 
 impl<'a> MissingBuild<'a> {
-    /// Takes two queries.
+    /// Takes three queries.
     pub(crate) async fn read(
         database: &Database,
         deadline: &'a BuildDeadline,
@@ -51,6 +57,8 @@ impl<'a> MissingBuild<'a> {
         let push = &build.push;
         let home_page = links::home_pages_in(database, &[push.repository_id]).await?.remove(&push.repository_id);
         let commit_url = home_page.as_ref().map(|page| links::commit_url(page, &push.commit_sha));
+        let forge = forges::of_repository(&database.session().await?, push.repository_id).await?;
+        let profile = forge.map(|(forge, _)| Profile::of(forge.settings.kind));
 
         let alerted = AlertedBuild {
             event_id: push.event_id,
@@ -66,8 +74,9 @@ impl<'a> MissingBuild<'a> {
             result: if build.expectation.started_at.is_some() { BuildResult::Stuck } else { BuildResult::Missing },
             ..AlertedBuild::default()
         };
-        let mut this = Self { alerted, build, deadline, home_page, actor: None };
+        let mut this = Self { alerted, build, deadline, home_page, profile, actor: None };
         inspect_payloads(database, &[push.event_id], |_, event| this.read_change(event.payload)).await?;
+        this.link_to_forge();
         Ok(this)
     }
 
@@ -81,15 +90,7 @@ impl<'a> MissingBuild<'a> {
         let Self { build, deadline, .. } = *self;
         let labeled = read_labeled(database, &[&build.push], deadline).await?;
         let mut precedent = self.precedent(database, &labeled).await?;
-
-        let usual_context = precedent.as_mut().and_then(|earlier| earlier.context.as_mut());
-        let report = self.ci_report(database, usual_context.as_deref().map(String::as_str)).await?;
-        let ci = report.as_ref().map(Report::ci_kind).or(usual_context.as_deref().map(|name| CiKind::named_in(name)));
-        // A stored precedent has its context in lowercase.
-        if let Some((context, report)) = usual_context.zip(report).filter(|(usual, report)| has_context(report, usual))
-        {
-            *context = report.status.context;
-        }
+        let ci = self.name_ci(database, &labeled, precedent.as_mut()).await?;
 
         let mut notes = Box::pin(self.notes(database, precedent.is_some(), is_for_admin)).await?;
         if let Some(other) = labeled.coverage(&build.push).assumed_for {
@@ -100,6 +101,7 @@ impl<'a> MissingBuild<'a> {
             cause: self.cause(database, &labeled, ci).await?,
             webhook: self.webhook_outcome(database, is_for_admin).await?,
             ci: ci.unwrap_or(CiKind::External),
+            deliveries_page: self.profile.map(|profile| profile.hooks.deliveries_page),
             notes,
             precedent,
             is_outdated: forge_statuses::later_commits(database, &build.push)
@@ -131,6 +133,30 @@ impl<'a> MissingBuild<'a> {
         }
     }
 
+    /// The link in a pull request's event is replaced, because it can have the address at which surehook reads the API.
+    fn link_to_forge(&mut self) {
+        let (Some(home_page), Some(profile)) = (&self.home_page, self.profile) else { return };
+        let home_page = home_page.as_str().trim_end_matches('/');
+        let links = &mut self.alerted.links;
+        links.webhooks = Some(format!("{home_page}/{}", profile.hooks.settings_path));
+        if let Some(number) = number_in(&self.build.push.ref_name) {
+            links.pull_request = Some(format!("{home_page}/{}/{number}", profile.pull_request_path));
+        }
+    }
+
+    /// A status without a link, as that of a job on GitLab, gets the link of its pipeline.
+    fn show_status(&mut self, labeled: &LabeledFacts, status: &CommitStatus) {
+        let link_of = |status: &CommitStatus| status.link_from(self.home_page.as_ref());
+        let reports = labeled.facts.statuses.get(&status.sha).map_or(&[][..], Vec::as_slice);
+        let own = reports.iter().find(|report| report.status.status_id == status.status_id);
+        let suite_id = own.and_then(|report| report.origin.suite_id);
+
+        let is_its_pipeline =
+            |report: &&Report| report.ci_kind() == CiKind::Pipelines && report.origin.suite_id == suite_id;
+        let link = link_of(status).or_else(|| link_of(&reports.iter().find(is_its_pipeline)?.status));
+        self.alerted.set_status(status, link);
+    }
+
     /// `ci` is `None` if no CI server has reported lately.
     async fn cause(
         &mut self,
@@ -142,7 +168,7 @@ impl<'a> MissingBuild<'a> {
         let push = &build.push;
         if build.expectation.started_at.is_some() {
             if let Some(status) = labeled.coverage(push).status {
-                self.alerted.set_status(status, status.link_from(self.home_page.as_ref()));
+                self.show_status(labeled, status);
             }
             return Ok(MissCause::Stuck);
         }
@@ -155,7 +181,7 @@ impl<'a> MissingBuild<'a> {
         let bystanders = labeled.bystanders(push);
         let failed = bystanders.iter().rev().find_map(|report| Some((&report.status, report.origin.start_failure?)));
         if let Some((status, failure)) = failed {
-            self.alerted.set_status(status, status.link_from(self.home_page.as_ref()));
+            self.show_status(labeled, status);
             return Ok(MissCause::StartFailure(failure));
         }
         if missing::has_conflict(database, build).await? {
@@ -174,7 +200,8 @@ impl<'a> MissingBuild<'a> {
         if let Some(report) = bystanders.last() {
             return Ok(MissCause::Bystander(report.status.context.clone()));
         }
-        Ok(cause_of_contexts(&deadline.context, expected::contexts(database, push).await?))
+        let has_build = labeled.all_counted().any(|report| report.status.sha == push.commit_sha);
+        Ok(cause_of_contexts(&deadline.context, expected::contexts(database, push).await?, has_build))
     }
 
     /// With `usual`, a build is missing only if it has a precedent, although its builds may have expired.
@@ -189,14 +216,35 @@ impl<'a> MissingBuild<'a> {
         Ok(earlier)
     }
 
-    /// A recent status of the CI server that has built the precedent, or else of any CI server.
-    async fn ci_report(&self, database: &Database, usual_context: Option<&str>) -> Result<Option<Report>, AppError> {
+    /// Gives the precedent the context of its CI server. Returns the kind of that server, or else of any that has
+    /// reported lately.
+    async fn name_ci(
+        &self,
+        database: &Database,
+        labeled: &LabeledFacts,
+        precedent: Option<&mut EarlierBuild>,
+    ) -> Result<Option<CiKind>, AppError> {
         let glob = Policy::of(self.deadline).glob();
         let mut latest = facts::latest_statuses(database, self.build.push.repository_id).await?;
         latest.retain(|report| glob.matches(&report.status.context));
+        let any_kind = latest.iter().find(|report| report.is_recognized()).map(Report::ci_kind);
 
-        let is_usual = |report: &&Report| usual_context.is_some_and(|usual| has_context(report, usual));
-        Ok(latest.iter().find(is_usual).or_else(|| latest.iter().find(|report| report.is_recognized())).cloned())
+        let Some(precedent) = precedent else { return Ok(any_kind) };
+        let Some(context) = precedent.context.as_deref() else { return Ok(any_kind) };
+        // A stored precedent has its context in lowercase.
+        let Some(report) = latest.iter().find(|report| report.status.context.eq_ignore_ascii_case(context)) else {
+            return Ok(any_kind.or(Some(CiKind::named_in(context))));
+        };
+
+        // The last status decides an earlier build, and that can be a bot's.
+        let update = labeled.facts.update(&self.build.push);
+        let of_ci = if labeled.is_by_other_service(&update, report) {
+            latest.iter().find(|report| labeled.is_by_ci_for(&update, report))
+        } else {
+            Some(report)
+        };
+        precedent.context = of_ci.map(|report| report.status.context.clone());
+        Ok(of_ci.map(Report::ci_kind).or(any_kind))
     }
 
     async fn webhook_outcome(&self, database: &Database, quotes_body: bool) -> Result<WebhookOutcome, AppError> {
@@ -247,19 +295,19 @@ impl<'a> MissingBuild<'a> {
     }
 }
 
-fn has_context(report: &Report, context: &str) -> bool {
-    report.status.context.eq_ignore_ascii_case(context)
-}
-
-/// `contexts` were reported for the commit. Any that match `glob` belong to another push or pull request.
-fn cause_of_contexts(glob: &str, mut contexts: Vec<String>) -> MissCause {
-    if contexts.is_empty() {
-        return MissCause::Unreported;
-    }
-
+/// `contexts` were reported for the commit. With `has_build`, one that matches `glob` is the build of another push or
+/// pull request. Otherwise all that match are no builds at all, such as scheduled runs.
+fn cause_of_contexts(glob: &str, contexts: Vec<String>, has_build: bool) -> MissCause {
     let glob = ContextGlob::parse(glob).ok();
-    contexts.retain(|context| !glob.as_ref().is_some_and(|glob| glob.matches(context)));
-    if contexts.is_empty() { MissCause::OtherRefBuilt } else { MissCause::UnmatchedContexts(contexts) }
+    let (matched, unmatched): (Vec<String>, Vec<String>) =
+        contexts.into_iter().partition(|context| glob.as_ref().is_some_and(|glob| glob.matches(context)));
+
+    match matched.into_iter().next() {
+        _ if !unmatched.is_empty() => MissCause::UnmatchedContexts(unmatched),
+        Some(_) if has_build => MissCause::OtherRefBuilt,
+        Some(context) => MissCause::Bystander(context),
+        None => MissCause::Unreported,
+    }
 }
 
 #[cfg(test)]
@@ -267,13 +315,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_other_contexts_speak_against_the_glob() {
-        for (contexts, expected) in [
-            (&[][..], MissCause::Unreported),
-            (&["CI/test"], MissCause::OtherRefBuilt),
-            (&["ci/test", "lint"], MissCause::UnmatchedContexts(vec!["lint".into()])),
+    fn only_other_contexts_speak_against_the_glob_and_only_a_build_is_that_of_another_ref() {
+        for (contexts, has_build, expected) in [
+            (&[][..], false, MissCause::Unreported),
+            (&["CI/test"], true, MissCause::OtherRefBuilt),
+            (&["ci/nightly"], false, MissCause::Bystander("ci/nightly".into())),
+            (&["ci/test", "lint"], true, MissCause::UnmatchedContexts(vec!["lint".into()])),
         ] {
-            assert_eq!(cause_of_contexts("ci/*", contexts.iter().map(ToString::to_string).collect()), expected);
+            let contexts = contexts.iter().map(ToString::to_string).collect();
+            assert_eq!(cause_of_contexts("ci/*", contexts, has_build), expected);
         }
     }
 }

@@ -184,7 +184,7 @@ fn step_for_missing_build(delivery: &Delivery) -> String {
     let Delivery { delivery_id, endpoint_name, event_id, .. } = delivery;
     if delivery.webhook_url.is_empty() {
         let dismiss = format!("surehook build dismiss --endpoint {endpoint_name} --event {event_id}");
-        format!("Start the build in the CI server, or run: {dismiss}")
+        format!("If the build is not needed, run: {dismiss}")
     } else {
         format!("After you have corrected the cause, run: surehook delivery redeliver {delivery_id}")
     }

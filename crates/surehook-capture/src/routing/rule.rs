@@ -40,7 +40,7 @@ impl<'a> Rule<'a> {
         let webhook = match self.format {
             Some(Format::Native) => Webhook::new(source.event.event_type, source.payload.clone()),
             Some(Format::Forge(forge)) => return self.decide_forge(forge, source),
-            Some(Format::Slack) => render_slack(source),
+            Some(Format::Slack) => return decide_slack(source),
             Some(Format::Template) => self.render_template(source.template_context()),
             Some(Format::PagerDuty) | None => self.unsupported(),
         };
@@ -128,15 +128,19 @@ impl<'a> Rule<'a> {
 }
 
 /// Describes a push or an alert. Any other event is only named.
-fn render_slack(source: &Source<'_>) -> Webhook {
+fn decide_slack(source: &Source<'_>) -> Decision {
     let event = source.event;
-    if let Ok(push) = &source.push {
-        return slack::push(push);
-    }
-    if matches!(event.event_type, ALERT_EVENT | FOLLOW_UP_EVENT)
+    let webhook = if let Ok(push) = &source.push {
+        slack::push(push)
+    } else if matches!(event.event_type, ALERT_EVENT | FOLLOW_UP_EVENT)
         && let Ok(alert) = source.json()
     {
-        return slack::with_markup(&message::slack::text(&alert));
-    }
-    slack::message(&format!("[{}] {}", event.aggregate_id, event.event_type))
+        if message::slack::is_left_to_follow_up(&alert) {
+            return Decision::Skip("a follow-up reports these builds with their results".into());
+        }
+        slack::with_markup(&message::slack::text(&alert))
+    } else {
+        slack::message(&format!("[{}] {}", event.aggregate_id, event.event_type))
+    };
+    Decision::Send(vec![webhook])
 }

@@ -23,6 +23,8 @@ pub(super) const PROFILE: HookProfile = HookProfile {
     is_often_per_repository: false,
     has_site_headers: false,
     shares_commits_with_forks: false,
+    settings_path: "settings/hooks",
+    deliveries_page: "Recent Deliveries",
     place: |org| format!("{org}, with the type Gitea"),
     form_fields: &["Content type: application/json", "Events: All Events"],
     private_host_step: Some(private_host_step),

@@ -32,6 +32,8 @@ pub(super) const PROFILE: HookProfile = HookProfile {
     is_often_per_repository: false,
     has_site_headers: true,
     shares_commits_with_forks: true,
+    settings_path: "settings/hooks",
+    deliveries_page: "Recent Deliveries",
     place: |org| format!("the organization {org}. A user's account needs one in each repository"),
     form_fields: &[
         "Content type: application/json",

@@ -24,6 +24,8 @@ pub(super) const PROFILE: HookProfile = HookProfile {
     is_often_per_repository: true,
     has_site_headers: false,
     shares_commits_with_forks: false,
+    settings_path: "-/hooks",
+    deliveries_page: "Recent events",
     place: |org| format!("the group {org}. On GitLab Free, and for a user, add it to each project"),
     form_fields: &["Events: Push (all branches), Tag push, Merge request and Pipeline; in a group, also Project"],
     private_host_step: None,

@@ -64,7 +64,10 @@ impl MockForge {
                     "repository": { "id": repository.id }, "head_repository": { "id": repository.id },
                 })
             }
-            Gitlab => json!({ "project_id": repository.id, "source": event, "sha": sha, "ref": branch }),
+            Gitlab => json!({
+                "project_id": repository.id, "source": event, "sha": sha, "ref": branch,
+                "web_url": format!("https://forge.example.com/{full_name}/-/pipelines/{id}"),
+            }),
             Gitea => panic!("the mock of Gitea has no runs"),
         };
         let common = json!({ "id": id, "name": workflow, "created_at": now, "run_attempt": 0 });

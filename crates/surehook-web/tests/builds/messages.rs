@@ -3,6 +3,7 @@
 use jiff::SignedDuration;
 use serde_json::{Value, json};
 use surehook_app::builds::{self, read_forges};
+use surehook_app::endpoints;
 use surehook_test_app::{ForgeSite, request};
 use surehook_testkit::forge::{Dialect, Run, RunOutcome};
 use surehook_testkit::pager::{ROUTING_KEY, violations};
@@ -82,7 +83,8 @@ async fn every_lost_build_is_named_and_its_end_is_reported_without_a_further_pag
     let refunds = push(&team.site, "refunds").await;
     assert_eq!(check.states_after(2).await, "missing");
     let heading = mock.git(APP, ["log", "-1", "--format=\"%s\" by %an", "refunds"]);
-    team.expect(&[&format!("No build: acme/app refunds, {heading}\n"), &team.commit_link(&refunds)]).await;
+    let resend = format!("\"Recent Deliveries\" in the repository's <{}/{APP}/settings/hooks|", mock.url());
+    team.expect(&[&format!("No build: acme/app refunds, {heading}\n"), &team.commit_link(&refunds), &resend]).await;
 
     let taxes = push(&team.site, "taxes").await;
     assert_eq!(check.states_after(2).await, "missing missing");
@@ -98,7 +100,8 @@ async fn every_lost_build_is_named_and_its_end_is_reported_without_a_further_pag
     let later = push(&team.site, "refunds").await;
     report(&later, "pending");
     assert_eq!(check.states_after(2).await, "running finished running");
-    team.expect(&["2 builds are no longer missing in acme/app: 1 failed, 1 running"]).await;
+    assert_eq!(team.messages_after(61).await, [""; 0], "the chat waits for the result");
+    assert_eq!(team.bodies("v2/enqueue").len(), 2, "the incident does not");
     report(&later, "success");
     assert_eq!(check.states_after(2).await, "finished finished finished");
     team.expect(&["Covered by a later commit, which passed: acme/app refunds\n", &format!(" on {later:.7} ")]).await;
@@ -187,7 +190,8 @@ async fn a_conflict_and_a_workflows_own_push_are_named_as_causes() {
     mock.update_pull(APP, number, SignedDuration::from_mins(9), |pull| pull.has_conflict = true);
     test.compare_pull_requests().await;
     assert_eq!(check.states_after(2).await, "missing");
-    team.expect(&["No build: acme/app pull request 1", "Resolve the conflict"]).await;
+    let link = format!("<{}/{APP}/pull/1|pull request 1>", mock.url());
+    team.expect(&["No build: acme/app pull request 1", &link, "Resolve the conflict"]).await;
 
     let [tree, parent] = ["main^{tree}", "main"].map(|name| mock.git(APP, ["rev-parse", name]));
     let bot = "github-actions[bot] <bot@example.com> 1800000000 +0000";
@@ -199,6 +203,41 @@ async fn a_conflict_and_a_workflows_own_push_are_named_as_causes() {
     deliver(&team.site).await;
     assert_eq!(check.states_after(2).await, "missing missing");
     team.expect(&["It comes from github-actions[bot]", "Push again with another account"]).await;
+}
+
+#[tokio::test]
+async fn a_scheduled_run_is_not_called_the_build_of_another_ref() {
+    let team = Team::new(Dialect::Github, json!({})).await;
+    let ForgeSite { test, mock, .. } = &team.site;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+
+    mock.add_run(APP, &push(&team.site, "main").await, Run { event: "schedule", ..TESTS }, RunOutcome::Passed);
+    assert_eq!(check.states_after(2).await, "missing");
+    let text = team.expect(&["\" is no build"]).await;
+    assert!(!text.contains("another ref"), "{text}");
+}
+
+#[tokio::test]
+async fn a_hung_job_without_a_link_leads_to_its_pipeline() {
+    let team = Team::new(Dialect::Gitlab, json!({ "expect_result_within_s": 3600 })).await;
+    let ForgeSite { test, mock, .. } = &team.site;
+    endpoints::update(&test.app, "ci", request(json!({ "expect_status": "slow" }))).await.unwrap();
+    test.execute("UPDATE endpoints SET updated_at = updated_at - interval '1 hour'").await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+
+    let hung = push(&team.site, "main").await;
+    let id = mock.add_run(APP, &hung, TESTS, RunOutcome::Queued);
+    mock.add_status_with(
+        APP,
+        &hung,
+        "slow",
+        "pending",
+        json!({ "pipeline_id": id, "ref": "main", "target_url": null }),
+    );
+    assert_eq!(check.states_after(2).await, "missing");
+    team.expect(&["Build stuck: acme/app main", &format!("/pipelines/{id}|slow> has been pending")]).await;
 }
 
 #[tokio::test]

@@ -8,9 +8,6 @@ use crate::model::builds::rescue::RescueObstacle;
 use crate::model::builds::status::{CommitStatus, StartFailure};
 use crate::model::builds::{CiKind, Ending, ExpectationState};
 
-/// The most builds that one chat message names. A follow-up names the others.
-pub const CHAT_BUILDS_MAX: usize = 8;
-
 /// A build that is or was missing. It is stored and sent, so names must not change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -49,6 +46,8 @@ pub struct BuildLinks {
     pub pull_request: Option<String>,
     /// In the CI server.
     pub build: Option<String>,
+    /// The settings of the repository's webhooks on its forge.
+    pub webhooks: Option<String>,
     /// Only the sending process knows its address, so this is not stored.
     pub dashboard: Option<String>,
 }
@@ -84,6 +83,11 @@ pub struct PageBuilds {
     pub total: u64,
     /// When a follow-up was last sent.
     pub followed_up_at: Option<Timestamp>,
+    /// The number of all missing builds, as far as the chat knows it. A follow-up has it only if some were never named.
+    pub counted: Option<u64>,
+    /// In a resolve: the chat does not get it, because a follow-up will report its builds with their results.
+    #[serde(skip)]
+    pub awaits_results: bool,
     /// In a message about builds that have ended: the other refs of their repositories that lack a build.
     #[serde(skip)]
     pub still_missing: Vec<MissingRef>,
@@ -104,6 +108,8 @@ pub struct MissDiagnosis {
     pub cause: MissCause,
     pub webhook: WebhookOutcome,
     pub ci: CiKind,
+    /// The forge's name for the list from which a webhook can be sent again. `None` if the kind of forge is unknown.
+    pub deliveries_page: Option<&'static str>,
     /// `None` unless the CI server is known to build such updates.
     pub precedent: Option<EarlierBuild>,
     /// The ref has a later push, which a build of this one could undo.
@@ -129,7 +135,7 @@ pub enum MissCause {
     WorkflowToken(String),
     /// Only these contexts have reported. Each may be a CI server that surehook does not recognize.
     UnrecognizedContexts(Vec<String>),
-    /// Only known bots have reported, such as this one.
+    /// Only known bots or unrelated runs have reported, such as this one.
     Bystander(String),
     /// Only these contexts have reported, and the endpoint's glob matches none.
     UnmatchedContexts(Vec<String>),
@@ -183,10 +189,32 @@ pub struct BuildOutcome {
     pub is_learned: bool,
 }
 
+/// Gathers the builds of each commit that have the same result, in the order of the first of each. People read these as
+/// one *item*, such as a branch with its pull request.
+pub fn items(builds: &[AlertedBuild]) -> Vec<Vec<&AlertedBuild>> {
+    let mut items: Vec<Vec<&AlertedBuild>> = Vec::new();
+    for build in builds {
+        match items.iter_mut().find(|item| item[0].is_one_item_with(build)) {
+            Some(item) => item.push(build),
+            None => items.push(vec![build]),
+        }
+    }
+    items
+}
+
 impl AlertedBuild {
     /// Whether both are the build of one update at one endpoint.
     pub fn is_same(&self, other: &Self) -> bool {
         self.event_id == other.event_id && self.endpoint_id == other.endpoint_id
+    }
+
+    pub fn has_commit_of(&self, other: &Self) -> bool {
+        self.commit == other.commit && self.repository == other.repository
+    }
+
+    /// See [`items`].
+    pub fn is_one_item_with(&self, other: &Self) -> bool {
+        self.has_commit_of(other) && self.result == other.result && self.later_commit == other.later_commit
     }
 
     pub fn set_status(&mut self, status: &CommitStatus, link: Option<String>) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::missing_builds::{place, place_of_all};
-use crate::model::alerts::builds::{AlertedBuild, BuildOutcome, BuildResult};
+use crate::model::alerts::builds::{AlertedBuild, BuildOutcome, BuildResult, items};
 use crate::model::builds::ExpectationState;
 use crate::model::builds::status::StatusState;
 use crate::model::wording::capitalized;
@@ -35,8 +35,8 @@ pub fn with_outcome(build: &AlertedBuild, outcome: &BuildOutcome) -> Option<Aler
 
 /// `builds` is not empty.
 pub(super) fn title(builds: &[AlertedBuild]) -> String {
-    if let [only] = builds {
-        return format!("{}: {}", headline(only), place(only));
+    if let [only] = &items(builds)[..] {
+        return format!("{}: {}", headline(only[0]), place(only));
     }
 
     let mut counts: BTreeMap<BuildResult, usize> = BTreeMap::new();

@@ -7,13 +7,15 @@
 //! | A conflict, or an update by a workflow's token | Resolve it, or push with another account |
 //! | The CI server got surehook's webhook | Correct the CI server, and redeliver |
 //! | The forge's own CI started nothing | Push again, or reopen the pull request: no webhook or run exists |
-//! | Anything else | Replay the forge's webhook, or push again |
+//! | Anything else | Resend the forge's webhook, or push again |
+//!
+//! Each sentence stands alone, because a message about several builds gives one that they share only once.
 
 use std::collections::BTreeSet;
 
 use super::title;
 use crate::model::alerts::builds::{
-    AlertedBuild, BuildResult, CiResponse, MissCause, MissDiagnosis, PageBuilds, WebhookOutcome,
+    AlertedBuild, BuildResult, CiResponse, MissCause, MissDiagnosis, PageBuilds, WebhookOutcome, items,
 };
 use crate::model::builds::pull_request::number_in;
 use crate::model::builds::status::StartFailure;
@@ -28,6 +30,8 @@ const CONTEXTS_MAX: usize = 5;
 const REPOSITORIES_MAX: usize = 20;
 /// With fewer repositories, separate losses are as likely as an outage.
 const OUTAGE_REPOSITORIES_MIN: usize = 3;
+/// The chat links these words to the forge.
+pub(super) const WEBHOOK_SETTINGS: &str = "webhook settings";
 
 /// The deadline that a build has missed.
 pub struct MissedDeadline<'a> {
@@ -156,10 +160,11 @@ pub(super) fn has_command(text: &str) -> bool {
 
 /// `None` if no build is listed. The page has `repositories`, of which some may have no listed build.
 pub(super) fn title(builds: &PageBuilds, repositories: usize) -> Option<String> {
-    let first = builds.listed.first()?;
     let are_stuck = builds.listed.iter().all(|build| build.result == BuildResult::Stuck);
-    if builds.total <= 1 {
-        return Some(title_of_one(if are_stuck { "Build stuck" } else { "No build" }, first));
+    if let [only] = &items(&builds.listed)[..]
+        && builds.total <= only.len() as u64
+    {
+        return Some(title_of_one(if are_stuck { "Build stuck" } else { "No build" }, only));
     }
 
     let since = builds.listed.iter().map(|build| build.pushed_at).min()?.strftime("%H:%M UTC");
@@ -174,10 +179,10 @@ pub(super) fn title(builds: &PageBuilds, repositories: usize) -> Option<String> 
 }
 
 /// The change's own title gets the room that the other parts leave.
-fn title_of_one(headline: &str, build: &AlertedBuild) -> String {
-    let start = format!("{headline}: {}", place(build));
-    let author = by_author(build);
-    let Some(change) = &build.title else { return start + &author };
+fn title_of_one(headline: &str, item: &[&AlertedBuild]) -> String {
+    let start = format!("{headline}: {}", place(item));
+    let author = by_author(item[0]);
+    let Some(change) = &item[0].title else { return start + &author };
 
     let used = start.chars().count() + author.chars().count() + ", \"\"".len();
     format!("{start}, \"{}\"{author}", truncate(change, title::CHARS_MAX.saturating_sub(used)))
@@ -192,9 +197,21 @@ pub(super) fn place_of_all(builds: &[AlertedBuild], repositories: usize) -> Stri
     }
 }
 
-/// Such as `acme/api main`.
-pub(super) fn place(build: &AlertedBuild) -> String {
-    format!("{} {}", repository_label(&build.repository), ref_label(&build.ref_name))
+/// Such as `acme/api main`, or `acme/api cart and pull request 2`.
+pub(super) fn place(item: &[&AlertedBuild]) -> String {
+    format!("{} {}", repository_label(&item[0].repository), refs_of(item, |build| ref_label(&build.ref_name)))
+}
+
+/// Joins the labels of an item's refs, with pull requests last.
+pub(super) fn refs_of(item: &[&AlertedBuild], label: impl Fn(&AlertedBuild) -> String) -> String {
+    let mut builds = item.to_vec();
+    builds.sort_by_key(|build| (number_in(&build.ref_name).is_some(), &build.ref_name));
+    builds.dedup_by_key(|build| &build.ref_name);
+
+    match &Vec::from_iter(builds.into_iter().map(label))[..] {
+        [first, second] => format!("{first} and {second}"),
+        labels => list(labels, 1),
+    }
 }
 
 pub(super) fn repository_label(name: &str) -> String {
@@ -258,6 +275,8 @@ fn remedy(build: &AlertedBuild, diagnosis: &MissDiagnosis) -> Vec<String> {
         None if is_tag(&build.ref_name) => "delete the tag and push it again",
         None => "push another commit",
     };
+    let repeat = format!("To start a new build, {repeat}");
+
     let step = match (&diagnosis.webhook, diagnosis.ci) {
         (WebhookOutcome::Delivered(_) | WebhookOutcome::Undelivered, _) => {
             format!("Correct the CI server, then send the webhook again: {redeliver}")
@@ -265,11 +284,13 @@ fn remedy(build: &AlertedBuild, diagnosis: &MissDiagnosis) -> Vec<String> {
         (WebhookOutcome::Withheld(_), CiKind::External) if diagnosis.has_url => {
             format!("If the build is still wanted, send the webhook: {redeliver}")
         }
-        (_, CiKind::Actions) => {
-            return vec![format!("Actions has no run to restart: check that it is enabled, then {repeat}")];
-        }
+        (_, CiKind::Actions) => return vec!["Actions has no run to restart: check that it is enabled".into(), repeat],
         (_, CiKind::Pipelines) => return vec!["The forge has started no pipeline: run a new one".into()],
-        (_, CiKind::External) => return vec![format!("The forge's webhook may be lost: replay it, or {repeat}")],
+        (_, CiKind::External) => {
+            let page = diagnosis.deliveries_page.map(|name| format!("\"{name}\" in ")).unwrap_or_default();
+            let resend = format!("resend it from {page}the repository's {WEBHOOK_SETTINGS}");
+            return vec![format!("The forge's webhook may be lost: {resend}"), repeat];
+        }
     };
     webhook_outcome(&diagnosis.webhook).into_iter().chain([step]).collect()
 }

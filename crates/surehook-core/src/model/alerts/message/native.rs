@@ -12,6 +12,9 @@ pub(super) fn page(content: &Content<'_>) -> Value {
     body["builds"] = json!(content.builds);
     body["build_count"] = json!(builds.total);
     body["still_missing"] = json!(builds.still_missing);
+    if builds.awaits_results {
+        body["awaits_results"] = json!(true);
+    }
     content.add_members(&mut body);
     body
 }
@@ -20,6 +23,7 @@ pub(super) fn follow_up(content: &Content<'_>) -> Value {
     let mut body = page(content);
     body["event_type"] = json!(FOLLOW_UP_EVENT);
     body["followed_up_at"] = json!(content.message.builds.followed_up_at);
+    body["missing_count"] = json!(content.message.builds.counted);
     body
 }
 

@@ -2,21 +2,32 @@
 //!
 //! It uses only links, because Mattermost and Discord do not share Slack's other markup.
 
+use std::cmp::Reverse;
+
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::missing_builds::{by_author, context_label, place, ref_label, repository_label};
-use super::{DETAILS_LINK, Link, RUNBOOK_LINK, ended_builds, missing_builds};
-use crate::model::alerts::builds::{AlertedBuild, BuildResult, CHAT_BUILDS_MAX, MissingRef};
+use super::missing_builds::{WEBHOOK_SETTINGS, by_author, context_label, ref_label, refs_of, repository_label};
+use super::{BUILDS_MAX, DETAILS_LINK, Link, RUNBOOK_LINK, ended_builds, missing_builds};
+use crate::model::alerts::builds::{AlertedBuild, BuildResult, MissingRef, items};
 use crate::model::builds::pull_request::number_in;
 use crate::model::chat::{escape, link};
 use crate::model::wording::{capitalized, list, short_id, span_words, truncate};
 
 /// Discord accepts no more.
 const TEXT_CHARS_MAX: usize = 2_000;
+/// The part of that for a list of builds with their advice. The rest is for the title, the counts and the last links.
+const LIST_CHARS_MAX: usize = 1_600;
+const ITEMS_MAX: usize = 8;
 const DETAILS_CHARS_MAX: usize = 1_000;
+/// A longer link to a CI server would displace the advice.
+const STATUS_URL_BYTES_MAX: usize = 500;
 const STILL_MISSING_MAX: usize = 5;
+const PLACES_MAX: usize = 2;
+
+/// See [`items`]. The title and the author of the first build are shown.
+type Item<'a> = Vec<&'a AlertedBuild>;
 
 /// The fields of a native body. An earlier release has stored only some of them.
 #[derive(Default, Deserialize)]
@@ -32,6 +43,7 @@ struct Fields {
     links: Vec<Link>,
     builds: Vec<AlertedBuild>,
     build_count: u64,
+    missing_count: Option<u64>,
     still_missing: Vec<MissingRef>,
     opened_at: Option<Timestamp>,
     followed_up_at: Option<Timestamp>,
@@ -53,19 +65,29 @@ pub fn text(body: &Value) -> String {
     let untitled = || format!("{}: {} {}", capitalized(&fields.state), fields.kind, fields.name);
     let mut text = Text { title: escape(&fields.title.clone().unwrap_or_else(untitled)), ..Text::default() };
 
-    match &fields.builds[..] {
+    match &items(&fields.builds)[..] {
         // The watchdog does not know what has become of the builds.
-        [first, ..] if is_resolved && first.result.is_missing() => {}
+        [first, ..] if is_resolved && first[0].result.is_missing() => {}
         [] if is_resolved => {}
         [] => add_problem(&mut text, &fields),
-        [only] if fields.build_count <= 1 => add_build(&mut text, only, &fields),
-        _ => add_builds(&mut text, &fields),
+        [only] if fields.build_count <= only.len() as u64 => add_item(&mut text, only, &fields),
+        _ => add_list(&mut text, &fields),
     }
 
-    if !fields.still_missing.is_empty() {
-        text.footer.insert(0, still_missing(&fields));
+    if fields.builds.is_empty() {
+        text.lines.extend(other_builds(&fields));
     }
     text.join()
+}
+
+/// Whether the chat does not get this alert, because a follow-up will take its place.
+pub fn is_left_to_follow_up(body: &Value) -> bool {
+    body["awaits_results"] == true
+}
+
+/// The builds that the text of a message about these names. The others do not fit.
+pub fn named_builds(builds: &[AlertedBuild]) -> Vec<AlertedBuild> {
+    fitting_items(builds).into_iter().flatten().cloned().collect()
 }
 
 impl Text {
@@ -92,48 +114,104 @@ fn add_problem(text: &mut Text, fields: &Fields) {
     text.footer.push(footer.join(" · "));
 }
 
-fn add_build(text: &mut Text, build: &AlertedBuild, fields: &Fields) {
-    text.lines.push(observation(build, fields.now()));
-    if !build.explanation.is_empty() {
-        text.lines.push(escape(&build.explanation));
-    }
+fn add_item(text: &mut Text, item: &[&AlertedBuild], fields: &Fields) {
+    text.lines.push(observation(item, fields.now()));
+    text.lines.extend(advice(item));
+    text.lines.extend(other_builds(fields));
 
-    let needs_command = build.result.is_missing() && !has_command(build);
-    let command = format!("surehook delivery explain {}", short_id(build.delivery_id));
-    text.footer.extend(details_line(fields, needs_command.then_some(command)));
+    let command = format!("surehook delivery explain {}", short_id(item[0].delivery_id));
+    text.lines.extend(details_line(fields, needs_command(item).then_some(command)));
 }
 
-fn add_builds(text: &mut Text, fields: &Fields) {
-    let listed = &fields.builds[..fields.builds.len().min(CHAT_BUILDS_MAX)];
-    text.lines.extend(listed.iter().map(list_item));
+fn add_list(text: &mut Text, fields: &Fields) {
+    let items = fitting_items(&fields.builds);
+    let listed = items.concat();
+    text.lines.extend(list_lines(&items));
     let others = fields.build_count.saturating_sub(listed.len() as u64);
     if others > 0 {
         text.lines.push(format!("• and {others} more"));
     }
+    text.lines.extend(advice(&listed));
+    text.lines.extend(other_builds(fields));
 
-    // The remedies differ, so each is given once, for the first build to which it applies.
-    let mut explained: Vec<&AlertedBuild> = Vec::new();
-    for build in listed.iter().filter(|build| !build.explanation.is_empty()) {
-        if explained.iter().all(|other| other.explanation != build.explanation) {
-            explained.push(build);
-        }
-    }
-    for build in explained {
-        let alike = listed.iter().filter(|other| other.explanation == build.explanation);
-        let places = Vec::from_iter(alike.map(place));
-        let scope = if places.len() == listed.len() { String::new() } else { format!("{}: ", list(&places, 1)) };
-        text.lines.push(escape(&format!("{scope}{}", build.explanation)));
-    }
-
-    let needs_command = listed.iter().any(|build| build.result.is_missing()) && !listed.iter().any(has_command);
-    text.footer.extend(details_line(fields, needs_command.then(|| "surehook build list --state missing".to_owned())));
+    let command = "surehook build list --state missing".to_owned();
+    text.lines.extend(details_line(fields, needs_command(&listed).then_some(command)));
 }
 
-/// What was seen of one build, with its links.
-fn observation(build: &AlertedBuild, now: Timestamp) -> String {
+/// The first items that fit into one message together with their advice, and at least one.
+fn fitting_items(builds: &[AlertedBuild]) -> Vec<Item<'_>> {
+    let chars = |items: &[Item<'_>]| -> usize {
+        let lines = list_lines(items).into_iter().chain(advice(&items.concat()));
+        lines.map(|line| line.chars().count() + 1).sum()
+    };
+
+    let mut items = items(&builds[..builds.len().min(BUILDS_MAX)]);
+    items.truncate(ITEMS_MAX);
+    while items.len() > 1 && chars(&items) > LIST_CHARS_MAX {
+        items.pop();
+    }
+    items
+}
+
+/// Gives each sentence of the explanations once. A line has those that apply to the same builds, the widest first.
+fn advice(builds: &[&AlertedBuild]) -> Vec<String> {
+    let explained = Vec::from_iter(builds.iter().map(|build| (*build, sentences(&build.explanation))));
+    let mut groups: Vec<(Vec<&AlertedBuild>, Vec<&str>)> = Vec::new();
+    for sentence in explained.iter().flat_map(|(_, sentences)| sentences) {
+        let alike = explained.iter().filter(|(_, sentences)| sentences.contains(sentence));
+        let alike = Vec::from_iter(alike.map(|(build, _)| *build));
+        match groups.iter_mut().find(|(others, _)| *others == alike) {
+            Some((_, known)) if known.contains(sentence) => {}
+            Some((_, known)) => known.push(sentence),
+            None => groups.push((alike, vec![sentence])),
+        }
+    }
+    groups.sort_by_key(|(alike, _)| Reverse(alike.len()));
+
+    let mut lines = Vec::new();
+    for (alike, sentences) in groups {
+        let mut places = Vec::from_iter(alike.iter().map(|build| missing_builds::place(&[build])));
+        places.dedup();
+        let scope = if alike.len() == builds.len() { String::new() } else { list(&places, PLACES_MAX) + ": " };
+        let line = escape(&(scope + &join_sentences(&sentences)));
+
+        // Each repository has its own page.
+        let url = alike[0].links.webhooks.as_deref();
+        let url = url.filter(|_| alike.iter().all(|build| build.repository == alike[0].repository));
+        lines.push(line.replacen(WEBHOOK_SETTINGS, &link(WEBHOOK_SETTINGS, url), 1));
+    }
+    lines
+}
+
+/// Splits an explanation, but not within a quotation.
+fn sentences(explanation: &str) -> Vec<&str> {
+    let mut sentences = Vec::new();
+    let mut start = 0;
+    let mut is_quoted = false;
+    for (position, character) in explanation.char_indices() {
+        is_quoted ^= character == '"';
+        if character == '\n' || (character == ' ' && !is_quoted && explanation[..position].ends_with('.')) {
+            sentences.push(&explanation[start..position]);
+            start = position + 1;
+        }
+    }
+    sentences.push(&explanation[start..]);
+    sentences.retain(|sentence| !sentence.is_empty());
+    sentences
+}
+
+/// A command ends its line.
+fn join_sentences(sentences: &[&str]) -> String {
+    let with_separator = |text: &&str| [*text, if missing_builds::has_command(text) { "\n" } else { " " }].concat();
+    String::from_iter(sentences.iter().map(with_separator)).trim_end().to_owned()
+}
+
+/// What was seen of one item, with its links.
+fn observation(item: &[&AlertedBuild], now: Timestamp) -> String {
+    let build = item[0];
     let commit = commit_link(build);
-    let status = build.context.as_ref().map(|context| link(&context_label(context), build.links.build.as_deref()));
-    let pull_request = pull_request_link(build);
+    let status = build.context.as_ref().map(|context| status_link(&context_label(context), build));
+    let pull_request = item.iter().find(|build| is_pull_request(build)).map(|build| ref_link(build));
     let of_pull_request = pull_request.as_ref().map(|link| format!(" of {link}")).unwrap_or_default();
     let author = escape(&by_author(build));
 
@@ -158,19 +236,37 @@ fn observation(build: &AlertedBuild, now: Timestamp) -> String {
     }
 }
 
-fn list_item(build: &AlertedBuild) -> String {
-    let target = match pull_request_link(build) {
-        Some(pull_request) => format!("{} {pull_request}", escape(&repository_label(&build.repository))),
-        None => format!("{} {}", escape(&place(build)), commit_link(build)),
-    };
-    let mut item = format!("• {target}{}", escape(&by_author(build)));
-    if build.result != BuildResult::Missing {
-        item += &format!(": {}", link(ended_builds::word(build.result), build.links.build.as_deref()));
+fn list_lines(items: &[Item<'_>]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for item in items {
+        let build = item[0];
+        let mut line = format!("• {} {}", escape(&repository_label(&build.repository)), refs_of(item, ref_link));
+        if !item.iter().all(|build| is_pull_request(build)) {
+            line += &format!(" {}", commit_link(build));
+        }
+
+        // A push has its author's name, and a pull request the login. One commit gets one of them.
+        let first_of_commit = items.iter().map(|item| item[0]).find(|first| first.has_commit_of(build));
+        line += &escape(&by_author(first_of_commit.unwrap_or(build)));
+
+        if build.result != BuildResult::Missing {
+            line += &format!(": {}", status_link(ended_builds::word(build.result), build));
+        }
+        if build.later_commit.is_some() {
+            line += " for a later commit";
+        }
+        lines.push(line);
     }
-    if build.later_commit.is_some() {
-        item += " for a later commit";
+    lines
+}
+
+/// What is missing beside the builds of the message.
+fn other_builds(fields: &Fields) -> Option<String> {
+    match fields.missing_count {
+        Some(count) => Some(format!("In all, {count} builds are missing.")),
+        None if fields.still_missing.is_empty() => None,
+        None => Some(still_missing(fields)),
     }
-    item
 }
 
 fn still_missing(fields: &Fields) -> String {
@@ -204,12 +300,23 @@ fn commit_link(build: &AlertedBuild) -> String {
     link(&format!("{:.7}", build.commit), build.links.commit.as_deref())
 }
 
-fn pull_request_link(build: &AlertedBuild) -> Option<String> {
-    number_in(&build.ref_name).map(|_| link(&ref_label(&build.ref_name), build.links.pull_request.as_deref()))
+/// Only a pull request has a link.
+fn ref_link(build: &AlertedBuild) -> String {
+    link(&ref_label(&build.ref_name), build.links.pull_request.as_deref())
 }
 
-fn has_command(build: &AlertedBuild) -> bool {
-    missing_builds::has_command(&build.explanation)
+fn status_link(text: &str, build: &AlertedBuild) -> String {
+    link(text, build.links.build.as_deref().filter(|url| url.len() <= STATUS_URL_BYTES_MAX))
+}
+
+fn is_pull_request(build: &AlertedBuild) -> bool {
+    number_in(&build.ref_name).is_some()
+}
+
+/// Whether a build is missing, and no advice has a command yet.
+fn needs_command(builds: &[&AlertedBuild]) -> bool {
+    builds.iter().any(|build| build.result.is_missing())
+        && !builds.iter().any(|build| missing_builds::has_command(&build.explanation))
 }
 
 /// Beyond a minute, seconds are left out.

@@ -38,6 +38,17 @@ impl LabeledFacts {
         usual.iter().filter(|(id, _)| is_due(id) && !present.contains_key(*id)).map(|(_, name)| name.as_str()).collect()
     }
 
+    /// Whether the status is that of a bot or another service beside the CI server that builds such updates.
+    pub fn is_by_other_service(&self, update: &Update, report: &Report) -> bool {
+        let is_bot = self.policy.chooses_contexts() && Reporter::of(report) == Reporter::Bot;
+        is_bot || self.usual_ci.is_bystander(&update.class, report)
+    }
+
+    /// Whether a known CI server has reported the status, and can have done so for such an update.
+    pub fn is_by_ci_for(&self, update: &Update, report: &Report) -> bool {
+        self.usual_ci.has_reported(report) && report.fits(&update.class)
+    }
+
     pub(super) fn own_statuses_of_ci(&self, update: &Update) -> Vec<Dated<'_>> {
         let own = self.labels(update).into_iter().filter(|label| label.is_own).map(|label| label.dated);
         own.filter(|dated| self.is_by_ci(dated.report) && dated.report.fits(&update.class)).collect()

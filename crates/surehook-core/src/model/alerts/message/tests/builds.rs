@@ -34,7 +34,12 @@ fn build(repository: &str, ref_name: &str) -> AlertedBuild {
         title: Some("Retry failed payments".into()),
         author: Some("AUTHOR".into()),
         pushed_at: minute(0),
-        links: BuildLinks { commit: Some(format!("{home}/commit/{COMMIT}")), pull_request, ..BuildLinks::default() },
+        links: BuildLinks {
+            commit: Some(format!("{home}/commit/{COMMIT}")),
+            pull_request,
+            webhooks: Some(format!("{home}/settings/hooks")),
+            ..BuildLinks::default()
+        },
         ..AlertedBuild::default()
     }
 }
@@ -45,6 +50,7 @@ fn diagnosis(cause: MissCause) -> MissDiagnosis {
         cause,
         webhook: WebhookOutcome::NeverSent,
         ci: CiKind::External,
+        deliveries_page: Some("Recent Deliveries"),
         precedent: Some(EarlierBuild { context: Some("ci/test".into()), is_of_same_ref: true }),
         is_outdated: false,
         has_url: false,
@@ -168,4 +174,20 @@ fn the_longest_names_stay_within_the_limits_and_keep_the_author() {
 
     let many = chat_text(&message((0..30).map(long).collect()), &with_dashboard());
     assert!(many.starts_with("30 builds are missing in 30 repositories") && many.ends_with("|Details>"), "{many}");
+}
+
+#[test]
+fn shared_advice_is_given_once_and_a_quotation_stays_whole() {
+    let rejected = |number: u128, excerpt: &str| {
+        let response = CiResponse { status: 202, excerpt: excerpt.into(), is_to_rescue: false };
+        let facts = MissDiagnosis { webhook: WebhookOutcome::Delivered(Some(response)), ..diagnosis(Unreported) };
+        let lost = build(&format!("acme/{number}"), MAIN);
+        diagnosed(AlertedBuild { delivery_id: Uuid::from_u128(number << 96), ..lost }, &facts)
+    };
+    let builds = vec![rejected(1, "Ignored. No job"), rejected(2, "Ignored. No branch")];
+    let text = chat_text(&message(builds), &Origin::default());
+
+    assert_eq!(text.matches("ci/test has built this branch before.").count(), 1, "{text}");
+    assert!(text.contains("HTTP 202: \"Ignored. No job\". Correct") && text.contains("redeliver 00000001\n"), "{text}");
+    assert!(text.contains("HTTP 202: \"Ignored. No branch\"") && text.ends_with("redeliver 00000002"), "{text}");
 }
