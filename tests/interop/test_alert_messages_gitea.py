@@ -107,7 +107,7 @@ def team(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Team]:
 def test_a_lost_push(team: Team) -> None:
     team.enable_actions("api", False)
     lost = team.commit("api", "retry.c")
-    text = team.message('No build: acme/api main, "Add retry.c" by ', "check that it is enabled, then push another")
+    text = team.message('No build: acme/api main, "Add retry.c" by ', "check that it is enabled", "push another")
     assert "CI / test (push) has built this branch before" in text
     assert "Add retry.c" in team.page(text, lost[:7])
 
@@ -119,14 +119,15 @@ def test_a_lost_push(team: Team) -> None:
 
 def test_a_lost_pull_request(team: Team) -> None:
     team.enable_actions("web", False)
-    number, _ = team.open_pull_request("web", "cart")
+    number, sha = team.open_pull_request("web", "cart")
     text = team.message(f'No build: acme/web pull request {number}, "Add cart"', "close and reopen the pull request")
     assert "Add cart" in team.page(text, f"pull request {number}")
 
     team.enable_actions("web", True)
     for state in ("closed", "open"):
         team.forge.request("PATCH", f"repos/acme/web/pulls/{number}", {"state": state})
-    team.message(f": acme/web pull request {number}\n")
+    team.finish("web", sha)
+    team.message(f"Built late, and passed: acme/web pull request {number}\n")
     assert team.server.surehook("alert", "list") == []
 
 
@@ -154,7 +155,7 @@ def test_an_outage(team: Team) -> None:
     for name, sha in lost.items():
         text = wait_for(f"a message about {name}", lambda sha=sha: text_naming(sha))
         assert f"Add {name}.c" in team.page(text, sha[:7])
-        assert "check that it is enabled, then push another commit" in text
+        assert "check that it is enabled" in text and "push another commit" in text
 
     for name in NAMES:
         team.enable_actions(name, True)
