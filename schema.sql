@@ -93,6 +93,7 @@
 --  76. crates/surehook-outbox/migrations/m0184_alert_follow_ups.sql
 --  77. crates/surehook-outbox/migrations/m0185_short_fan_out.sql
 --  78. crates/surehook-outbox/migrations/m0186_partition_grants.sql
+--  79. crates/surehook-outbox/migrations/m0192_alert_updates.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -3311,8 +3312,9 @@ $function$;
 
 -- Whether an endpoint's event types include this one. push and the ref events of the forge formats are aliases of
 -- RepositoryPushed. NAME selects surehook.relay.FORMAT.NAME, in that format only. surehook.alert also selects
--- surehook.endpoint.* events in the native format, and surehook.alert.follow_up in the slack format. No glob selects
--- surehook.* events, and only * selects RepositoryPushed.
+-- surehook.endpoint.* events in the native format, surehook.alert.follow_up in the slack format, and
+-- surehook.alert.update in the slack and pagerduty formats. No glob selects surehook.* events, and only * selects
+-- RepositoryPushed.
 CREATE OR REPLACE FUNCTION outbox_subscribes_to(event_types text[], format text, event_type text)
  RETURNS boolean
  LANGUAGE sql
@@ -3322,6 +3324,7 @@ AS $function$
                 WHEN starts_with($3, 'surehook.relay.') THEN (split_part($3, '.', 3) = $2 AND split_part($3, '.', 4) = ANY ($1)) IS TRUE
                 WHEN $3 = ANY ($1) THEN true
                 WHEN $3 = 'surehook.alert.follow_up' THEN ($2 = 'slack' AND 'surehook.alert' = ANY ($1)) IS TRUE
+                WHEN $3 = 'surehook.alert.update' THEN ($2 IN ('slack', 'pagerduty') AND 'surehook.alert' = ANY ($1)) IS TRUE
                 WHEN starts_with($3, 'surehook.') THEN (starts_with($3, 'surehook.endpoint.') AND $2 = 'native' AND 'surehook.alert' = ANY ($1)) IS TRUE
                 WHEN '*' = ANY ($1) THEN true
                 WHEN $3 <> 'RepositoryPushed' THEN array_to_string($1, '') ~ '[*?[{]' AND outbox_matches_type_glob($1, $3)
@@ -3657,6 +3660,7 @@ END $function$;
 --  75. crates/surehook-store/migrations/m0189_fork_pipelines.sql
 --  76. crates/surehook-store/migrations/m0190_release_precedents.sql
 --  77. crates/surehook-store/migrations/m0191_other_services.sql
+--  78. crates/surehook-store/migrations/m0194_unbuilt_heads.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -5459,6 +5463,57 @@ CREATE TABLE tokens (
     CONSTRAINT tokens_token_hash_check CHECK (octet_length(token_hash) = 32)
 );
 CREATE INDEX tokens_by_owner ON tokens (owner) WHERE owner IS NOT NULL;
+
+-- Internal. The default branches and pull requests that the check of an endpoint has found without a build or its
+-- result. They have no event and no delivery.
+CREATE TABLE unbuilt_heads (
+    -- The endpoint.
+    endpoint_id uuid NOT NULL,
+    -- The repository.
+    repository_id uuid NOT NULL,
+    -- The number of the pull request, or 0 for the default branch.
+    pull_request bigint NOT NULL,
+    -- Random. Alerts and dismissals use it in place of the id of an event.
+    head_id uuid NOT NULL DEFAULT gen_random_uuid(),
+    -- The full name of the ref, in UTF-8.
+    ref bytea NOT NULL,
+    -- The commit that the ref had at the check.
+    head_sha text COLLATE "C" NOT NULL,
+    -- The commit that lacks its build: the head, or one beneath commits that need none.
+    commit_sha text COLLATE "C" NOT NULL,
+    -- The title of that commit, or of the pull request.
+    title text NOT NULL,
+    -- The committer, or the author of the pull request. Empty if unknown.
+    author text NOT NULL,
+    -- Its page in the forge.
+    url text,
+    -- Whether it is a pull request from a fork.
+    is_from_fork boolean NOT NULL,
+    -- A context that has built such heads, or the one that is pending.
+    usual_context text NOT NULL,
+    -- Whether a recognized CI server usually builds such heads, so that the statuses of other services are no build.
+    has_usual_ci boolean NOT NULL,
+    -- For a recent head, the latest time at which it can have been pushed. For an older one, the time of its commit or
+    -- last change.
+    pushed_at timestamp with time zone NOT NULL,
+    -- Whether it opens an alert while it is missing. False if its deadline had passed at the check.
+    may_alert boolean NOT NULL,
+    -- As in expected_builds.
+    state text NOT NULL,
+    -- The time of the status that decides the state. NULL without one.
+    started_at timestamp with time zone,
+    -- That status, for messages. It may have expired.
+    deciding_status_id bigint,
+    -- Why surehook dismissed it, as in build_endings. NULL if an operator did.
+    ending text,
+    -- When its last read started.
+    checked_at timestamp with time zone NOT NULL DEFAULT now(),
+    CONSTRAINT unbuilt_heads_pkey PRIMARY KEY (endpoint_id, repository_id, pull_request),
+    CONSTRAINT unbuilt_heads_head_id_key UNIQUE (head_id),
+    CONSTRAINT unbuilt_heads_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
+    CONSTRAINT unbuilt_heads_state_check CHECK (state = ANY (ARRAY['expected'::text, 'running'::text, 'finished'::text,
+        'missing'::text, 'dismissed'::text]))
+);
 
 -- Directories whose bare repositories are imported automatically.
 CREATE TABLE watches (

@@ -130,6 +130,11 @@ pub mod receivers {
     pub use crate::store::monitoring::receivers::{ReceiverState, states};
 }
 
+/// The alerts that wait for a chat or a pager.
+pub mod pending_alerts {
+    pub use crate::store::monitoring::pending_alerts::{PendingAlert, STALE_ALERT, list, skip};
+}
+
 /// A delivery that is rolled back, for the self-check.
 pub mod rehearsal {
     pub use crate::store::monitoring::rehearsal::{EVENT_TYPE, RehearsedDelivery, TemporaryEndpoint};

@@ -107,6 +107,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0184_alert_follow_ups",
     "m0185_short_fan_out",
     "m0186_partition_grants",
+    "m0192_alert_updates",
 ];
 
 /// From this migration on, `functions.sql` applies.

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::claim::ClaimedLane;
 use crate::model::waiting::FailureHistory;
 use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Session, read_row};
+use crate::store::{DatabaseError, Session, Transaction, read_row};
 
 /// How many pending deliveries of a lane are searched for one that may overtake.
 const SEARCHED_MAX: i64 = 1_000;
@@ -101,9 +101,6 @@ pub(crate) async fn move_to_head(
         Passing::Accepted(seq) => (vec![seq], Some(seq)),
         Passing::Withheld(all) => (all.iter().map(|delivery| delivery.seq).collect(), None),
     };
-    let last_moved = moved.last().copied().unwrap_or(lane.done_seq);
-    let mut order = moved.clone();
-    order.extend((lane.done_seq + 1..last_moved).filter(|seq| !moved.contains(seq)));
     let transaction = session.transaction().await?;
     statement!(RESET_HEAD = include_str!("sql/failing_lanes_reset_head.sql"));
     if transaction.run(&RESET_HEAD, &[&lane.lane_id, &lane.epoch, &worker, &lane.done_seq, &moved, &accepted]).await?
@@ -111,6 +108,23 @@ pub(crate) async fn move_to_head(
     {
         return Ok(false);
     }
+    renumber(&transaction, lane.lane_id, lane.done_seq, &moved).await?;
+    transaction.commit().await?;
+    Ok(true)
+}
+
+/// Gives the first pending numbers of a locked lane to the deliveries at `moved`, which is ascending. Their attempts
+/// move with them.
+pub(in crate::store) async fn renumber(
+    transaction: &Transaction<'_>,
+    lane_id: i64,
+    done_seq: i64,
+    moved: &[i64],
+) -> Result<(), DatabaseError> {
+    let last_moved = moved.last().copied().unwrap_or(done_seq);
+    let mut order = moved.to_vec();
+    order.extend((done_seq + 1..last_moved).filter(|seq| !moved.contains(seq)));
+
     // `$3` lists the numbers that follow `$2`, in their new order. A unique key is checked for each row, so the
     // deliveries first move to numbers that no lane reaches.
     statement!(
@@ -130,8 +144,7 @@ pub(crate) async fn move_to_head(
          WHERE lane_id = $1 AND seq > $2::bigint AND seq <= $2::bigint + cardinality($3::bigint[])"
     );
     for statement in [&MOVE_DELIVERIES_AWAY, &MOVE_DELIVERIES_BACK, &RENUMBER_ATTEMPTS] {
-        transaction.run(statement, &[&lane.lane_id, &lane.done_seq, &order]).await?;
+        transaction.run(statement, &[&lane_id, &done_seq, &order]).await?;
     }
-    transaction.commit().await?;
-    Ok(true)
+    Ok(())
 }

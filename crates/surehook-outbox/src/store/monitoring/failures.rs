@@ -41,6 +41,8 @@ pub struct FailureGroup {
     pub cause: Option<String>,
     /// The number of deliveries.
     pub deliveries: i64,
+    /// The delivery's id.
+    pub delivery_id: Uuid,
     /// The event's type.
     pub event_type: String,
     /// The name of its aggregate.
@@ -101,7 +103,7 @@ pub async fn groups(
         Ok(read_row!(row => FailureGroup {
             endpoint_id, source, cause, deliveries, event_type, aggregate_name, payload_start, reason, failed_at, tried_at,
             failing_s, age_s, has_later, is_replaying, is_partial, is_repository, ref_class, is_cause_changing,
-            is_paused;
+            is_paused, delivery_id;
             worked_at
         }))
     };

@@ -1,4 +1,4 @@
--- Lists the alerts and follow-ups among the 200 newest dead letters of each active alert endpoint.
+-- Lists the alerts, follow-ups and updates among the 200 newest dead letters of each active alert endpoint.
 --
 -- Returns a `DeadAlert` for each, in the order in which their lanes must be locked.
 SELECT q.delivery_id, e.endpoint_id, v.payload,
@@ -14,5 +14,5 @@ SELECT q.delivery_id, e.endpoint_id, v.payload,
  CROSS JOIN LATERAL (SELECT payload FROM outbox_events
                       WHERE event_id = q.event_id AND created_at = q.event_created_at LIMIT 1) AS v
  WHERE e.state = 'active' AND 'surehook.alert' = ANY (e.event_types)
-   AND q.event_type IN ('surehook.alert', 'surehook.alert.follow_up')
+   AND q.event_type IN ('surehook.alert', 'surehook.alert.follow_up', 'surehook.alert.update')
  ORDER BY q.lane_id, q.event_created_at

@@ -11,7 +11,7 @@
 WITH sourced AS (
     -- Step 1: classify each delivery. An endpoint whose sample is full may have further groups.
     SELECT endpoint_id, lane_id, seq, event_id, event_type, aggregate_id, aggregate_name, cause, reason, failed_at,
-           tried_at, queued_at, waited, has_later, is_replaying,
+           tried_at, queued_at, waited, has_later, is_replaying, delivery_id,
            count(*) OVER (PARTITION BY endpoint_id) >= $2 AS is_partial,
            outbox_event_source(event_type, aggregate_id) AS source, is_repository,
            CASE WHEN is_repository AND cause IS NOT NULL THEN (
@@ -24,7 +24,7 @@ WITH sourced AS (
     SELECT DISTINCT ON (endpoint_id, source, ref_class, cause)
            endpoint_id, source, ref_class, cause, lane_id, seq, event_id, event_type, aggregate_id, aggregate_name,
            reason, failed_at, queued_at, is_repository, is_replaying, is_partial, count(*) OVER same AS deliveries,
-           max(tried_at) OVER same AS tried_at,
+           delivery_id, max(tried_at) OVER same AS tried_at,
            min(queued_at) OVER same AS first_queued_at, bool_or(has_later) OVER same AS has_later,
            waited, min(failed_at - waited) OVER same AS failing_since
       FROM sourced
@@ -33,7 +33,7 @@ WITH sourced AS (
 )
 -- Step 3: add the facts that are too expensive to read for each delivery.
 SELECT endpoint_id, source, ref_class, cause, deliveries, event_type, aggregate_name, reason, began.at AS failed_at,
-       tried_at, has_later, is_repository, is_replaying, is_partial,
+       tried_at, has_later, is_repository, is_replaying, is_partial, g.delivery_id,
        (SELECT state = 'paused' FROM endpoints WHERE endpoint_id = g.endpoint_id) IS TRUE AS is_paused,
        -- A receiver that responds with 429 is only slow for as long as it accepts other requests.
        extract(epoch FROM clock_timestamp() - greatest(failing_since, (

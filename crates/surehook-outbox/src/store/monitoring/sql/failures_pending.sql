@@ -14,12 +14,12 @@ SELECT p.id AS endpoint_id, l.lane_id, l.done_seq + 1 AS seq, d.event_id, e.even
                         WHERE x.lane_id = l.lane_id AND x.seq = l.done_seq + 1 AND l.first_tried_at IS NOT NULL
                         ORDER BY x.attempt LIMIT 1)), d.created_at) AS failed_at,
        d.created_at AS queued_at, l.last_seq > l.done_seq + 1 AS has_later, false AS is_replaying,
-       {WAITED_FOR_RETRIES} AS waited
+       d.delivery_id, {WAITED_FOR_RETRIES} AS waited
   FROM unnest($1::uuid[]) AS p (id)
  -- The lanes that are due last are blocked or backing off.
  CROSS JOIN LATERAL (SELECT lane_id, done_seq, last_seq, first_tried_at, last_error FROM outbox_lanes
                       WHERE endpoint_id = p.id AND ready_at IS NOT NULL ORDER BY ready_at DESC LIMIT $2) AS l
- CROSS JOIN LATERAL (SELECT event_id, event_created_at, aggregate_id, created_at FROM outbox_deliveries
+ CROSS JOIN LATERAL (SELECT delivery_id, event_id, event_created_at, aggregate_id, created_at FROM outbox_deliveries
                       WHERE lane_id = l.lane_id AND seq = l.done_seq + 1 LIMIT 1) AS d
  CROSS JOIN LATERAL (SELECT event_type, aggregate_name FROM outbox_events
                       WHERE event_id = d.event_id AND created_at = d.event_created_at LIMIT 1) AS e

@@ -1,0 +1,23 @@
+-- Chats and PagerDuty also get the updates of an open page, such as its dead letters. PagerDuty adds them to the page's
+-- incident. In any other format, a further message could page again.
+--
+-- outbox_unscoped_endpoints already finds these endpoints, because surehook.alert is a prefix of the new type.
+
+CREATE OR REPLACE FUNCTION outbox_subscribes_to(event_types text[], format text, event_type text)
+ RETURNS boolean
+ LANGUAGE sql
+ STABLE
+AS $function$
+    SELECT CASE WHEN $1 IS NULL THEN NOT starts_with($3, 'surehook.')
+                WHEN starts_with($3, 'surehook.relay.') THEN (split_part($3, '.', 3) = $2 AND split_part($3, '.', 4) = ANY ($1)) IS TRUE
+                WHEN $3 = ANY ($1) THEN true
+                WHEN $3 = 'surehook.alert.follow_up' THEN ($2 = 'slack' AND 'surehook.alert' = ANY ($1)) IS TRUE
+                WHEN $3 = 'surehook.alert.update' THEN ($2 IN ('slack', 'pagerduty') AND 'surehook.alert' = ANY ($1)) IS TRUE
+                WHEN starts_with($3, 'surehook.') THEN (starts_with($3, 'surehook.endpoint.') AND $2 = 'native' AND 'surehook.alert' = ANY ($1)) IS TRUE
+                WHEN '*' = ANY ($1) THEN true
+                WHEN $3 <> 'RepositoryPushed' THEN array_to_string($1, '') ~ '[*?[{]' AND outbox_matches_type_glob($1, $3)
+                WHEN $2 IN ('github', 'gitea', 'gitlab') THEN $1 && '{push,tag_push,create,delete}'::text[]
+                ELSE 'push' = ANY ($1) END
+$function$;
+
+COMMENT ON FUNCTION outbox_subscribes_to IS 'Whether an endpoint''s event types include this one. push and the ref events of the forge formats are aliases of RepositoryPushed. NAME selects surehook.relay.FORMAT.NAME, in that format only. surehook.alert also selects surehook.endpoint.* events in the native format, surehook.alert.follow_up in the slack format, and surehook.alert.update in the slack and pagerduty formats. No glob selects surehook.* events, and only * selects RepositoryPushed.';

@@ -1,0 +1,75 @@
+//! Reads the alerts that wait for a chat or a pager, and skips those that are no longer needed.
+
+use uuid::Uuid;
+
+use crate::store::lanes::failing_lanes::renumber;
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::{DatabaseError, Transaction, read_row};
+
+/// The error that is recorded for a skipped alert.
+pub const STALE_ALERT: &str = "skipped because its alert was resolved before it could be delivered";
+
+/// A pending delivery of an alert, or of a further message about one.
+#[derive(Clone, Debug, Default)]
+pub struct PendingAlert {
+    /// Its lane.
+    pub lane_id: i64,
+    /// The lane's epoch, which any claim of the lane changes.
+    pub epoch: i64,
+    /// Its position in the lane.
+    pub seq: i64,
+    /// The endpoint's format.
+    pub format: String,
+    /// The event's payload.
+    pub payload: Vec<u8>,
+    /// It is the head of its lane, its latest attempt has failed, and the endpoint is active.
+    pub is_failing: bool,
+    /// The receiver may have it already.
+    pub may_have_arrived: bool,
+}
+
+/// The first pending alerts in each lane of an endpoint, by lane and position. Empty unless the endpoint has the format
+/// of Slack or PagerDuty. Omits the lanes that a worker holds.
+pub async fn list(transaction: &Transaction<'_>, endpoint_id: Uuid) -> Result<Vec<PendingAlert>, DatabaseError> {
+    statement!(LIST_PENDING_ALERTS = include_str!("sql/pending_alerts_list.sql"));
+    let read = |row: &tokio_postgres::Row| {
+        Ok(read_row!(row => PendingAlert { lane_id, epoch, seq, format, payload, is_failing, may_have_arrived }))
+    };
+    transaction.fetch_all(&LIST_PENDING_ALERTS, &[&endpoint_id]).await?.iter().map(read).collect()
+}
+
+/// Records alerts of one lane as skipped, at any ascending positions. The others keep their order and their attempts.
+///
+/// Returns false and changes nothing if the lane is locked, or has been claimed since [`list`].
+pub async fn skip(transaction: &Transaction<'_>, alerts: &[&PendingAlert]) -> Result<bool, DatabaseError> {
+    let Some(PendingAlert { lane_id, epoch, .. }) = alerts.first() else { return Ok(false) };
+    statement!(
+        LOCK_UNCHANGED_LANE = "
+        SELECT done_seq FROM outbox_lanes WHERE lane_id = $1 AND epoch = $2 AND owner IS NULL FOR UPDATE SKIP LOCKED"
+    );
+    let Some(lane) = transaction.fetch_optional(&LOCK_UNCHANGED_LANE, &[lane_id, epoch]).await? else {
+        return Ok(false);
+    };
+    let done_seq: i64 = lane.try_get(0)?;
+    let positions = Vec::from_iter(alerts.iter().map(|alert| alert.seq));
+    if positions[0] <= done_seq {
+        return Ok(false);
+    }
+
+    // A lane advances only over its first deliveries.
+    renumber(transaction, *lane_id, done_seq, &positions).await?;
+    statement!(RECORD_STALE_ALERTS = include_str!("sql/pending_alerts_record.sql"));
+    let rows = transaction.fetch_all(&RECORD_STALE_ALERTS, &[lane_id, &positions, &STALE_ALERT]).await?;
+    statement!(PASS_STALE_ALERTS = include_str!("sql/pending_alerts_advance.sql"));
+    transaction.run(&PASS_STALE_ALERTS, &[lane_id, &positions]).await?;
+
+    // Skipping a replay makes its dead letter unresolved again.
+    let delivery_ids = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<Uuid>, _>>()?;
+    statement!(
+        REOPEN_STALE_LETTERS = "
+        UPDATE outbox_dlq SET state = 'dead', updated_at = clock_timestamp()
+         WHERE delivery_id = ANY ($1) AND state = 'replaying'"
+    );
+    transaction.run(&REOPEN_STALE_LETTERS, &[&delivery_ids]).await?;
+    Ok(true)
+}
