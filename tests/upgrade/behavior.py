@@ -14,7 +14,8 @@ from probe import Probe
 from scenario_1 import NEXT_SECRET, SECRET
 
 ARCHIVE, RECORDING = "behavior.tar.gz", "behavior.json"
-ALERT_EVENT, FOLLOW_UP_EVENT = "surehook.alert", "surehook.alert.follow_up"
+ALERT_EVENT = "surehook.alert"
+FOLLOW_UP_EVENTS = ("surehook.alert.follow_up", "surehook.alert.update")
 # surehook writes these bodies, so they can gain fields. Any other must keep its bytes.
 EXTENSIBLE_EVENTS = ("RepositoryPushed", ALERT_EVENT)
 # An alert's text for people, and its host name.
@@ -44,7 +45,7 @@ def observe(fixture, old_root):
         found.setdefault(f"open {title(alert)}", []).append({"severity": alert["severity"]})
     for request in requests:
         event_type, subject = events[request["headers"]["x-webhook-id"]]
-        if event_type == FOLLOW_UP_EVENT:
+        if event_type in FOLLOW_UP_EVENTS:
             continue
         if event_type == ALERT_EVENT:
             # Whether a server reports its own outage before it has caught up depends on its speed.

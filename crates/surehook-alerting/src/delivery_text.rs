@@ -16,8 +16,13 @@ pub(super) fn describe(event_type: &str, aggregate_name: &str, payload_start: Op
         return format!("an event of type {event_type}");
     }
     match payload_start.and_then(RefUpdate::read) {
-        Some(RefUpdate { name, deleted: true }) => format!("the deletion of {name:.NAME_CHARS_MAX$} in {repository}"),
-        Some(RefUpdate { name, deleted: false }) => format!("the push to {name:.NAME_CHARS_MAX$} in {repository}"),
+        Some(RefUpdate { name, deleted: true, .. }) => {
+            format!("the deletion of {name:.NAME_CHARS_MAX$} in {repository}")
+        }
+        Some(RefUpdate { name, after, .. }) => {
+            let commit = after.map(|commit| format!(" of {commit:.7}")).unwrap_or_default();
+            format!("the push{commit} to {name:.NAME_CHARS_MAX$} in {repository}")
+        }
         None => format!("a push to {repository}"),
     }
 }
@@ -26,6 +31,7 @@ pub(super) fn describe(event_type: &str, aggregate_name: &str, payload_start: Op
 struct RefUpdate {
     #[serde(rename = "ref")]
     name: String,
+    after: Option<String>,
     #[serde(default)]
     deleted: bool,
 }
@@ -49,6 +55,11 @@ mod tests {
         for (event_type, payload, expected) in [
             (EVENT_TYPE, Some(cut), r#"the push to refs/heads/a,"forced": in acme/app"#),
             (EVENT_TYPE, Some(r#"{"ref":"refs/tags/v1","deleted":true}"#), "the deletion of refs/tags/v1 in acme/app"),
+            (
+                EVENT_TYPE,
+                Some(r#"{"ref":"refs/heads/a","after":"434ed2c0a1"}"#),
+                "the push of 434ed2c to refs/heads/a in acme/app",
+            ),
             (EVENT_TYPE, Some("not JSON"), "a push to acme/app"),
             (EVENT_TYPE, None, "a push to acme/app"),
             ("surehook.relay.gitea.pull_request.pull_request_sync", None, "the pull_request event of acme/app"),

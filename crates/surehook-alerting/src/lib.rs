@@ -2,8 +2,8 @@
 //! through the outbox, the [`watchdog`] sends them directly, and one planner decides for both.
 //!
 //! `planner/` compares the causes and members of the open problems with the pages that were sent, and decides which
-//! pages to open, combine and resolve. `follow_ups` reports single builds to the chat. Core's `model/alerts/message`
-//! renders all messages.
+//! pages to open, combine and resolve. `follow_ups` reports single builds to the chat, and `stale_pages` spares a
+//! repaired chat or pager the pages that have ended. Core's `model/alerts/message` renders all messages.
 //!
 //! This crate is internal to surehook. The compatibility promise does not cover it, and any release can change it.
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
@@ -18,6 +18,7 @@ pub mod monitor;
 mod pages;
 mod planner;
 pub mod restarts;
+mod stale_pages;
 pub mod watchdog;
 
 use std::time::Duration;

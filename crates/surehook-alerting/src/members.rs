@@ -30,27 +30,38 @@ pub async fn add(client: &impl Sql, problems: &mut [Problem], pending_max: Durat
         let pending = pending.get(&problem.subject).map_or(&[][..], Vec::as_slice);
         let dead = dead.get(&problem.subject).map_or(&[][..], Vec::as_slice);
         let earlier = earlier.get(&(problem.kind, problem.subject.clone()));
-        match problem.kind {
-            Kind::EndpointGone if pending.iter().any(|group| cause(group) == GONE) => problem.cause = GONE,
-            // It was disabled after other failures.
-            Kind::EndpointGone => problem.cause = latest_cause(pending).or(GONE),
-            Kind::CircuitOpen => problem.cause = circuit_cause(pending, earlier),
-            Kind::AlertEndpointFailing => problem.cause = latest_cause(pending).or(latest_cause(dead)),
-            Kind::DeadLetters => list(problem, dead_letters(problem, dead), dead),
-            Kind::EndpointFailing => list(problem, failing(problem, pending), pending),
-            Kind::OldestPending if pending.iter().any(|group| group.is_paused) => blame_pause(problem, pending),
-            Kind::OldestPending => list(problem, overdue(problem, pending, earlier, pending_max), pending),
-            _ => {}
-        }
-        if let Some((label, group)) = example(problem.kind, pending, dead) {
-            problem.details += &format!("; {label} is {}", latest_delivery(group));
-        }
-        // The text so far would blame a receiver that was never contacted.
-        if problem.advice_facts().cause == Cause::Proxy {
-            problem.details += &format!("; cause: {}", Cause::Proxy.describe().unwrap_or_default());
-        }
+        complete(problem, pending, dead, earlier, pending_max);
     }
     Ok(())
+}
+
+/// Completes a problem from the groups of its endpoint. `earlier` is the problem as the previous check stored it.
+pub(crate) fn complete(
+    problem: &mut Problem,
+    pending: &[FailureGroup],
+    dead: &[FailureGroup],
+    earlier: Option<&Problem>,
+    pending_max: Duration,
+) {
+    match problem.kind {
+        Kind::EndpointGone if pending.iter().any(|group| cause(group) == GONE) => problem.cause = GONE,
+        // It was disabled after other failures.
+        Kind::EndpointGone => problem.cause = latest_cause(pending).or(GONE),
+        Kind::CircuitOpen => problem.cause = circuit_cause(pending, earlier),
+        Kind::AlertEndpointFailing => problem.cause = latest_cause(pending).or(latest_cause(dead)),
+        Kind::DeadLetters => list(problem, dead_letters(problem, dead), dead),
+        Kind::EndpointFailing => list(problem, failing(problem, pending), pending),
+        Kind::OldestPending if pending.iter().any(|group| group.is_paused) => blame_pause(problem, pending),
+        Kind::OldestPending => list(problem, overdue(problem, pending, earlier, pending_max), pending),
+        _ => {}
+    }
+    if let Some((label, group)) = example(problem.kind, pending, dead) {
+        problem.details += &format!("; {label} is {}", latest_delivery(group));
+    }
+    // The text so far would blame a receiver that was never contacted.
+    if problem.advice_facts().cause == Cause::Proxy {
+        problem.details += &format!("; cause: {}", Cause::Proxy.describe().unwrap_or_default());
+    }
 }
 
 /// The delivery that shows a problem best.
@@ -112,7 +123,7 @@ fn dead_letters(problem: &Problem, groups: &[FailureGroup]) -> Vec<Member> {
         let reason = group.reason.as_deref().unwrap_or_default();
         let cause = cause(group).describe().map(|cause| format!(" with the cause {cause}")).unwrap_or_default();
         let state = format!("endpoint {} has {letters} ({reason}){cause}; the latest is", problem.name);
-        Member { is_tentative: group.is_replaying, ..member(group, &state) }
+        Member { is_tentative: group.is_replaying, dead_at: group.tried_at, ..member(group, &state) }
     };
     groups.iter().map(of_group).collect()
 }
@@ -206,6 +217,7 @@ fn member(group: &FailureGroup, state: &str) -> Member {
         refs: group.ref_class.as_deref().and_then(|class| class.parse().ok()),
         failures: if group.cause.is_some() { group.deliveries.unsigned_abs() } else { 0 },
         is_cause_changing: group.is_cause_changing,
+        delivery_id: group.cause.is_some().then_some(group.delivery_id),
         details: Some(format!("{state} {}; {later}", latest_delivery(group))),
         ..Member::new(&group.source, name)
     }

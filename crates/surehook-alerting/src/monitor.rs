@@ -7,10 +7,10 @@ use surehook_capture::payload::subject::subject_of;
 use surehook_capture::routing::EventRouter;
 pub use surehook_core::model::alerts::ALERT_EVENT;
 pub use surehook_core::model::alerts::message::RenderedAlert;
-use surehook_core::model::alerts::message::{Origin, render_follow_up};
+use surehook_core::model::alerts::message::{Origin, details::updates, render_follow_up};
 use surehook_core::model::alerts::problem::page::PageMessage;
 use surehook_core::model::alerts::problem::{Kind, Problem};
-use surehook_core::model::alerts::{Alert, FOLLOW_UP_EVENT};
+use surehook_core::model::alerts::{Alert, FOLLOW_UP_EVENT, UPDATE_EVENT};
 use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::monitoring::monitor::{self, Progress};
 use surehook_outbox::store::publishing::routing::enqueue_routed;
@@ -19,8 +19,9 @@ use surehook_store::alerts::changes::{self, Scope};
 use surehook_store::alerts::outages::{self, Continuity};
 use surehook_store::alerts::{self, monitors};
 
-use crate::members;
 use crate::pages::{self, DueMessages};
+use crate::planner::HISTORY;
+use crate::{members, stale_pages};
 
 /// The kinds that [`watch`] opens and resolves. The others are opened where they are detected.
 const WATCHED: [Kind; 6] = [
@@ -113,7 +114,12 @@ pub(super) async fn check(
     let enqueued = enqueue(&transaction, &due, origin, render).await?;
     transaction.commit().await?;
 
-    // Replays lock further lanes, which must not happen out of order in the same transaction.
+    // Skips and replays lock further lanes, which must not happen out of order in the same transaction.
+    if due.is_alert_endpoint_failing {
+        let transaction = session.transaction().await?;
+        stale_pages::skip(&transaction, HISTORY).await?;
+        transaction.commit().await?;
+    }
     let transaction = session.transaction().await?;
     let replayed = pages::replay_lost(&transaction).await?;
     transaction.commit().await?;
@@ -134,17 +140,23 @@ async fn enqueue(
     origin: &Origin,
     render: impl Fn(&PageMessage) -> RenderedAlert,
 ) -> Result<usize, DatabaseError> {
-    let pages = Vec::from_iter(due.pages.iter().map(|page| (page.alert.aggregate_id(), render(page))));
+    // An update is in the lane of its page, and must precede the resolve, or it would open the incident again.
+    let mut pages = Vec::new();
+    for update in &due.updates {
+        pages.push((UPDATE_EVENT, update.page.alert.aggregate_id(), updates::render(update, origin)));
+    }
+    for page in &due.pages {
+        pages.push((ALERT_EVENT, page.alert.aggregate_id(), render(page)));
+    }
     let follow_up = due.follow_up.as_ref().map(|page| (page.alert.aggregate_id(), render_follow_up(page, origin)));
 
     let mut events = Vec::new();
     let mut renderings = Vec::new();
-    for (event, (aggregate_id, bodies)) in pages.iter().enumerate() {
+    for (event, (event_type, aggregate_id, bodies)) in pages.iter().enumerate() {
         let payload = &bodies.native;
-        events.push(NewEvent { event_type: ALERT_EVENT, aggregate_id, payload, ..NewEvent::default() });
-        let webhook_name = ALERT_EVENT;
+        events.push(NewEvent { event_type, aggregate_id, payload, ..NewEvent::default() });
         let body = &bodies.pagerduty;
-        renderings.push(Rendering { event, format: PAGERDUTY, webhook_name, headers: "{}", body });
+        renderings.push(Rendering { event, format: PAGERDUTY, webhook_name: event_type, headers: "{}", body });
     }
     if let Some((aggregate_id, payload)) = &follow_up {
         events.push(NewEvent { event_type: FOLLOW_UP_EVENT, aggregate_id, payload, ..NewEvent::default() });

@@ -1,26 +1,31 @@
 //! Stores the planner's decisions, and sends a page again if it became a dead letter.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use serde_json::Value;
-use surehook_core::model::alerts::FOLLOW_UP_EVENT;
-use surehook_core::model::alerts::problem::page::{Page, PageMessage};
+use surehook_core::model::alerts::problem::page::{PageMessage, PageUpdate};
+use surehook_core::model::alerts::problem::scopes::is_outbound_fault;
 use surehook_core::model::alerts::problem::{Kind, OpenProblem};
+use surehook_core::model::alerts::{FOLLOW_UP_EVENT, UPDATE_EVENT};
 use surehook_outbox::internal::clock;
 use surehook_outbox::internal::{dead_alerts, replay_alert};
 use surehook_outbox::{DatabaseError, Transaction};
 use surehook_store::alerts::{self, changes, pages, scopes};
 
-use crate::follow_ups::{self, ReportedBuilds};
-use crate::planner::{self, FLAPPING_QUIET, Facts, HISTORY, Plan};
+use crate::planner::{self, FLAPPING_QUIET, Facts, HISTORY};
+use crate::{follow_ups, members};
 
 /// The messages to send now.
 #[derive(Default)]
 pub(crate) struct DueMessages {
     /// Triggers and resolves.
     pub(crate) pages: Vec<PageMessage>,
+    pub(crate) updates: Vec<PageUpdate>,
     pub(crate) follow_up: Option<PageMessage>,
+    /// Earlier messages may still be waiting, and may have become stale.
+    pub(crate) is_alert_endpoint_failing: bool,
 }
 
 /// Opens and resolves pages. Needs the monitor's lock.
@@ -47,9 +52,10 @@ pub(crate) async fn update(transaction: &Transaction<'_>, mute: &[String]) -> Re
         pages::update(transaction, page).await?;
     }
 
-    let follow_up = report_builds(transaction, facts, pages, &mut plan).await?;
+    let follow_up = follow_ups::update(transaction, facts, pages, &mut plan).await?;
     let pages = plan.opened.into_iter().chain(plan.resolved).map(|page| page.message).collect();
-    Ok(DueMessages { pages, follow_up })
+    let is_alert_endpoint_failing = problems.iter().any(|open| open.problem.kind == Kind::AlertEndpointFailing);
+    Ok(DueMessages { pages, updates: plan.updates, follow_up, is_alert_endpoint_failing })
 }
 
 async fn add_early_failures(
@@ -58,39 +64,25 @@ async fn add_early_failures(
     now: Timestamp,
 ) -> Result<(), DatabaseError> {
     let known: HashSet<_> = problems.iter().map(|open| (open.problem.kind, open.problem.subject.clone())).collect();
-    for problem in scopes::early_failures(transaction).await? {
-        if !known.contains(&(problem.kind, problem.subject.clone())) {
-            problems.push(OpenProblem::unstored(problem, now));
+    let mut early = scopes::early_failures(transaction).await?;
+    early.retain(|problem| !known.contains(&(problem.kind, problem.subject.clone())));
+
+    // Only its cause shows that a receiver on another host has the same fault.
+    if problems.iter().any(|open| is_outbound_fault(open.problem.kind, open.problem.advice_facts().cause)) {
+        let mut completed = early.clone();
+        members::add(transaction, &mut completed, Duration::MAX).await?;
+        for (problem, completed) in early.iter_mut().zip(completed) {
+            if is_outbound_fault(completed.kind, completed.cause) {
+                problem.cause = completed.cause;
+            }
         }
     }
+
+    problems.extend(early.into_iter().map(|problem| OpenProblem::unstored(problem, now)));
     Ok(())
 }
 
-/// Adds the outcomes of their builds to the plan's resolves. Returns the follow-up that is due.
-async fn report_builds(
-    transaction: &Transaction<'_>,
-    facts: Facts<'_>,
-    earlier: Vec<Page>,
-    plan: &mut Plan,
-) -> Result<Option<PageMessage>, DatabaseError> {
-    let current = |page: Page| plan.resolved.iter().find(|other| other.id() == page.id()).cloned().unwrap_or(page);
-    let pages = earlier.into_iter().map(current).chain(plan.opened.iter().cloned());
-    let mut builds = ReportedBuilds::new(transaction, pages, facts.problems);
-
-    for page in &plan.opened {
-        builds.open(&page.message);
-    }
-    for page in &mut plan.resolved {
-        builds.resolve(page).await?;
-    }
-
-    let is_muted = facts.mute.iter().any(|kind| kind == Kind::BuildMissing.name());
-    let follow_up = if is_muted { None } else { builds.follow_up(facts.now).await? };
-    builds.save().await?;
-    Ok(follow_up)
-}
-
-/// Replays the triggers and follow-ups of open pages, and the resolves whose trigger has arrived. Returns their number.
+/// Replays the triggers, follow-ups and updates of open pages, and the resolves whose trigger has arrived. Returns their number.
 pub(crate) async fn replay_lost(transaction: &Transaction<'_>) -> Result<usize, DatabaseError> {
     let letters = dead_alerts(transaction).await?;
     // The lock keeps a trigger from being queued behind its resolve.
@@ -101,7 +93,7 @@ pub(crate) async fn replay_lost(transaction: &Transaction<'_>) -> Result<usize, 
     let open = || pages.iter().filter(|page| page.is_open());
     let bodies = letters.iter().map(|letter| serde_json::from_slice::<Value>(&letter.payload).unwrap_or_default());
     let letters = Vec::from_iter(letters.iter().zip(bodies));
-    let is_page = |body: &Value| body["event_type"] != FOLLOW_UP_EVENT;
+    let is_page = |body: &Value| body["event_type"] != FOLLOW_UP_EVENT && body["event_type"] != UPDATE_EVENT;
 
     let mut replayed = 0;
     for (letter, body) in letters.iter().filter(|(letter, _)| letter.is_due) {

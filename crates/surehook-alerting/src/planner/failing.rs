@@ -1,7 +1,8 @@
 //! One member of one problem, and how it compares with a member that a page has named.
 
 use jiff::Timestamp;
-use surehook_core::model::alerts::problem::page::NamedMember;
+use surehook_core::model::alerts::problem::page::{NamedMember, ReportedLetters};
+use surehook_core::model::alerts::problem::scopes::is_outbound_fault;
 use surehook_core::model::alerts::problem::{Cause, Kind, Listing, Member, OpenProblem};
 
 use super::Facts;
@@ -25,7 +26,12 @@ pub(super) fn list(facts: Facts<'_>) -> Vec<FailingMember<'_>> {
         let scope = facts.scopes.scope(kind, subject);
         let is_muted = facts.mute.iter().any(|muted| muted == kind.name());
         for member in open.problem.completed_members() {
-            failing.push(FailingMember { open, kind, subject, member, scope: scope.clone(), is_muted });
+            let scope = if is_outbound_fault(kind, member.cause) {
+                format!("outbound {}", member.cause)
+            } else {
+                scope.clone()
+            };
+            failing.push(FailingMember { open, kind, subject, member, scope, is_muted });
         }
     }
     failing
@@ -57,8 +63,16 @@ impl FailingMember<'_> {
             cause: self.member.cause,
             refs: self.member.refs,
             failures: self.member.failures,
+            dead_letters: if self.kind == Kind::DeadLetters { vec![self.letters(named_at)] } else { Vec::new() },
             ..NamedMember::all_of(self.kind, self.subject, named_at)
         }
+    }
+
+    /// The record of a message that reports the dead letters of this member.
+    pub(super) fn letters(&self, reported_at: Timestamp) -> ReportedLetters {
+        let Member { id, cause, refs, failures, dead_at, .. } = &self.member;
+        let key = serde_json::json!([self.subject, id, cause.to_string(), refs]).to_string();
+        ReportedLetters { key, count: *failures, dead_at: *dead_at, reported_at }
     }
 
     pub(super) fn has_kind_or_stage(&self, kind: Kind) -> bool {

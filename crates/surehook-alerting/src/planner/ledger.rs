@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::alerts::problem::page::{NamedMember, Page};
+use surehook_core::model::alerts::problem::scopes::is_outbound_fault;
 use surehook_core::model::alerts::problem::{Kind, Listing, RefClass, subject_id};
 
 use super::failing::FailingMember;
@@ -14,7 +15,7 @@ use super::{Facts, HISTORY};
 const FLAPPING_FAULTS_MIN: usize = 2;
 
 /// The position of a page, and of a member in it.
-type Position = (usize, usize);
+pub(super) type Position = (usize, usize);
 
 /// Pages, with indexes of their members.
 pub(super) struct Ledger {
@@ -52,6 +53,9 @@ impl Ledger {
                 // The database's clock can be set back.
                 named.named_at = named.named_at.min(facts.now);
                 named.recovered_at = named.recovered_at.min(Some(facts.now));
+                for letters in &mut named.dead_letters {
+                    letters.reported_at = letters.reported_at.min(facts.now);
+                }
                 named.is_flapping &= named.recovered_at.is_none_or(|at| facts.now < at + facts.quiet);
             }
             if !page.named.iter().any(NamedMember::keeps_page_open) {
@@ -92,13 +96,27 @@ impl Ledger {
     /// Whether a recent page reports the member at another endpoint of the host, or for a more important ref. One repair
     /// usually fixes both, so the member waits for that. It does not keep that page open.
     pub(super) fn has_similar(&self, failing: &FailingMember<'_>) -> bool {
-        self.with_same_failure(failing).any(|((page, _), named)| {
-            named.id() == failing.member.id
-                && self.pages[page].scope == failing.scope
-                && (failing.has_refs_of(named) || failing.member.refs == Some(RefClass::Other))
-                && !is_much_worse(failing.member.failures, named.failures)
-                && self.now < self.pages[page].opened_at() + WAIT_MAX
-        })
+        self.with_same_failure(failing).any(|((page, _), named)| self.is_similar(failing, page, named))
+    }
+
+    /// The entry because of which the member gets no page: its own, or else a similar one.
+    pub(super) fn covering_entry(&self, failing: &FailingMember<'_>) -> Option<Position> {
+        let covering = self
+            .with_same_failure(failing)
+            .filter(|((page, _), named)| failing.is(named) || self.is_similar(failing, *page, named));
+        covering.max_by_key(|(position, named)| (failing.is(named), *position)).map(|(position, _)| position)
+    }
+
+    fn is_similar(&self, failing: &FailingMember<'_>, page: usize, named: &NamedMember) -> bool {
+        // Two hosts can have such a fault for separate reasons, such as a wrong name each.
+        if is_outbound_fault(failing.kind, failing.member.cause) && named.subject != failing.subject {
+            return false;
+        }
+        named.id() == failing.member.id
+            && self.pages[page].scope == failing.scope
+            && (failing.has_refs_of(named) || failing.member.refs == Some(RefClass::Other))
+            && !is_much_worse(failing.member.failures, named.failures)
+            && self.now < self.pages[page].opened_at() + WAIT_MAX
     }
 
     pub(super) fn is_flapping(&self, failing: &FailingMember<'_>) -> bool {
@@ -138,7 +156,7 @@ impl Ledger {
     }
 
     /// The entries for this member, or for its whole subject.
-    fn candidates(&self, failing: &FailingMember<'_>) -> impl Iterator<Item = (Position, &NamedMember)> {
+    pub(super) fn candidates(&self, failing: &FailingMember<'_>) -> impl Iterator<Item = (Position, &NamedMember)> {
         let of_subject = if failing.is_whole_problem() { &self.by_subject } else { &self.by_member };
         let positions = self.by_member.get(&failing.member.id).into_iter().chain(of_subject.get(failing.subject));
         positions.flatten().map(|&(page, index)| ((page, index), &self.pages[page].named[index]))

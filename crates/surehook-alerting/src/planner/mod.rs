@@ -4,7 +4,9 @@
 //! 2. It gets another if it fails again after a success, or if its failures have grown tenfold since that page.
 //! 3. Members with one kind, cause and scope share a page. While that is open, further pages for them are spaced.
 //! 4. A page resolves when all that its message named has recovered. A member that flaps must first stay quiet.
+//! 5. Dead letters that an open page covers are sent as its updates.
 
+mod dead_letters;
 mod explanation;
 mod failing;
 mod ledger;
@@ -16,7 +18,7 @@ mod text;
 use std::collections::{HashMap, HashSet};
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::alerts::problem::page::{NamedMember, Page, PageNumbers};
+use surehook_core::model::alerts::problem::page::{NamedMember, Page, PageNumbers, PageUpdate, UpdateTopic};
 use surehook_core::model::alerts::problem::scopes::Scopes;
 use surehook_core::model::alerts::problem::{Cause, Kind, OpenProblem};
 use uuid::Uuid;
@@ -50,19 +52,30 @@ pub(crate) struct Plan {
     /// Open pages whose members have changed their state.
     pub(crate) changed: Vec<Page>,
     pub(crate) resolved: Vec<Page>,
+    /// These are sent before the resolves.
+    pub(crate) updates: Vec<PageUpdate>,
 }
 
 /// The changes to make now. `pages` are the open ones and those that resolved within [`HISTORY`], oldest first.
 pub(crate) fn plan(facts: Facts<'_>, pages: &[Page]) -> Plan {
     let failing = failing::list(facts);
-    let ledger = Ledger::updated(pages, &failing, facts);
+    let mut ledger = Ledger::updated(pages, &failing, facts);
     let explanations = Explanations::new(&ledger.pages, &failing, facts);
     let mut due = ledger.unreported(&failing);
     due.retain(|member| !member.is_muted && !explanations.explain(member));
 
     let mut plan = Plan { opened: open_pages(&ledger, &due, facts), ..Plan::default() };
+    // A new page may count the same dead letters. The next plan knows which ones are left.
+    if plan.opened.iter().all(|page| page.kind != Kind::DeadLetters) {
+        plan.updates = dead_letters::report(&mut ledger, &failing, facts.now);
+    }
+
     for (before, page) in pages.iter().zip(ledger.pages) {
         if before.is_open() && !page.is_open() {
+            let missed: usize = page.named.iter().map(|named| named.missed_pages.len()).sum();
+            if missed > 0 {
+                plan.updates.push(PageUpdate { page: page.message.clone(), topic: UpdateTopic::MissedPages(missed) });
+            }
             plan.resolved.push(page);
         } else if before.named != page.named {
             plan.changed.push(page);

@@ -1,5 +1,9 @@
 //! Plays examples against the planner.
 
+mod dead_letters;
+mod stories;
+mod world;
+
 use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::problem::page::PageMessage;
 use surehook_core::model::alerts::problem::scopes::Dependencies;
@@ -26,6 +30,8 @@ struct Store {
     numbers: PageNumbers,
     scopes: Scopes,
     mute: Vec<String>,
+    /// The updates of the latest plan.
+    updates: Vec<PageUpdate>,
 }
 
 impl Store {
@@ -41,7 +47,8 @@ impl Store {
             quiet: FLAPPING_QUIET,
             now,
         };
-        let Plan { opened, changed, resolved } = plan(facts, &self.pages);
+        let Plan { opened, changed, resolved, updates } = plan(facts, &self.pages);
+        self.updates = updates;
         let messages = opened.iter().chain(&resolved).map(|page| page.message.clone()).collect();
         for page in changed.into_iter().chain(resolved) {
             let key = &page.message.dedup_key;
@@ -172,6 +179,22 @@ fn another_endpoint_of_the_host_waits_until_the_named_one_has_recovered() {
         assert_eq!(store.sent(&[unbuilt("branches")], 0).len(), 1);
         assert_eq!(store.sent(&[unbuilt("branches"), unbuilt("reviews")], second).len(), pages, "{host} {second}");
         assert_eq!(store.sent(&[unbuilt("reviews")], second + 5).len(), 2 - pages, "{host} {second}");
+    }
+}
+
+#[test]
+fn a_failed_proxy_or_resolver_is_one_page_that_hides_no_later_host() {
+    for (cause, pages) in [(Cause::Proxy, 1), (Cause::Dns, 1), (Cause::ConnectionRefused, 2)] {
+        for kind in [Kind::CircuitOpen, Kind::EndpointFailing] {
+            let mut store = Store::default();
+            let problems = ["ci", "deploy", "later"].map(|name| {
+                store.put_on_host(name, name);
+                let members = Vec::from_iter((kind == Kind::EndpointFailing).then(|| member("api", cause, 0)));
+                with_cause(open(kind, name, &members), cause)
+            });
+            assert_eq!(store.check(&problems[..2], 0).len(), pages, "{kind:?} {cause}");
+            assert_eq!(store.check(&problems, 60)[0].subjects, ["later"], "{kind:?} {cause}");
+        }
     }
 }
 

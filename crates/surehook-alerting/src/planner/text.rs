@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::message::details;
 use surehook_core::model::alerts::problem::page::PageMessage;
-use surehook_core::model::alerts::problem::{MEMBERS_MAX, builds_of};
+use surehook_core::model::alerts::problem::{Kind, MEMBERS_MAX, Member, builds_of};
 use uuid::Uuid;
 
 use super::failing::FailingMember;
@@ -28,7 +28,7 @@ pub(super) fn message(
     let problem = &lead.open.problem;
     let members = names(group.iter().map(|failing| failing.member.name.as_str()));
     let subjects = names(group.iter().map(|failing| failing.open.problem.name.as_str()));
-    let details = details::of_page(problem, &lead.member, &members, &subjects);
+    let details = details::of_page(problem, &with_total(lead, group), &members, &subjects);
 
     let alert = Alert {
         alert_id: page_id,
@@ -48,6 +48,19 @@ pub(super) fn message(
         builds: builds_of(group.iter().map(|failing| &failing.member)),
         ..PageMessage::new(alert, number)
     }
+}
+
+/// The details of the lead count only its own dead letters, so this adds the number in the whole group.
+fn with_total(lead: &FailingMember<'_>, group: &[&FailingMember<'_>]) -> Member {
+    let mut member = lead.member.clone();
+    let total: u64 = group.iter().map(|failing| failing.member.failures).sum();
+    if let Some(details) = &mut member.details
+        && lead.kind == Kind::DeadLetters
+        && total > member.failures
+    {
+        *details += &format!("; {total} dead letters in all");
+    }
+    member
 }
 
 fn names<'a>(all: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use surehook_capture::payload::subject::subject_of;
 use surehook_core::model::alerts::problem::advice::unhandled_event_steps;
+use surehook_outbox::internal::pending_alerts::STALE_ALERT;
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::lanes::workers;
 use surehook_outbox::store::operate::{
@@ -99,6 +100,9 @@ pub(super) async fn of_delivery(
         }
         DeliveryStatus::Skipped if facts.attempts.last().is_some_and(has_withheld) => {
             "Withheld, because the CI server gets this event from the forge.".into()
+        }
+        DeliveryStatus::Skipped if delivery.last_error.as_deref() == Some(STALE_ALERT) => {
+            "Skipped, because its alert was resolved before it could be delivered.".into()
         }
         DeliveryStatus::Skipped => "Skipped by an operator. It will not be sent.".into(),
         DeliveryStatus::Cancelled => "Cancelled because its endpoint was removed.".into(),

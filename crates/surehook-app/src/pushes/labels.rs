@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use surehook_core::model::alerts::{ALERT_EVENT, ALERT_KEYS, FOLLOW_UP_EVENT};
+use surehook_core::model::alerts::{ALERT_EVENT, ALERT_KEYS, FOLLOW_UP_EVENT, UPDATE_EVENT};
 use surehook_outbox::internal::bodies::inspect_payloads;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -125,7 +125,7 @@ impl AlertEvent {
         let lead = match self.event_type.as_str() {
             ALERT_EVENT if self.state == "resolved" => "Resolved",
             ALERT_EVENT => "Alert",
-            FOLLOW_UP_EVENT => "Follow-up",
+            FOLLOW_UP_EVENT | UPDATE_EVENT => "Follow-up",
             _ => return None,
         };
         let problem = self.title.as_deref().unwrap_or(split_lead(&self.details).0);

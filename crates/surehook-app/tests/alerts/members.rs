@@ -105,7 +105,7 @@ async fn each_repository_and_each_cause_is_sent_while_one_alert_stays_open() {
     assert_eq!(
         third["details"],
         "endpoint ci has 1 dead letter (max_attempts) with the cause HTTP 401; the latest is the push to \
-         refs/heads/main in web; no later push is waiting; this also affects api"
+         refs/heads/main in web; no later push is waiting; 2 dead letters in all; this also affects api"
     );
 
     for status in [200, 401] {

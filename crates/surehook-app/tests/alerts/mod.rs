@@ -16,4 +16,5 @@ mod restarts;
 mod retention;
 mod tokens;
 mod transitions;
+mod updates;
 mod wording;

@@ -1,6 +1,6 @@
 //! The decision for one endpoint and one event. Pure, and it never fails: an error becomes a dead letter.
 
-use surehook_core::model::alerts::{ALERT_EVENT, FOLLOW_UP_EVENT, message};
+use surehook_core::model::alerts::{ALERT_EVENT, FOLLOW_UP_EVENT, UPDATE_EVENT, message};
 use surehook_core::model::forges::ForgeKind;
 use surehook_outbox::internal::paths::bind_to_url;
 use surehook_outbox::model::routing::{Decision, Subscription, Webhook};
@@ -132,7 +132,7 @@ fn decide_slack(source: &Source<'_>) -> Decision {
     let event = source.event;
     let webhook = if let Ok(push) = &source.push {
         slack::push(push)
-    } else if matches!(event.event_type, ALERT_EVENT | FOLLOW_UP_EVENT)
+    } else if matches!(event.event_type, ALERT_EVENT | FOLLOW_UP_EVENT | UPDATE_EVENT)
         && let Ok(alert) = source.json()
     {
         if message::slack::is_left_to_follow_up(&alert) {

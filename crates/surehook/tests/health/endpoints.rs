@@ -23,7 +23,12 @@ async fn a_failing_endpoint_pages_with_its_status_and_a_link() {
         Vec::from_iter(requests.map(|request| serde_json::from_str::<Value>(request.text()).unwrap()))
     };
     let page = eventually(DEADLINE, async || pages().pop()).await;
-    let details = "endpoint ci responds with HTTP 500; the failing delivery is the push to refs/heads/main in app; no later push is waiting";
+    let rejected = site.receiver.requests().into_iter().find(|request| request.path == "/500").unwrap();
+    let push: Value = serde_json::from_str(rejected.text()).unwrap();
+    let details = format!(
+        "endpoint ci responds with HTTP 500; the failing delivery is the push of {:.7} to refs/heads/main in app; no later push is waiting",
+        push["after"].as_str().unwrap()
+    );
     assert_eq!(page["details"], details);
     assert_eq!(page["dashboard_url"], "https://git.example.com/hooks/-/endpoints/ci");
     assert!(doctor(&site.world).contains("  endpoint: endpoint ci responds with HTTP 500"));

@@ -28,3 +28,6 @@ pub fn of_page(problem: &Problem, lead: &Member, members: &BTreeSet<&str>, subje
     }
     details
 }
+
+#[path = "updates.rs"]
+pub mod updates;

@@ -12,6 +12,10 @@ use crate::model::wording::short_id;
 pub const PROXY_FIX: &str = "Check the address and credentials in outbound.proxy, and that the proxy allows CONNECT \
     to the receiver's host and port. To bypass the proxy, add the host to outbound.no_proxy.";
 
+const EXPLAIN: &str = "Show the receiver's response: surehook delivery explain DELIVERY";
+const CHECK_RESOLVER: &str = "If several hosts are affected, check this server's DNS resolver.";
+const REPLAY_LATER: &str =
+    "If surehook has given up by then, replay the dead letters: surehook dlq replay --endpoint {name}";
 const UNSUBSCRIBE: &str = "If the receiver responds with 404 to events that it does not handle, list only the types \
     that it does: surehook endpoint set {name} --event-type TYPE";
 /// A change of the event types does not affect the deliveries that are already queued.
@@ -57,7 +61,14 @@ impl Kind {
     pub fn advice_for(self, name: &str, facts: AdviceFacts) -> Vec<String> {
         let delivery = facts.delivery_id.map_or("DELIVERY".to_owned(), short_id);
         let fill_in = |step: &str| step.replace("DELIVERY", &delivery).replace("{name}", name);
-        self.steps(facts.cause).into_iter().map(fill_in).collect()
+
+        let mut steps = self.steps(facts.cause);
+        // The first step of these kinds only leads to the delivery. Behind a failed proxy, it has no response.
+        let is_about_delivery = matches!(self, Self::DeadLetters | Self::EndpointFailing | Self::OldestPending);
+        if is_about_delivery && facts.delivery_id.is_some() && facts.cause != Cause::Proxy {
+            steps[0] = EXPLAIN;
+        }
+        steps.into_iter().map(fill_in).collect()
     }
 
     fn steps(self, cause: Cause) -> Vec<&'static str> {
@@ -71,10 +82,13 @@ impl Kind {
             ],
             (Cause::Proxy, DeadLetters) => vec![PROXY_FIX, "Then replay them: surehook dlq replay --endpoint {name}"],
             (Cause::Proxy, _) => [&[PROXY_FIX], self.remedy()].concat(),
+            (Cause::Dns, CircuitOpen | EndpointFailing) => [self.remedy(), &[CHECK_RESOLVER]].concat(),
             (Cause::Http(404), CircuitOpen | EndpointFailing | OldestPending) => {
                 [self.remedy(), &[UNSUBSCRIBE, STOP_WAITING]].concat()
             }
             (Cause::Http(404), DeadLetters) => [self.remedy(), &[UNSUBSCRIBE]].concat(),
+            // Native receivers and templates get no update about the dead letters that follow.
+            (Cause::Http(_), EndpointFailing) => [self.remedy(), &[REPLAY_LATER]].concat(),
             _ => self.remedy().to_vec(),
         }
     }

@@ -61,7 +61,7 @@ kinds! {
     DeadLetters = "dead_letters", "Webhooks could not be delivered",
     Some(Error), explained_by: [EndpointFailing, OldestPending], remedy: [
         "Show the errors: surehook dlq list --endpoint {name}",
-        "Fix the receiver, then replay them: surehook dlq replay --endpoint {name}",
+        "They are no longer retried. Fix the receiver, then replay them: surehook dlq replay --endpoint {name}",
         "Dismiss any that are not needed. The alert resolves when all are delivered, dismissed or outdated.",
     ];
     /// An endpoint is paused because it responded with 410, or was disabled.

@@ -107,6 +107,9 @@ pub struct Member {
     /// The delivery that the first steps name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delivery_id: Option<Uuid>,
+    /// When its latest dead letter became one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dead_at: Option<Timestamp>,
     /// Its newest missing builds, newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub builds: Vec<AlertedBuild>,

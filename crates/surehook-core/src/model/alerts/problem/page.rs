@@ -1,6 +1,6 @@
 //! A page is what the receivers of alerts get: a trigger, and later a resolve with the same key.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -106,6 +106,38 @@ pub struct NamedMember {
     /// It fails and recovers repeatedly, and has not yet stayed quiet.
     #[serde(default)]
     pub is_flapping: bool,
+    /// The dead letters that the page or its updates have reported, for this member and for similar ones.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dead_letters: Vec<ReportedLetters>,
+    /// For an alert endpoint: the pages that it will not get, because they resolved while it was failing.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub missed_pages: BTreeSet<Uuid>,
+}
+
+/// The dead letters of one endpoint, member, cause and class of refs, as a message has reported them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportedLetters {
+    /// Identifies those four.
+    pub key: String,
+    pub count: u64,
+    /// When the latest of them became a dead letter.
+    pub dead_at: Option<Timestamp>,
+    pub reported_at: Timestamp,
+}
+
+/// A further message about a page. It has the page's key, so it opens no second incident.
+#[derive(Clone, Debug)]
+pub struct PageUpdate {
+    pub page: PageMessage,
+    pub topic: UpdateTopic,
+}
+
+#[derive(Clone, Debug)]
+pub enum UpdateTopic {
+    /// The message that a page about these dead letters would have.
+    DeadLetters(Box<PageMessage>),
+    /// The page's alert endpoint has missed this many other pages.
+    MissedPages(usize),
 }
 
 impl NamedMember {
@@ -120,6 +152,8 @@ impl NamedMember {
             named_at,
             recovered_at: None,
             is_flapping: false,
+            dead_letters: Vec::new(),
+            missed_pages: BTreeSet::new(),
         }
     }
 

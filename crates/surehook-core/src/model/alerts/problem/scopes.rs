@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use uuid::Uuid;
 
-use super::{Kind, subject_id};
+use super::{Cause, Kind, subject_id};
 
 /// What a repository, watch, storage, endpoint or forge connection depends on.
 #[derive(Clone, Debug, Default)]
@@ -19,6 +19,12 @@ pub struct Dependencies {
 /// The dependencies of the subjects of problems, by their ids.
 #[derive(Clone, Debug, Default)]
 pub struct Scopes(pub HashMap<Uuid, Dependencies>);
+
+/// Whether a failure of webhooks may lie with surehook's own proxy or resolver, and would then reach every host.
+pub fn is_outbound_fault(kind: Kind, cause: Cause) -> bool {
+    matches!(cause, Cause::Dns | Cause::Proxy)
+        && matches!(kind, Kind::CircuitOpen | Kind::DeadLetters | Kind::EndpointFailing | Kind::OldestPending)
+}
 
 impl Scopes {
     /// The host or volume whose fault would cause this problem in other subjects too, or else the subject itself.
