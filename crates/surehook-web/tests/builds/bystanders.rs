@@ -64,15 +64,25 @@ async fn a_bystander_passes_the_gate_until_the_deadline_and_then_hides_no_loss()
     let _worker = test.start_worker();
     let mut check = test.start_deadline_check().await;
 
+    // The bystander reports last, so its status decides this build.
+    let built = push(&site, "main").await;
+    site.mock.add_run(APP, &built, TESTS, RunOutcome::Passed);
+    review(&site, &built);
+    assert_eq!(settle(&site, &mut check).await, "finished");
+
     let lost = push(&site, "main").await;
     review(&site, &lost);
-    assert_eq!(check.states_after(0).await, "expected");
+    assert_eq!(check.states_after(0).await, "finished expected");
     assert_status(test, &lost, Success, "; the usual CI has not reported a build").await;
 
     assert_eq!(settle(&site, &mut check).await, "missing");
     assert_status(test, &lost, Failure, "reported no build in time").await;
     let alert = assert_reported(test, "build_missing").await.to_string();
     assert!(alert.contains(r#"The commit has only \"Review\""#), "{alert}");
+    assert!(alert.contains("Tests") && !alert.contains("Review has built"), "{alert}");
+    let deciding = "SELECT count(*) FROM expected_builds JOIN commit_statuses ON status_id = deciding_status_id
+                     WHERE context = 'Review' AND commit_sha = decided_by";
+    assert_eq!(test.count(deciding).await, 1, "the precedent is the bystander's");
     assert!(receiver.requests().is_empty(), "the bystander may be a CI server");
 
     let event_id = test.builds(json!({})).await[0]["event_id"].clone();
