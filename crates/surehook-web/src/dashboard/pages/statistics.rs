@@ -37,6 +37,8 @@ pub(super) async fn section(
     // A webhook is also pending for a moment before it is withheld.
     let has_pending = backlog.pending > 0 && !only_alerts;
     let has_webhooks = has_pending || totals.delivered + totals.failed_attempts + backlog.dead_letters > 0;
+    // The figures of all endpoints would then count only the messages about alerts.
+    let has_webhooks = has_webhooks && (endpoint.is_some() || !only_alerts);
     Ok(html! {
         @if shows_builds { (build_figures::section(visit, &statistics, endpoint.map(|endpoint| endpoint.name.as_str()))) }
         @if has_webhooks || !shows_builds {

@@ -24,6 +24,25 @@ const NO_ENDPOINTS: &str = "There are no endpoints. To add one, see: surehook en
 /// The rows of [`request_rows`] that no option has changed.
 const REQUEST_DEFAULTS: [(&str, &str); 2] = [("format", "native"), ("refs", "branches and tags")];
 
+/// The settings for sending and retrying webhooks, which an endpoint that only alerts does not use.
+const SENDING_ROWS: [&str; 15] = [
+    "ordered",
+    "allow private",
+    "timeout",
+    "adaptive timeout",
+    "retry max delay",
+    "max attempts",
+    "max transient failures",
+    "count all failures",
+    "max age",
+    "disable after",
+    "in-flight max",
+    "rate max",
+    "on dead",
+    "conflict (409)",
+    "not found (404)",
+];
+
 pub(super) fn list(endpoints: &[EndpointView], is_filtered: bool, mask: Mask, out: Out) -> Result<(), CliError> {
     let if_empty = if is_filtered { "This owner has no endpoints." } else { NO_ENDPOINTS };
     out.list(endpoints, if_empty, || {
@@ -144,6 +163,9 @@ fn describe(detail: &EndpointDetail, mask: Mask) -> String {
     let is_for_pulls = |name: &String| ["pull_request", "merge_request", "*"].iter().any(|part| name.contains(part));
     if !endpoint.record.event_types.iter().flatten().any(is_for_pulls) {
         settings.retain(|(label, _)| *label != "expect pull requests");
+    }
+    if endpoint.only_alerts() {
+        settings.retain(|(label, _)| !SENDING_ROWS.contains(label));
     }
     let sections = [status, settings].map(|mut rows| {
         rows.retain(|(_, value)| !value.is_empty());
