@@ -6,9 +6,10 @@ The package, its account and systemd are left to tests/install. A recorder is ev
 import json
 import os
 import re
+import sqlite3
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -141,8 +142,12 @@ def try_the_quick_start(trial: Trial, acme: Organization) -> None:
     acme.forge.post(f"repos/acme/app/statuses/{built}", {"state": "success", "context": "ci/test"})
     commit = acme.push("Retry failed payments")
     trial.replacements["https://git.example.com"] = acme.url
-    # The push must be older than the deadline.
-    shorten = "sleep 1; surehook endpoint set acme-builds --expect-within 1s"
+    # The push must be older than the deadline, or it would have its own alert.
+    feed = "repos/acme/app/activities/feeds"
+    wait_for("Gitea to list the push", lambda: commit in str(acme.forge.request("GET", feed)))
+    with closing(sqlite3.connect(acme.forge.repositories.with_name("gitea.db"), timeout=30)) as database, database:
+        database.execute("UPDATE action SET created_unix = created_unix - 3600")
+    shorten = "surehook endpoint set acme-builds --expect-within 1s"
     trial.replacements["--check-builds"] = f"--check-builds; {shorten}"
     trial.replacements["--alerts"] = "--alerts --allow-private"
     with recorder() as (url, messages):

@@ -119,6 +119,11 @@ impl Client {
         format!("{web_url}/{}/{number}", self.dialect().profile().pull_request_path)
     }
 
+    /// The ref under which the forge keeps the head of a pull request.
+    pub fn pull_request_ref(&self, number: i64) -> String {
+        self.dialect().pull_ref(number)
+    }
+
     /// `None` if it has been deleted.
     pub async fn pull_request(&self, id: i64, full_name: &str, number: i64) -> Result<Option<PullDetails>, ForgeError> {
         let route = format!("{}/{number}", self.dialect().pulls_route(id, full_name));

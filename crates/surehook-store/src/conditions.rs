@@ -53,5 +53,6 @@ statement!(
     /// A build is missing, or is still reported as missing.
     pub HAS_MISSING_BUILDS = "
     SELECT EXISTS (SELECT FROM expected_builds WHERE state = 'missing')
+        OR EXISTS (SELECT FROM unbuilt_heads WHERE state = 'missing' AND may_alert)
         OR EXISTS (SELECT FROM alerts WHERE kind = 'build_missing' AND resolved_at IS NULL)"
 );

@@ -7,6 +7,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::alerts::{ALERT_COLUMNS, Alert, read_alert};
+use super::builds::unbuilt_heads::MISSING_BUILDS;
 
 /// The number of missing builds of one repository at one endpoint.
 #[derive(Clone, Debug)]
@@ -50,10 +51,11 @@ pub async fn missing_builds(client: &impl Sql, ids: &[Uuid]) -> Result<Vec<Missi
     statement!(
         COUNT_MISSING_BUILDS = "
         SELECT endpoint_id, repository_id, count(*) AS builds
-          FROM expected_builds
-         WHERE state = 'missing' AND (endpoint_id = ANY ($1) OR repository_id = ANY ($1))
+          FROM {MISSING_BUILDS} AS b
+         WHERE endpoint_id = ANY ($1) OR repository_id = ANY ($1)
          GROUP BY 1, 2
-         ORDER BY 1, 2"
+         ORDER BY 1, 2",
+        MISSING_BUILDS
     );
     let read = |row: &Row| Ok(read_row!(row => MissingBuilds { endpoint_id, repository_id, builds }));
     client.fetch_all(&COUNT_MISSING_BUILDS, &[&ids]).await?.iter().map(read).collect()

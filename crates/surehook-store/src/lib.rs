@@ -103,6 +103,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0189_fork_pipelines",
     "m0190_release_precedents",
     "m0191_other_services",
+    "m0194_unbuilt_heads",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

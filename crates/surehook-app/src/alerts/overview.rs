@@ -13,6 +13,7 @@ use surehook_outbox::store::monitoring::monitor::{self, Backlog};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use crate::builds::unbuilt_heads::{self, UnbuiltHeadView};
 use crate::health::alerts::AlertView;
 use crate::health::{Assessment, EndpointProblems, HealthProblem, HealthState};
 use crate::views::mask::Mask;
@@ -40,6 +41,9 @@ pub struct Overview {
     pub jobs_running: i64,
     /// Worst health first, then by name.
     pub endpoints: Vec<EndpointSummary>,
+    /// Up to 500 findings of the checks of builds that still lack their build: first those that can alert.
+    #[serde(default)]
+    pub unbuilt_heads: Vec<UnbuiltHeadView>,
 }
 
 /// A problem without an alert.
@@ -113,6 +117,7 @@ pub async fn show(app: &App) -> Result<Overview, AppError> {
         workers: workers::count_alive(&app.database).await?,
         jobs_running: jobs::count_running(&app.database).await?,
         endpoints,
+        unbuilt_heads: unbuilt_heads::list(app).await?,
     })
 }
 

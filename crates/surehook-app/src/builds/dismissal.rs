@@ -9,7 +9,7 @@ use surehook_core::model::builds::record::BuildRecord;
 use surehook_outbox::internal::endpoints::{BuildDeadline, StoredEndpoint, build_deadlines};
 use surehook_store::alerts;
 use surehook_store::builds::expected::{self, ExpectedBuild};
-use surehook_store::builds::{excuses, keys, missing, records};
+use surehook_store::builds::{excuses, keys, missing, records, unbuilt_heads};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -25,7 +25,7 @@ use crate::{App, AppError, endpoints, time};
 pub struct DismissBuilds {
     /// An endpoint's name or id.
     pub endpoint: String,
-    /// Only the build of this push.
+    /// Only the build of this push, or the unbuilt head with this `head_id`.
     pub event_id: Option<Uuid>,
     /// Also expect no builds of the build's `similar_updates`. It needs `event_id`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -108,7 +108,9 @@ pub async fn dismiss(app: &App, request: DismissBuilds) -> Result<DismissedBuild
             remembered = Some(remember(app, &endpoint, &request).await?);
         }
 
-        let (dismissed, remaining) = expected::dismiss(&app.database, endpoint_id, request.event_id).await?;
+        let (builds, builds_left) = expected::dismiss(&app.database, endpoint_id, request.event_id).await?;
+        let (heads, heads_left) = unbuilt_heads::dismiss(&app.database, endpoint_id, request.event_id).await?;
+        let (dismissed, remaining) = (builds + heads, builds_left + heads_left);
         if remaining == 0 {
             alerts::clear(&app.database.session().await?, Kind::BuildMissing, &endpoint_id.to_string()).await?;
         }
@@ -206,6 +208,9 @@ async fn remember(app: &App, endpoint: &StoredEndpoint, request: &DismissBuilds)
     let Some(event_id) = request.event_id else {
         return Err(AppError::invalid("Choose one missing build to remember.").hint(list_builds));
     };
+    if !unbuilt_heads::with_ids(&app.database, &[event_id]).await?.is_empty() {
+        return Err(refusal("its push was not recorded"));
+    }
     let Some(build) = expected::find(&app.database, endpoint.endpoint_id, event_id).await? else {
         return Err(
             AppError::not_found(format!("Endpoint {name} expects no build of event {event_id}.")).hint(list_builds)

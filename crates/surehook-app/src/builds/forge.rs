@@ -6,7 +6,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
-use futures_util::future::{join_all, join3};
+use futures_util::future::{join_all, join4};
 use surehook_core::model::builds::{self, ExpectationState, LabeledFacts, Policy, StoredBuild};
 use surehook_forge::{Client, ForkBuild};
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
@@ -22,7 +22,7 @@ use super::reader::{
     read_head_now, read_now,
 };
 use super::rescue::may_be_rescued;
-use super::{evidence, read_labeled, survey};
+use super::{check, evidence, read_labeled, survey};
 
 /// One failure may concern one repository. After this many repositories in a row, the remaining reads fail without a request.
 const FAILURES_MAX: usize = 2;
@@ -44,8 +44,9 @@ pub async fn read_forges(database: &Database, storage_id: Uuid) -> Result<(), Da
     let scheduled = Vec::from_iter(scheduled);
     let requested = read_requested(database, storage_id, started);
     let surveys = survey::run_due(database, storage_id, &deadlines, started);
-    let (scheduled, requested, surveys) = join3(join_all(scheduled), requested, surveys).await;
-    scheduled.into_iter().chain([requested, surveys]).collect()
+    let heads = check::read_due_heads(database, storage_id, &deadlines, started);
+    let (scheduled, requested, surveys, heads) = join4(join_all(scheduled), requested, surveys, heads).await;
+    scheduled.into_iter().chain([requested, surveys, heads]).collect()
 }
 
 /// Reads what the forge has now about the build of an event, within the connection's budget.

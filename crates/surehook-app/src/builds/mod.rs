@@ -9,7 +9,7 @@
 //! - `learning` records which updates are not built. `dismissal` dismisses missing builds, and corrects that record.
 //! - `rescue` sends a withheld webhook unless `evidence` speaks against it. `redelivery` prepares it.
 //! - `survey` reads existing heads for precedents, and `recording` records what builds each update. `check/` compares
-//!   existing heads with an endpoint's settings.
+//!   existing heads with an endpoint's settings, and follows its findings, which `unbuilt_heads` shows.
 //! - `view` has a build's current state. `missing_facts`, `built_elsewhere` and `without_ci` explain a missing one.
 //!
 //! [`crate::pushes`] lists builds with their results.
@@ -33,6 +33,7 @@ mod relayed;
 mod rescue;
 pub mod statuses;
 mod survey;
+pub mod unbuilt_heads;
 mod view;
 pub(crate) mod without_ci;
 

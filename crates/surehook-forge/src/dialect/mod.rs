@@ -163,6 +163,11 @@ pub(crate) trait PullDialect {
     /// The query for [`Self::pulls_route`] that lists the latest change first.
     fn pulls_query(&self, is_open_only: bool) -> String;
 
+    /// The ref under which the forge keeps the head of a pull request.
+    fn pull_ref(&self, number: i64) -> String {
+        format!("refs/pull/{number}/head")
+    }
+
     /// Whether a repository whose pull requests are turned off refuses the request for them, instead of a 404.
     fn refuses_disabled_pulls(&self) -> bool {
         false

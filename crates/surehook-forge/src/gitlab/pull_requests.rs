@@ -29,6 +29,10 @@ impl PullDialect for Gitlab {
         format!("/projects/{id}/merge_requests")
     }
 
+    fn pull_ref(&self, number: i64) -> String {
+        format!("refs/merge-requests/{number}/head")
+    }
+
     fn pulls_query(&self, is_open_only: bool) -> String {
         format!("state={}&order_by=updated_at&sort=desc", if is_open_only { "opened" } else { "all" })
     }

@@ -76,12 +76,16 @@ pub async fn stalled(database: &Database, enabled_at: Timestamp) -> Result<Vec<(
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
-/// Deletes this server's open builds whose repository is gone or whose endpoint is not listed. Without endpoints, it also
-/// ends the check.
+/// Deletes this server's open builds whose repository is gone or whose endpoint is not listed, and likewise any unbuilt
+/// heads. Without endpoints, it also ends the check.
 pub async fn forget_others(database: &Database, storage_id: Uuid, endpoint_ids: &[Uuid]) -> Result<(), DatabaseError> {
     statement!(
         FORGET_OTHER_BUILDS = "
-        WITH ended AS (DELETE FROM build_checks WHERE cardinality($2::uuid[]) = 0)
+        WITH ended AS (DELETE FROM build_checks WHERE cardinality($2::uuid[]) = 0),
+        heads AS (
+            DELETE FROM unbuilt_heads AS h
+             WHERE h.endpoint_id <> ALL ($2)
+                OR (SELECT state IN ('deleted', 'detached') FROM repositories WHERE repository_id = h.repository_id))
         DELETE FROM expected_builds AS b USING repositories AS r
          WHERE {IS_OPEN} AND r.repository_id = b.repository_id AND {IS_CHECKED_HERE}
            AND (b.endpoint_id <> ALL ($2) OR r.state IN ('deleted', 'detached'))",
@@ -131,8 +135,17 @@ pub async fn prune(database: &Database, retention_days: i32) -> Result<bool, Dat
                                   WHERE state IN ('deleted', 'detached') AND updated_at < {RETENTION_START})",
         RETENTION_START
     );
+    // A head that an operator has dismissed stays, so that no later check lists it again.
+    statement!(
+        PRUNE_HEADS = "
+        DELETE FROM unbuilt_heads
+         WHERE (state = 'finished' OR ending IS NOT NULL) AND checked_at < {RETENTION_START}
+            OR state = 'running' AND started_at < now() - interval '8 days'",
+        RETENTION_START
+    );
     let session = database.session().await?;
     session.run(&PRUNE_PRECEDENTS, &[&retention_days]).await?;
+    session.run(&PRUNE_HEADS, &[&retention_days]).await?;
     let mut has_more = false;
     for statement in [&PRUNE_STATUSES, &PRUNE_BUILDS, &PRUNE_PULL_REQUEST_CHANGES, &PRUNE_POLL_PERIODS, &PRUNE_READS] {
         has_more |= session.run(statement, &[&retention_days]).await? == PRUNED_MAX;

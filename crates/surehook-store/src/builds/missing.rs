@@ -11,6 +11,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::expected::ExpectedBuild;
+use super::unbuilt_heads::MISSING_BUILDS;
 
 const EVENTS_MAX: u32 = 50;
 /// The most builds of a repository among which an earlier one is sought.
@@ -27,7 +28,7 @@ pub struct Misses {
     /// When the first of them started.
     pub first_started_at: Option<Timestamp>,
     pub builds: i64,
-    /// The events of the newest of them, newest first.
+    /// The events of the newest of them, newest first. An unbuilt head has its own id here.
     pub event_ids: Vec<Uuid>,
     pub newest_delivered_at: Timestamp,
     /// When the last build that worked began, of those that began before the newest missing one was delivered.
@@ -36,7 +37,7 @@ pub struct Misses {
 
 /// The missing builds of these endpoints, by endpoint and newest first.
 pub async fn list(client: &impl Sql, deadlines: &[BuildDeadline]) -> Result<Vec<Misses>, DatabaseError> {
-    statement!(LIST_MISSES = include_str!("sql/missing.sql"), EVENTS_MAX);
+    statement!(LIST_MISSES = include_str!("sql/missing.sql"), MISSING_BUILDS, EVENTS_MAX);
     let ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
     let needs_no_result = Vec::from_iter(deadlines.iter().map(|deadline| deadline.result_within_s.is_none()));
     let read = |row: &Row| {

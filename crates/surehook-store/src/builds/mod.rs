@@ -8,7 +8,7 @@
 //!   `records` and `rescues` serve the rules of the same names.
 //! - `list` pages through builds for people, and `counts` has the sizes of those lists.
 //! - `missing` and `outcomes` are read for alerts, `start_times` for statistics, and `samples` for the check of an endpoint.
-//!   `contexts` is read for an endpoint's health.
+//!   `unbuilt_heads` keeps the findings of that check, and `contexts` is read for an endpoint's health.
 
 pub mod contexts;
 pub mod counts;
@@ -32,4 +32,5 @@ pub(crate) mod shared_pushes;
 pub mod start_times;
 pub mod status_reads;
 pub mod statuses;
+pub mod unbuilt_heads;
 pub mod unknown_statuses;

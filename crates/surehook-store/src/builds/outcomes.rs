@@ -7,6 +7,7 @@ use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
 use super::statuses::{self, read_state};
+use super::unbuilt_heads::MISSING_BUILDS;
 use super::{excuses, keys, records};
 use crate::repositories::identity;
 
@@ -18,7 +19,9 @@ pub async fn find(client: &impl Sql, build: &AlertedBuild) -> Result<Option<Buil
         FIND_OUTCOME = "
         SELECT state, deciding_status_id,
                (SELECT reason FROM build_endings AS e WHERE e.event_id = $1 AND e.endpoint_id = $2) AS reason
-          FROM expected_builds WHERE event_id = $1 AND endpoint_id = $2"
+          FROM expected_builds WHERE event_id = $1 AND endpoint_id = $2
+         UNION ALL
+        SELECT state, deciding_status_id, ending FROM unbuilt_heads WHERE head_id = $1"
     );
     let Some(row) = client.fetch_optional(&FIND_OUTCOME, &[&build.event_id, &build.endpoint_id]).await? else {
         return Ok(None);
@@ -49,9 +52,10 @@ pub async fn missing_refs(
 ) -> Result<Vec<MissingRef>, DatabaseError> {
     statement!(
         LIST_MISSING_REFS = "
-        SELECT r.name, b.ref FROM expected_builds AS b JOIN repositories AS r USING (repository_id)
-         WHERE b.state = 'missing' AND b.endpoint_id = ANY ($1) AND b.repository_id = ANY ($2)
+        SELECT r.name, b.ref FROM {MISSING_BUILDS} AS b JOIN repositories AS r USING (repository_id)
+         WHERE b.endpoint_id = ANY ($1) AND b.repository_id = ANY ($2)
          GROUP BY r.name, b.ref ORDER BY max(b.delivered_at) DESC LIMIT {MISSING_REFS_MAX}",
+        MISSING_BUILDS,
         MISSING_REFS_MAX
     );
     let mut refs = Vec::new();

@@ -30,14 +30,16 @@ pub struct SampledRepository {
 }
 
 /// Up to `limit` repositories, the most recently active first and archived ones last, and the number of all.
+/// `only_id` selects one of them.
 pub async fn repositories(
     database: &Database,
     endpoint: &StoredEndpoint,
+    only_id: Option<Uuid>,
     limit: i64,
 ) -> Result<(Vec<SampledRepository>, i64), DatabaseError> {
     statement!(SAMPLE_REPOSITORIES = include_str!("sql/samples.sql"), MATCHES);
     let (_, scopes) = distinct_scopes(&[endpoint]);
-    let rows = database.session().await?.fetch_all(&SAMPLE_REPOSITORIES, &[&scopes, &limit]).await?;
+    let rows = database.session().await?.fetch_all(&SAMPLE_REPOSITORIES, &[&scopes, &limit, &only_id]).await?;
     let mut found = Vec::new();
     let mut total: i64 = 0;
     for row in &rows {

@@ -171,7 +171,7 @@ pub(crate) fn read_state<T: FromStr>(row: &Row) -> Result<T, DatabaseError> {
 }
 
 /// `None` if it has expired.
-pub(super) async fn find(client: &impl Sql, status_id: i64) -> Result<Option<CommitStatus>, DatabaseError> {
+pub async fn find(client: &impl Sql, status_id: i64) -> Result<Option<CommitStatus>, DatabaseError> {
     statement!(FIND_STATUS = "SELECT {STATUS_COLUMNS} FROM commit_statuses WHERE status_id = $1", STATUS_COLUMNS);
     client.fetch_optional(&FIND_STATUS, &[&status_id]).await?.as_ref().map(from_row).transpose()
 }

@@ -100,6 +100,11 @@ pub const SERVER_TIMES: &[TimeColumns] = &[
             ("survey_due_at", Due { longest: "interval '1 minute'", since: None }),
         ],
     },
+    TimeColumns {
+        table: "unbuilt_heads",
+        rows: "t.state IN ('expected', 'running', 'missing')",
+        columns: &[("pushed_at", Past), ("started_at", Past), ("checked_at", Past)],
+    },
     TimeColumns { table: "build_checks", rows: "true", columns: &[("alive_at", Past), ("checked_at", Past)] },
     TimeColumns {
         table: "alert_pages",

@@ -160,6 +160,8 @@ async fn an_endpoint_that_only_alerts_shows_builds_instead_of_webhooks() {
     let mut check = test.start_deadline_check().await;
     let options = json!({ "repository": "*", "send": "never", "expect_status": "*", "expect_builds": "all" });
     test.add_endpoint("ci", "", options).await;
+    let chat = Receiver::accepting().await;
+    test.add_endpoint("chat", &chat.url("/"), json!({ "alerts": true, "format": "slack" })).await;
     test.create_repository("app").await;
     let browser = Browser::sign_in(&test).await;
     let assert_page = async |path: &str, expected: &[&str]| {
@@ -176,8 +178,46 @@ async fn an_endpoint_that_only_alerts_shows_builds_instead_of_webhooks() {
     deliver_commit(&test, &test.checkout("app").await, "main", "1").await;
     assert_eq!(check.states_after(2).await, "missing");
     assert_page("/-/endpoints/ci", &["Builds over time", "Builds by repository", ">Missing</span>"]).await;
-    assert_page("/-/?range=30d", &["Builds by repository", "Only alerts"]).await;
+
+    test.create_repository("web").await;
+    deliver_commit(&test, &test.checkout("web").await, "main", "2").await;
+    assert_eq!(check.states_after(2).await, "missing missing");
+    test.check_health().await;
+    test.send_alerts().await;
+    test.drained().await;
+    assert_eq!(chat.requests().len(), 1);
+    let alert = "builds are missing in 2 repositories: app, web</p>";
+    assert_page("/-/?range=30d", &["Builds by repository", "Only alerts", alert]).await;
     assert_page("/-/endpoints", &["Only alerts"]).await;
+}
+
+#[tokio::test]
+async fn an_older_finding_is_shown_to_administrators_until_it_is_dismissed() {
+    let test = observed_app().await;
+    test.add_endpoint("ci", "", json!({ "repository": "*", "send": "never", "expect_status": "*" })).await;
+    test.create_repository("app").await;
+    test.execute(
+        "INSERT INTO unbuilt_heads (endpoint_id, repository_id, pull_request, ref, head_sha, commit_sha, title, author,
+                                    is_from_fork, usual_context, has_usual_ci, pushed_at, may_alert, state)
+         SELECT endpoint_id, repository_id, 7, 'refs/pull/7/head', 'a', 'a', 'Retry <b>', '', false, 'ci', false, now(),
+                false, 'missing'
+           FROM endpoints, repositories",
+    )
+    .await;
+
+    let browser = Browser::sign_in(&test).await;
+    let is_shown = async |browser: &Browser<'_>, path: &str| browser.page(path).await.contains("Retry &lt;b&gt;");
+    for path in ["/-/", "/-/builds?state=missing", "/-/builds?state=missing&endpoint=ci&repository=app"] {
+        assert!(is_shown(&browser, path).await, "{path}");
+    }
+    let reader = Browser::with_token(&test, json!({ "read": ["app"] })).await;
+    assert!(!is_shown(&reader, "/-/builds?state=missing&repository=app").await);
+
+    let page = browser.page("/-/").await;
+    let query = page.split_once("builds/dismiss?").unwrap().1.split('"').next().unwrap().replace("&amp;", "&");
+    let csrf = page.split("name=\"csrf\" value=\"").nth(1).unwrap().split('"').next().unwrap();
+    browser.submit(&format!("/-/builds/dismiss?{query}"), &format!("csrf={csrf}")).await;
+    assert!(!is_shown(&browser, "/-/").await);
 }
 
 #[tokio::test]

@@ -133,6 +133,26 @@ async fn the_report_precedes_the_fetches_and_a_check_without_one_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_finding_is_listed_and_dismissed_and_its_endpoint_shows_no_retries() {
+    let site = Site::new(Dialect::Gitea).await;
+    site.create("acme/app", &[]);
+    site.mock.add_status("acme/app", &site.mock.commit("acme/app", "main"), "ci/test", "success");
+    let lost = site.mock.commit("acme/app", "main");
+    let text = |line: &str| String::from_utf8(site.command(line).output().unwrap().stdout).unwrap();
+
+    site.run("forge add acme {forge} --org acme --check-builds");
+    site.world.sql.batch_execute("UPDATE unbuilt_heads SET state = 'missing'").await.unwrap();
+    assert!(text("build list --state missing --endpoint acme-builds").contains(&lost[..8]));
+    assert_eq!(site.run("build list --state missing"), json!([]));
+    assert_eq!(site.run(&format!("build dismiss {lost:.8}"))["dismissed"], 1);
+    assert!(text("build list --state missing").starts_with("No builds found"));
+
+    let shown = text("endpoint show acme-builds");
+    assert!(shown.contains("expect within") && !shown.contains("max attempts"), "{shown}");
+    assert_eq!(site.run("endpoint show acme-builds")["max_attempts"], 5);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_flag_and_the_hint_add_the_same_endpoint() {
     let site = Site::new(Dialect::Gitlab).await;
     site.create("acme/team/app", &[]);

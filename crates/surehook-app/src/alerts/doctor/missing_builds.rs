@@ -8,13 +8,14 @@ use surehook_core::model::alerts::message::missing_builds::{self as words, Misse
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline, SendMode};
-use surehook_store::builds::expected;
 use surehook_store::builds::missing::{self, Misses};
+use surehook_store::builds::{expected, unbuilt_heads};
 use uuid::Uuid;
 
 use super::Finding;
 use crate::AppError;
 use crate::builds::missing_facts::MissingBuild;
+use crate::builds::unbuilt_heads::alerted;
 use crate::health::{contexts, rescues};
 use crate::wording::count;
 
@@ -66,7 +67,9 @@ async fn problem(
     let listed_max = (LISTED_MAX / share).max(1);
     let listed_per_member = (listed_max / misses.len()).max(1);
     let listed = misses.iter().take(listed_max).map(|group| group.event_ids.iter().take(listed_per_member));
-    let builds = expected::of_events(database, &Vec::from_iter(listed.flatten().copied())).await?;
+    let ids = Vec::from_iter(listed.flatten().copied());
+    let builds = expected::of_events(database, &ids).await?;
+    let heads = unbuilt_heads::with_ids(database, &ids).await?;
     let find = |event_id: &Uuid| {
         builds.iter().find(|build| build.endpoint_id == deadline.endpoint_id && build.push.event_id == *event_id)
     };
@@ -90,6 +93,16 @@ async fn problem(
                 }
             }
             member.builds.push(missing.alerted);
+        }
+
+        // Their pushes precede those that have events.
+        for head in heads.iter().filter(|head| group.event_ids.contains(&head.head_id)) {
+            let (build, sentences) = alerted(database, deadline, head).await?;
+            details.get_or_insert_with(|| describe(deadline, &build, total, &sentences));
+            if member.builds.is_empty() {
+                member.details = Some(describe(deadline, &build, member.failures, &sentences));
+            }
+            member.builds.push(build);
         }
         members.push(member);
     }

@@ -1,8 +1,9 @@
 //! Checks an endpoint's expected status against existing heads, so that a mistake shows before the first push.
 //!
 //! The statuses are read and stored like those of a survey. The check expects no build and stores no precedent, so it
-//! can neither page nor rescue.
+//! cannot rescue. `kept` follows its findings, of which only the recent ones can page.
 
+mod kept;
 mod passes;
 mod sampler;
 mod selection;
@@ -20,13 +21,14 @@ use surehook_core::model::builds::{ContextGlob, Policy};
 use surehook_core::model::forges::DORMANT_AFTER;
 use surehook_core::model::message::Warning;
 use surehook_forge::Client;
-use surehook_outbox::Database;
-use surehook_outbox::internal::endpoints::build_deadlines;
+use surehook_outbox::internal::endpoints::{BuildDeadline, build_deadlines};
+use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::samples::{self, SampledRepository};
 use surehook_store::installation;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+pub(super) use self::kept::read_due as read_due_heads;
 use self::sampler::{Gap, RepositoryReading};
 use super::reader::{DatabaseClock, ReadError, client_of};
 use crate::{App, AppError, endpoints, time};
@@ -87,6 +89,9 @@ pub struct BuildCheck {
     #[serde(default)]
     pub expects_only_usual: bool,
     pub findings: SampleFindings,
+    /// The number of recent heads that open an alert unless their builds start in time.
+    #[serde(default)]
+    pub awaited_heads: i64,
     /// What is wrong or could not be read, and what to do.
     #[schema(value_type = Vec<String>)]
     pub warnings: Vec<Warning>,
@@ -106,6 +111,8 @@ struct CheckRun<'a> {
     examined_commits: AtomicUsize,
     is_installation_paused: bool,
     extent: CheckExtent,
+    /// It leaves a fifth of the forge's rate limit unused.
+    keeps_reserve: bool,
 }
 
 /// Reads for up to eight seconds. A failure of the forge is a warning in the result.
@@ -127,27 +134,12 @@ pub async fn check_to_extent(
         return Err(AppError::conflict(format!("Endpoint {} expects no builds.", endpoint.name)));
     };
 
-    let filter = Routing::load(&database.session().await?, endpoint.endpoint_id).await?.filter;
-    let glob = ContextGlob::parse(&deadline.context).map_err(AppError::invalid)?;
-    let is_installation_paused = installation::is_paused(database).await?;
-    let policy = Policy::of(&deadline);
-    let honors_skip_markers = policy.honors_skip_markers() || filter.skip_ci;
-    let run = CheckRun {
-        database,
-        clock: DatabaseClock { started: Instant::now(), as_of: time::now(app).await? },
-        glob,
-        rules: BuildRules { is_in_scope: true, filter, pull_requests: policy.pull_requests },
-        within: SignedDuration::from_secs(deadline.within_s.into()),
-        result_within: deadline.result_within_s.map(|seconds| SignedDuration::from_secs(seconds.into())),
-        policy,
-        honors_skip_markers,
-        examined_commits: AtomicUsize::new(0),
-        is_installation_paused,
-        extent,
-    };
+    ContextGlob::parse(&deadline.context).map_err(AppError::invalid)?;
+    let clock = DatabaseClock { started: Instant::now(), as_of: time::now(app).await? };
+    let run = CheckRun::new(database, &deadline, extent, clock).await?;
 
     let limit = if extent == CheckExtent::Brief { BRIEF_REPOSITORIES_MAX } else { i64::MAX };
-    let (listed, repositories) = samples::repositories(database, &endpoint, limit).await?;
+    let (listed, repositories) = samples::repositories(database, &endpoint, None, limit).await?;
     let selection = Box::pin(selection::select(&run, listed)).await?;
     let readings = Box::pin(passes::read_all(&run, &selection, on_progress)).await?;
 
@@ -162,6 +154,7 @@ pub async fn check_to_extent(
         ..BuildCheck::default()
     };
     check.add_readings(&run, readings);
+    check.awaited_heads = kept::keep(&run, &selection, &check.findings).await?;
     if check.has_ended_early {
         check.warnings.push(text::early_end_warning(extent, &endpoint.name));
     }
@@ -208,7 +201,32 @@ impl BuildCheck {
     }
 }
 
-impl CheckRun<'_> {
+impl<'a> CheckRun<'a> {
+    async fn new(
+        database: &'a Database,
+        deadline: &BuildDeadline,
+        extent: CheckExtent,
+        clock: DatabaseClock,
+    ) -> Result<Self, DatabaseError> {
+        let filter = Routing::load(&database.session().await?, deadline.endpoint_id).await?.filter;
+        let policy = Policy::of(deadline);
+        let honors_skip_markers = policy.honors_skip_markers() || filter.skip_ci;
+        Ok(Self {
+            database,
+            clock,
+            glob: policy.glob(),
+            rules: BuildRules { is_in_scope: true, filter, pull_requests: policy.pull_requests },
+            within: SignedDuration::from_secs(deadline.within_s.into()),
+            result_within: deadline.result_within_s.map(|seconds| SignedDuration::from_secs(seconds.into())),
+            policy,
+            honors_skip_markers,
+            examined_commits: AtomicUsize::new(0),
+            is_installation_paused: installation::is_paused(database).await?,
+            extent,
+            keeps_reserve: true,
+        })
+    }
+
     /// A repository without a push or a change of an open pull request since this time is dormant.
     fn active_since(&self) -> Timestamp {
         self.clock.as_of - DORMANT_AFTER
@@ -222,7 +240,8 @@ impl CheckRun<'_> {
     /// Unless the check is brief, each request waits for the end of a short rate limit.
     async fn client_of(&self, connection_id: Uuid) -> Result<Client, ReadError> {
         let patience = if self.extent == CheckExtent::Brief { Duration::ZERO } else { RATE_LIMIT_WAIT_MAX };
-        Ok(client_of(self.database, connection_id).await?.keeping_reserve().with_patience(patience))
+        let client = client_of(self.database, connection_id).await?.with_patience(patience);
+        Ok(if self.keeps_reserve { client.keeping_reserve() } else { client })
     }
 
     /// `None` once its time is over.

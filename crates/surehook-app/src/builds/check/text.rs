@@ -51,6 +51,7 @@ impl BuildCheck {
             ("no result", heads(&findings.unfinished, "last status")),
             ("stopped workflow", workflows.collect()),
             ("too recent to tell", heads(&findings.too_recent, "last build")),
+            ("still watched", self.describe_awaited()),
             ("matching contexts", line(&findings.matching_contexts)),
             ("other contexts", line(&findings.other_contexts)),
             ("only other contexts", line(&findings.with_other_ci)),
@@ -152,6 +153,14 @@ impl BuildCheck {
             text += &format!("; {last} {age} ago");
         }
         ReportLine { text, url: head.url.clone() }
+    }
+
+    fn describe_awaited(&self) -> Vec<ReportLine> {
+        if self.awaited_heads == 0 {
+            return Vec::new();
+        }
+        let heads = count(self.awaited_heads, "recent head, which opens", "recent heads, which open");
+        vec![format!("{heads} an alert if no build starts in time").into()]
     }
 
     fn describe_workflow(&self, workflow: &IdleWorkflow) -> ReportLine {

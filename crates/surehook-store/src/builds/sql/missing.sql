@@ -4,7 +4,8 @@
 -- $1  The endpoints.
 -- $2  For each, whether it has no deadline for a result.
 --
--- {EVENTS_MAX}  The most events to list in one row.
+-- {MISSING_BUILDS}  The missing builds and heads. See ../unbuilt_heads.rs.
+-- {EVENTS_MAX}      The most events to list in one row.
 
 SELECT endpoint_id, repository_id, r.name AS repository, has_started, first_started_at, builds, event_ids,
        newest_delivered_at, ref_class,
@@ -23,7 +24,7 @@ SELECT endpoint_id, repository_id, r.name AS repository, has_started, first_star
                count(*) AS builds, max(expired_build_at) AS expired_build_at,
                (array_agg(event_id ORDER BY delivered_at DESC, sequence DESC))[:{EVENTS_MAX}] AS event_ids,
                max(delivered_at) AS newest_delivered_at, min(started_at) AS first_started_at
-          FROM expected_builds WHERE state = 'missing' GROUP BY 1, 2, 3, 4) AS m
+          FROM {MISSING_BUILDS} AS b GROUP BY 1, 2, 3, 4) AS m
   JOIN unnest($1::uuid[], $2::boolean[]) AS d (endpoint_id, needs_no_result) USING (endpoint_id)
   JOIN repositories AS r USING (repository_id)
  ORDER BY endpoint_id, newest_delivered_at DESC, r.name

@@ -3,6 +3,7 @@
 --
 -- $1  The scopes, for {MATCHES}.
 -- $2  The most rows to return.
+-- $3  The only repository to list, or NULL.
 --
 -- {MATCHES}  Defines `matches`, the repositories in each scope. See ../../endpoints/sql/scopes_matches.sql.
 
@@ -20,4 +21,5 @@ SELECT repository_id, r.name, m.url IS NOT NULL AS is_followed, coalesce(m.pause
   LEFT JOIN forges AS f
     ON f.connection_id = m.connection_id AND h.changed_at IS NULL AND h.blind_until < m.last_success_at
  WHERE repository_id IN (SELECT repository_id FROM matches) AND m.stopped IS NULL
+   AND ($3::uuid IS NULL OR repository_id = $3)
  ORDER BY is_archived, active_at DESC NULLS LAST, r.name LIMIT $2

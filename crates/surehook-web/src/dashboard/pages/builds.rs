@@ -5,6 +5,7 @@ use std::collections::HashSet;
 
 use maud::{Markup, Render as _, html};
 use surehook_app::AppError;
+use surehook_app::builds::unbuilt_heads::UnbuiltHeadView;
 use surehook_app::builds::{self, DismissBuilds, ExpectationState, ForgetExcuses};
 use surehook_app::endpoints::ExcusedUpdates;
 use surehook_app::pushes::build_list::{BuildQuery, ExpectedBuildView};
@@ -15,7 +16,7 @@ use uuid::Uuid;
 
 use super::pushes::{self, PushRow};
 use super::ui::{self, Field};
-use super::{PageResult, Reply, Routes, Visit, action, links, page};
+use super::{PageResult, Reply, Routes, Visit, action, links, page, unbuilt_heads};
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -58,16 +59,32 @@ async fn list(visit: Visit) -> PageResult {
         (super::events::filter_fields(&visit))
         (Field::new("endpoint", "Endpoint").input(name))
     };
+    let heads = missing_heads(&visit).await?;
     let has_more = found.as_ref().is_ok_and(|page| page.next_cursor.is_some());
     visit.list(pushes::screen(&visit, params.text("state"), dismiss_all), fields, found, |builds| html! {
+        (unbuilt_heads::card(&visit, &heads, heads.len()))
         @if builds.is_empty() && has_more {
             (ui::empty("No match so far", html! { p { "The next page searches earlier pushes." } }))
-        } @else if builds.is_empty() {
+        } @else if builds.is_empty() && heads.is_empty() {
             (ui::empty("No matching pushes", html! { p { "This filter covers the endpoints that have an expected status." } }))
-        } @else {
+        } @else if !builds.is_empty() {
             (table)
         }
     })
+}
+
+/// The findings of checks, for an administrator's list of missing builds. Only its filters by name apply to them.
+async fn missing_heads(visit: &Visit) -> Result<Vec<UnbuiltHeadView>, AppError> {
+    let params = visit.params();
+    let is_narrowed = ["ref", "commit", "since", "until", "cursor"].iter().any(|filter| params.has(filter));
+    if !visit.is_admin() || params.text("state") != "missing" || is_narrowed {
+        return Ok(Vec::new());
+    }
+
+    let passes = |filter: &str, name: &str| !params.has(filter) || params.text(filter) == name;
+    let mut heads = builds::unbuilt_heads::list(visit.admin()?).await?;
+    heads.retain(|head| passes("endpoint", &head.endpoint) && passes("repository", &head.repository));
+    Ok(heads)
 }
 
 /// One row for each push that these builds belong to.

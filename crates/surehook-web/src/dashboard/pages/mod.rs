@@ -24,6 +24,7 @@ mod statistics;
 mod status;
 mod timeline;
 mod tokens;
+mod unbuilt_heads;
 mod watches;
 
 use axum::Router;

@@ -11,7 +11,9 @@ use surehook_core::model::alerts::problem::Kind;
 
 use super::statistics::{self, Backlog};
 use super::ui::{self, Tone};
-use super::{PageResult, Reply, Screen, Visit, alerts, endpoints, events, first_run, health, links, pushes};
+use super::{
+    PageResult, Reply, Screen, Visit, alerts, endpoints, events, first_run, health, links, pushes, unbuilt_heads,
+};
 
 const NOTICE: &str = "notice";
 const PROBLEMS_SHOWN: usize = 6;
@@ -24,10 +26,12 @@ pub(super) async fn show(visit: Visit) -> PageResult {
     let (latest_pushes, latest_events) = Box::pin(latest(&visit)).await?;
     let screen = Screen::new("Overview");
     let problems = problems(&overview);
+    let heads = unbuilt_heads::card(&visit, &overview.unbuilt_heads, PROBLEMS_SHOWN);
     if overview.endpoints.iter().all(|endpoint| endpoint.is_for_alerts || is_unused(endpoint)) {
         let checklist = Box::pin(first_run::checklist(&visit, &overview)).await?;
         return Ok(screen.show_live(html! {
             @if !problems.is_empty() { (attention(&problems)) }
+            (heads)
             (checklist)
             (latest_pushes)
             (latest_events)
@@ -39,8 +43,10 @@ pub(super) async fn show(visit: Visit) -> PageResult {
     let only_alerts = overview.endpoints.iter().all(|endpoint| endpoint.is_for_alerts || endpoint.only_alerts);
     let charts = statistics::section(&visit, None, backlog, only_alerts).await?;
     let offer = if latest_pushes.0.is_empty() { check_offer(&visit, &overview.endpoints) } else { None };
+    let is_all_clear = offer.is_none() && overview.unbuilt_heads.is_empty();
     Ok(screen.actions(statistics::range_tabs(&visit)).show_live(html! {
-        @if offer.is_none() || !problems.is_empty() { (attention(&problems)) }
+        @if is_all_clear || !problems.is_empty() { (attention(&problems)) }
+        (heads)
         @if let Some(offer) = offer { (offer) }
         (latest_pushes)
         (charts)
@@ -72,7 +78,7 @@ fn check_offer(visit: &Visit, endpoints: &[EndpointSummary]) -> Option<Markup> {
         let path = format!("{}/check-builds", links::endpoint(endpoint.endpoint_id));
         let description = html! {
             strong { (endpoint.name) }
-            small { "Earlier commits open no alert. Find the default branches and pull requests that have no build." }
+            small { "Find the default branches and pull requests that have no build." }
         };
         items.push(ui::issue(&endpoint.name, Tone::Busy, description, visit.button(&path, "Check builds")));
     }

@@ -84,6 +84,8 @@ macro_rules! operations {
 operations! {
     sent with Remote::call;
 
+    fn overview() -> alerts::overview::Overview
+        = alerts::overview::show, GET["overview"];
     fn list_alerts(query: alerts::AlertQuery, page: PageRequest) -> Page<AlertView>
         = alerts::list, GET["alerts"].query(query).query(page);
     fn show_alert(id_or_kind: &str) -> AlertView

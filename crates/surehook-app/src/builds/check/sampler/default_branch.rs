@@ -75,7 +75,7 @@ impl Sampler<'_> {
     }
 
     /// Its name and its latest commits: from the disk, or else from the forge.
-    async fn default_branch(&mut self) -> Result<Option<(String, Vec<BranchCommit>)>, ReadError> {
+    pub(super) async fn default_branch(&mut self) -> Result<Option<(String, Vec<BranchCommit>)>, ReadError> {
         if self.forge.is_none() || !self.repository.is_outdated {
             let read = |git_dir: &Path, id| heads::default_branch(git_dir, id, LISTED_COMMITS_MAX);
             if let Some(found) = read_repository(self.run.database, self.repository.repository_id, read).await? {

@@ -4,7 +4,9 @@
 //!
 //! `default_branch` and `pull_requests` read the heads, and `ages` decides whether one is too recent or too old to judge.
 //! `history` searches older commits for the last build, and `workflows` for a workflow that has stopped.
+//! `again` reads a finding after the check.
 
+mod again;
 mod ages;
 mod default_branch;
 mod history;
@@ -23,6 +25,7 @@ use surehook_forge::{Client, LatestRuns};
 use surehook_outbox::DatabaseError;
 use surehook_store::builds::samples::SampledRepository;
 use surehook_store::builds::status_reads::{self, ForgeSource};
+use surehook_store::builds::unbuilt_heads::{HeadChange, KeptHead};
 use surehook_store::builds::{excuses, facts, precedents, records, statuses};
 
 use super::CheckRun;
@@ -101,19 +104,7 @@ pub(super) async fn read(
     repository: &SampledRepository,
     earlier: Option<&RepositoryReading>,
 ) -> Result<RepositoryReading, DatabaseError> {
-    let mut sampler = Sampler {
-        run,
-        repository,
-        known: known_builds(run, repository).await?,
-        forge: None,
-        reader: None,
-        heads: Vec::new(),
-        built_in_forks: HashSet::new(),
-        workflows: Vec::new(),
-        gap: None,
-        unreadable_runs: None,
-        is_dormant: false,
-    };
+    let mut sampler = Sampler::new(run, repository).await?;
     match sampler.read_heads(earlier).await {
         Ok(()) => {}
         Err(ReadError::Database(error)) => return Err(error),
@@ -143,6 +134,17 @@ pub(super) async fn read(
     Ok(RepositoryReading { sample, gap, is_final, is_dormant, heads, unreadable_runs })
 }
 
+/// What has become of a head that an earlier check has found. `None` if that cannot be read now.
+pub(super) async fn read_again(
+    run: &CheckRun<'_>,
+    repository: &SampledRepository,
+    head: &KeptHead,
+) -> Result<Option<HeadChange>, ReadError> {
+    let mut sampler = Sampler::new(run, repository).await?;
+    sampler.connect().await?;
+    if sampler.gap.is_some() { Ok(None) } else { sampler.read_kept(head).await }
+}
+
 /// What the alert has learned about a repository.
 async fn known_builds(run: &CheckRun<'_>, repository: &SampledRepository) -> Result<UsualBuilds, DatabaseError> {
     let mut precedents = precedents::of_repository(run.database, repository.repository_id).await?;
@@ -169,14 +171,27 @@ fn drop_unused_commits(heads: &mut Vec<SampledHead>) {
     heads.shrink_to_fit();
 }
 
-impl Sampler<'_> {
-    async fn read_heads(&mut self, earlier: Option<&RepositoryReading>) -> Result<(), ReadError> {
+impl<'a> Sampler<'a> {
+    async fn new(run: &'a CheckRun<'a>, repository: &'a SampledRepository) -> Result<Self, DatabaseError> {
+        Ok(Self {
+            run,
+            repository,
+            known: known_builds(run, repository).await?,
+            forge: None,
+            reader: None,
+            heads: Vec::new(),
+            built_in_forks: HashSet::new(),
+            workflows: Vec::new(),
+            gap: None,
+            unreadable_runs: None,
+            is_dormant: false,
+        })
+    }
+
+    /// Finds the source of the repository's statuses, or else sets the gap.
+    async fn connect(&mut self) -> Result<(), ReadError> {
         let database = self.run.database;
         let repository_id = self.repository.repository_id;
-        if let Some(earlier) = earlier {
-            self.resume(earlier).await?;
-        }
-
         if let Some(source) = status_reads::source(database, repository_id).await? {
             if self.repository.is_paused || self.run.is_installation_paused {
                 self.gap = Some(Gap::Paused);
@@ -187,6 +202,16 @@ impl Sampler<'_> {
             self.forge = Some((client, source));
         } else if self.repository.is_followed && !statuses::has_had_any(database, repository_id).await? {
             self.gap = Some(Gap::NoConnection);
+        }
+        Ok(())
+    }
+
+    async fn read_heads(&mut self, earlier: Option<&RepositoryReading>) -> Result<(), ReadError> {
+        if let Some(earlier) = earlier {
+            self.resume(earlier).await?;
+        }
+        self.connect().await?;
+        if self.gap.is_some() {
             return Ok(());
         }
 

@@ -102,6 +102,8 @@ impl Sampler<'_> {
         let head = SampledHead {
             branch: pull.branch.clone().unwrap_or_default(),
             pull_request: Some(pull.number),
+            pull_request_ref: Some(client.pull_request_ref(pull.number)),
+            is_from_fork: pull.facts.is_from_fork,
             commit: commit.into(),
             title: pull.title.clone(),
             person: pull.author.clone().unwrap_or_default(),

@@ -55,12 +55,14 @@ pub fn details(build: &AlertedBuild, deadline: &MissedDeadline<'_>, others: u64,
         ANY_CONTEXT => String::new(),
         glob => format!(" that matches {glob}"),
     };
+    let delivery = format!(" (delivery {})", short_id(build.delivery_id));
     parts.push(format!(
-        "Commit {:.12} got no {awaited}{matching} within {} at endpoint {} (delivery {})",
+        "Commit {:.12} got no {awaited}{matching} within {} at endpoint {}{}",
         build.commit,
         span_words(deadline.limit_s.unsigned_abs().into()),
         build.endpoint,
-        short_id(build.delivery_id),
+        // A head that a check has found has none.
+        if build.delivery_id.is_nil() { "" } else { &delivery },
     ));
 
     if let Some(title) = &build.title {
@@ -76,7 +78,7 @@ pub fn details(build: &AlertedBuild, deadline: &MissedDeadline<'_>, others: u64,
 /// The details of an alert about several repositories. `newest` are those of its newest build.
 pub fn details_of_repositories(repositories: &[&str], newest: &str) -> String {
     let names = list(repositories, REPOSITORIES_MAX);
-    format!("builds are missing in {} repositories. They are {names}. Most recently, {newest}", repositories.len())
+    format!("builds are missing in {} repositories: {names}. Most recently, {newest}", repositories.len())
 }
 
 /// Sentences without final periods: what became of the webhook, the notes, the likely cause and the remedy.

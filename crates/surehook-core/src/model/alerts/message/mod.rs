@@ -1,7 +1,7 @@
 //! Puts alerts into words, and renders them for each channel. Pure.
 //!
 //! - `title` writes the first line of every kind, and `details` the text of a page with several members.
-//! - `missing_builds` and `ended_builds` have the sentences about builds.
+//! - `missing_builds`, `unbuilt_heads` and `ended_builds` have the sentences about builds.
 //! - `native`, `pagerduty` and `slack` each render one channel. Slack's text and templates derive from the native body,
 //!   so that a backfill renders them as the monitor did.
 //!
@@ -16,6 +16,7 @@ pub mod slack;
 #[cfg(test)]
 mod tests;
 pub mod title;
+pub mod unbuilt_heads;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -146,7 +147,9 @@ impl<'a> Content<'a> {
 
         let mut builds = Vec::from_iter(message.builds.listed.iter().take(BUILDS_MAX).cloned());
         for build in &mut builds {
-            build.links.dashboard = origin.dashboard(&format!("events/{}", build.event_id));
+            let has_event = !build.delivery_id.is_nil();
+            let page = if has_event { format!("events/{}", build.event_id) } else { "builds?state=missing".to_owned() };
+            build.links.dashboard = origin.dashboard(&page);
         }
 
         Self {

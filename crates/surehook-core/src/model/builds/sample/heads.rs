@@ -48,6 +48,9 @@ pub struct BranchCommit {
 pub struct SampledHead {
     pub branch: String,
     pub pull_request: Option<i64>,
+    /// The ref under which the forge keeps that pull request.
+    pub pull_request_ref: Option<String>,
+    pub is_from_fork: bool,
     pub commit: String,
     pub title: String,
     /// The name of the committer, or the account of a pull request's author.

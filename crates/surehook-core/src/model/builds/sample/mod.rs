@@ -1,14 +1,16 @@
-//! Compares an expected status with a sample of existing heads. The result is only shown: it never pages or rescues.
+//! Compares an expected status with a sample of existing heads.
 //!
 //! Suppose that `main` has, newest first, a change of README.md, a change of code, and a built commit. The built commit
 //! is a precedent for code, but not for documentation. So the alert's verdict excuses the head, and its parent makes
 //! `main` a finding. Without that parent, `main` would be none.
 //!
 //! `heads` has the verdict, and `history` the excuses. `recorded` finds bystanders, pending builds and stopped workflows.
+//! `progress` follows a finding after the check.
 
 mod contexts;
 mod heads;
 mod history;
+mod progress;
 mod recorded;
 #[cfg(test)]
 mod tests;
@@ -22,7 +24,9 @@ use utoipa::ToSchema;
 
 use self::contexts::glob_for;
 pub use self::heads::{BranchCommit, HeadVerdict, SampledHead, is_conclusive, title_of};
+use self::history::default_branch_of;
 pub use self::history::{LATEST_COMMITS_MAX, LISTED_COMMITS_MAX, probed_depths, teaching_depths};
+pub use self::progress::HeadFacts;
 pub use self::workflows::{DisabledBy, IdleWorkflow, ListedWorkflow};
 use crate::model::builds::facts::context_glob::ContextGlob;
 use crate::model::builds::facts::reporter::{Reporter, is_auxiliary};
@@ -62,6 +66,7 @@ struct AwaitedHead {
     commits: Vec<(SampledHead, BTreeSet<String>)>,
     reason: Option<String>,
     last_build_at: Option<Timestamp>,
+    has_usual_ci: bool,
 }
 
 /// What existing heads show about an expected status.
@@ -114,6 +119,13 @@ pub struct UnbuiltHead {
     pub reason: Option<String>,
     /// The last status of a pending build. For a branch with several unbuilt commits, that of its last build.
     pub last_build_at: Option<Timestamp>,
+    #[serde(skip)]
+    pub ref_name: String,
+    /// When its first status is due. `None` if its build has started.
+    #[serde(skip)]
+    pub due_at: Option<Timestamp>,
+    #[serde(skip)]
+    pub facts: HeadFacts,
 }
 
 /// A commit without its usual build, beneath commits that need none.
@@ -131,11 +143,14 @@ impl RepositorySample {
 
         let mut awaited = Vec::new();
         let mut pending = Vec::new();
+        let (commits, pulls) = heads.split_at(default_branch_of(heads).len());
+        let [has_ci_for_commits, has_ci_for_pulls] = [commits, pulls].map(|of_class| known.has_usual_ci(of_class));
         for (index, head) in heads.iter().enumerate() {
             let length = heads[index..].iter().take_while(|other| other.pull_request == head.pull_request).count();
             let chain = &heads[index..index + length];
-            awaited.extend(AwaitedHead::of(chain, glob));
-            pending.extend(UnbuiltHead::pending(name, chain, known, glob));
+            let has_usual_ci = if head.pull_request.is_some() { has_ci_for_pulls } else { has_ci_for_commits };
+            awaited.extend(AwaitedHead::of(chain, glob, has_usual_ci));
+            pending.extend(UnbuiltHead::pending(name, chain, known, glob, has_usual_ci));
         }
 
         // A check holds the samples of all repositories, so only those that need them keep what is usual.
@@ -163,6 +178,14 @@ impl RepositorySample {
         self.is_incomplete && !self.has_statuses
     }
 
+    /// A context that has built such heads, as it was reported. The precedents have it in lowercase.
+    fn usual_context(&self, usual: &UsualBuilds, head: &SampledHead) -> Option<String> {
+        let any = usual.precedents.0.first().map(|(_, context)| context.as_str());
+        let context = usual.precedents.context_for(&head.class()).or(any)?;
+        let reported = self.contexts.iter().find(|reported| reported.to_lowercase() == context);
+        Some(reported.map_or(context, String::as_str).to_owned())
+    }
+
     /// The contexts of its previews in lowercase, if those are its builds.
     fn previews_as_builds(&self) -> Option<BTreeSet<String>> {
         let builder = Reporter::builder_among(self.contexts.iter().map(|context| Reporter::named_in(context)));
@@ -176,7 +199,7 @@ impl RepositorySample {
 
 impl AwaitedHead {
     /// `chain` has a head and its first parents. `None` if the head cannot lack its build.
-    fn of(chain: &[SampledHead], glob: &ContextGlob) -> Option<Self> {
+    fn of(chain: &[SampledHead], glob: &ContextGlob, has_usual_ci: bool) -> Option<Self> {
         let head = chain.first()?;
         let due_at = head.due_at?;
 
@@ -188,7 +211,7 @@ impl AwaitedHead {
         let built_depth = chain.iter().position(|commit| commit.is_built(glob)).filter(|depth| *depth > 1);
         let last_build = built_depth.into_iter().flat_map(|depth| chain[depth].proofs());
         let last_build_at = last_build.map(|report| report.status.created_at).max();
-        Some(Self { due_at, commits, reason: head.describe_bystanders(), last_build_at })
+        Some(Self { due_at, commits, reason: head.describe_bystanders(), last_build_at, has_usual_ci })
     }
 }
 
@@ -251,7 +274,14 @@ impl SampleFindings {
             lacks_build |= head.pull_request.is_none();
             pending.retain(|(_, other)| other.pull_request != head.pull_request);
             let list = if awaited.due_at <= now { &mut self.unbuilt } else { &mut self.too_recent };
-            list.push(UnbuiltHead { reason: awaited.reason.clone(), last_build_at: awaited.last_build_at, ..head });
+            let usual_context = sample.usual_context(&usual, unbuilt[0]).unwrap_or_default();
+            list.push(UnbuiltHead {
+                reason: awaited.reason.clone(),
+                last_build_at: awaited.last_build_at,
+                due_at: Some(awaited.due_at),
+                facts: HeadFacts { usual_context, has_usual_ci: awaited.has_usual_ci, ..head.facts },
+                ..head
+            });
         }
 
         self.unfinished.extend(pending.into_iter().map(|(_, head)| head.clone()));
@@ -284,6 +314,7 @@ impl UnbuiltHead {
         chain: &[SampledHead],
         known: &UsualBuilds,
         glob: &ContextGlob,
+        has_usual_ci: bool,
     ) -> Option<(Timestamp, Self)> {
         let head = chain.first()?;
         let result_within = head.result_within?;
@@ -292,10 +323,12 @@ impl UnbuiltHead {
         let built = read.find(|commit| commit.is_built(glob))?;
         let status = known.pending_status(built)?;
 
+        let finding = Self::new(repository, head, built);
         let finding = Self {
             reason: Some(format!("{} is pending", status.context)),
             last_build_at: Some(status.created_at),
-            ..Self::new(repository, head, built)
+            facts: HeadFacts { usual_context: status.context.clone(), has_usual_ci, ..finding.facts },
+            ..finding
         };
         Some((status.created_at.checked_add(result_within).ok()?, finding))
     }
@@ -314,6 +347,13 @@ impl UnbuiltHead {
             unbuilt_ancestor: (ancestor.commit != head.commit).then_some(ancestor),
             reason: None,
             last_build_at: None,
+            ref_name: head.pull_request_ref.clone().unwrap_or_else(|| format!("refs/heads/{}", head.branch)),
+            due_at: None,
+            facts: HeadFacts {
+                author: deciding.person.clone(),
+                is_from_fork: head.is_from_fork,
+                ..HeadFacts::default()
+            },
         }
     }
 }

@@ -30,6 +30,11 @@ impl UsualBuilds {
         }
     }
 
+    /// Whether a recognized CI server usually builds these heads, which are of one class.
+    pub(super) fn has_usual_ci(&self, heads: &[SampledHead]) -> bool {
+        heads.first().is_some_and(|head| self.usual_ci_of(heads).builds(&head.class()))
+    }
+
     /// Whether a recognized or accepted CI server has built the head.
     pub fn has_known_build(&self, head: &SampledHead) -> bool {
         head.reports.iter().any(|report| has_run(report) && self.record.usual_ci().has_reported(report))

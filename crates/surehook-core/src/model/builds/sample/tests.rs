@@ -3,6 +3,7 @@
 use jiff::SignedDuration;
 
 use super::*;
+use crate::model::builds::Policy;
 use crate::model::builds::record::BuildRecord;
 use crate::model::builds::status::{AWAITS_APPROVAL, CommitStatus, StartFailure, StatusOrigin, StatusState};
 
@@ -286,5 +287,38 @@ fn a_workflow_that_a_person_has_disabled_is_named_only_beside_a_lack_of_builds()
         let found = findings(&[RepositorySample { workflows, ..sample(heads) }], "*");
         assert_eq!(found.idle_workflows.len(), usize::from(is_named), "{heads}, {disabled_by:?}");
         assert_eq!((found.without_ci.len(), found.with_idle_ci.len()), (0, usize::from(heads == "main")));
+    }
+}
+
+#[test]
+fn a_kept_head_is_built_only_by_what_usually_builds_it() {
+    let policy = Policy { expects_only_usual: true, limits: (300, Some(3600)), ..Policy::default() };
+    for (chain, usual_context, expected) in [
+        ("main", "ci/test", "missing"),
+        ("main review deploy-preview", "ci/test", "missing"),
+        ("main ci/test=broken", "ci/test", "missing"),
+        ("main:partial", "ci/test", "unknown"),
+        ("main review ci/test", "ci/test", "finished 0"),
+        ("main ci/test=now", "ci/test", "running 0"),
+        ("main ci/test=pending", "ci/test", "missing 0"),
+        ("main ci/test; old ci/test", "ci/test", "finished 1"),
+        ("main ci/test; old ci/test=pending", "ci/test", "finished 0"),
+        ("main drone", "drone", "finished 0"),
+        ("main deploy-preview", "drone", "missing"),
+        ("main deploy-preview", "deploy-preview", "finished 0"),
+    ] {
+        let has_usual_ci = usual_context == "ci/test";
+        let facts = HeadFacts { usual_context: usual_context.into(), has_usual_ci, ..HeadFacts::default() };
+        let mut known = UsualBuilds { record: BuildRecord::default().for_glob("*"), ..UsualBuilds::default() };
+        let mut heads = heads_of(chain);
+        known.restore(&heads[0], &facts);
+        known.mark_bystanders(&mut heads);
+
+        let found = match known.progress_of(&heads, &facts, &policy, NOW) {
+            Some((state, Some(status))) => format!("{state} {}", status.sha),
+            Some((state, None)) => state.to_string(),
+            None => "unknown".to_owned(),
+        };
+        assert_eq!(found, expected, "{chain}");
     }
 }

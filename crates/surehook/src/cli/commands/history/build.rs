@@ -3,7 +3,8 @@
 use clap::Subcommand;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use jiff::Timestamp;
-use surehook_app::builds::{DismissBuilds, ForgetExcuses};
+use surehook_app::builds::unbuilt_heads::UnbuiltHeadView;
+use surehook_app::builds::{DismissBuilds, ExpectationState, ForgetExcuses};
 use surehook_app::lookup::ids::DIGITS_MIN;
 use surehook_app::pushes::build_list::{BuildFilter, BuildQuery, ExpectedBuildView};
 use surehook_app::pushes::progress::PushResult;
@@ -14,7 +15,7 @@ use crate::cli::arguments::values::{Since, parse_id, parse_since};
 use crate::cli::client::{Client, all_pages, with_client};
 use crate::cli::globals::Globals;
 use crate::cli::output::explain::LINE_CHARS_MAX;
-use crate::cli::output::{CliError, Out, Row, cell, page_request, when, when_or};
+use crate::cli::output::{CliError, Out, Row, cell, page_request, tabulate, when, when_or};
 
 const NONE_FOUND: &str = "No builds found. Only endpoints with --expect-status have any.";
 /// The values of `--state` that the help lists. The other words of [`BuildFilter`] are accepted too.
@@ -105,24 +106,13 @@ pub(crate) async fn run(globals: &Globals, command: BuildCommand, out: Out) -> R
                 repository: repo,
                 ..BuildQuery::default()
             };
-            let mut page = client.list_builds(query.clone(), page_request(limit, cursor)).await?;
-            // The search for a rare result can take several requests.
-            while page.items.is_empty() && page.next_cursor.is_some() {
-                page = client.list_builds(query.clone(), page_request(limit, page.next_cursor)).await?;
-            }
-            let now = client.now().await?;
-            let omitted = omitted_columns(&page.items);
-            out.page(&page, NONE_FOUND, |build| {
-                let mut row = list_row(build, now);
-                row.retain(|(heading, _)| !omitted.contains(heading));
-                row
-            })
+            list(client, query, limit, cursor, out).await
         }
         BuildCommand::Dismiss { build, endpoint, event, remember, similar, stopped, repo } => {
             let (endpoint, event_id) = match build {
                 Some(id) => {
-                    let build = only_missing_build(client, &id, endpoint).await?;
-                    (build.endpoint_name, Some(build.event_id))
+                    let (endpoint, event_id) = only_missing_build(client, &id, endpoint).await?;
+                    (endpoint, Some(event_id))
                 }
                 None => (endpoint.unwrap_or_default(), event),
             };
@@ -141,17 +131,85 @@ pub(crate) async fn run(globals: &Globals, command: BuildCommand, out: Out) -> R
     .await
 }
 
+async fn list(
+    client: Client<'_>,
+    query: BuildQuery,
+    limit: i64,
+    cursor: Option<String>,
+    out: Out,
+) -> Result<(), CliError> {
+    let is_narrowed = cursor.is_some() || query.since.is_some() || query.until.is_some();
+    let mut heads = Vec::new();
+    if query.state == Some(BuildFilter::Missing) && !is_narrowed && !out.is_json() {
+        // A token that may list the builds of its repositories cannot read these.
+        heads = missing_heads(client, &query).await.unwrap_or_default();
+    }
+
+    let mut page = client.list_builds(query.clone(), page_request(limit, cursor)).await?;
+    // The search for a rare result can take several requests.
+    while page.items.is_empty() && page.next_cursor.is_some() {
+        page = client.list_builds(query.clone(), page_request(limit, page.next_cursor)).await?;
+    }
+
+    let now = client.now().await?;
+    let omitted = omitted_columns(&page.items);
+    let if_empty = if heads.is_empty() { NONE_FOUND } else { "No recorded push lacks its build." };
+    out.page(&page, if_empty, |build| {
+        let mut row = list_row(build, now);
+        row.retain(|(heading, _)| !omitted.contains(heading));
+        row
+    })?;
+
+    if heads.is_empty() {
+        return Ok(());
+    }
+    let table = tabulate(&heads, |head| head_row(head, now));
+    out.verbatim(&heads, || format!("\nFound by the check of builds:\n{table}"))
+}
+
+/// The findings of checks that are missing at the query's endpoint and repository. They have no event.
+async fn missing_heads(client: Client<'_>, query: &BuildQuery) -> Result<Vec<UnbuiltHeadView>, CliError> {
+    let overview = client.overview().await?;
+    let endpoint = query.endpoint.as_deref().map(|given| {
+        let with_id = overview.endpoints.iter().find(|endpoint| endpoint.endpoint_id.to_string() == given);
+        with_id.map_or(given, |endpoint| &endpoint.name)
+    });
+
+    let mut heads = overview.unbuilt_heads;
+    heads.retain(|head| {
+        head.state == ExpectationState::Missing
+            && endpoint.is_none_or(|name| name == head.endpoint)
+            && query.repository.as_ref().is_none_or(|name| *name == head.repository)
+    });
+    Ok(heads)
+}
+
+fn head_row(head: &UnbuiltHeadView, now: Timestamp) -> Row {
+    vec![
+        ("ID", format!("{:.8}", head.head_id.to_string())),
+        ("ENDPOINT", head.endpoint.clone()),
+        ("REPOSITORY", cell(&head.repository, 40)),
+        ("REF", cell(&head.subject(), 40)),
+        ("COMMIT", format!("{:.8}", head.commit)),
+        ("TITLE", cell(&head.title, 40)),
+        ("FINDING", head.finding().into()),
+        ("CHANGED", when(head.changed_at, now)),
+        ("ALERTS", if head.may_alert { "yes" } else { "no" }.into()),
+    ]
+}
+
 fn state_parser() -> PossibleValuesParser {
     let choice = |word: &&'static str| PossibleValue::new(*word).hide(!LISTED_STATES.contains(word));
     PossibleValuesParser::new(BuildFilter::WORDS.iter().map(choice))
 }
 
 /// Selects the missing build whose delivery, event or commit begins with `id`. Fails unless there is exactly one.
+/// Returns its endpoint and its event, or else those of the unbuilt head with that id or commit.
 async fn only_missing_build(
     client: Client<'_>,
     id: &str,
     endpoint: Option<String>,
-) -> Result<ExpectedBuildView, CliError> {
+) -> Result<(String, Uuid), CliError> {
     let advice = "List them with: surehook build list --state missing";
     if id.len() < DIGITS_MIN {
         return Err(CliError::new(format!("Give at least {DIGITS_MIN} digits of a missing build's id."), advice));
@@ -163,12 +221,19 @@ async fn only_missing_build(
         let ids = [build.delivery_id.to_string(), build.event_id.to_string(), build.commit.clone()];
         ids.iter().any(|known| known.starts_with(&prefix))
     });
-    match builds.as_slice() {
+
+    let mut found = Vec::from_iter(builds.into_iter().map(|build| (build.endpoint_name, build.event_id)));
+    if found.is_empty() {
+        let mut heads = missing_heads(client, &query).await?;
+        heads.retain(|head| head.head_id.to_string().starts_with(&prefix) || head.commit.starts_with(&prefix));
+        found.extend(heads.into_iter().map(|head| (head.endpoint, head.head_id)));
+    }
+    match found.as_slice() {
         [build] => Ok(build.clone()),
         [] => Err(CliError::new(format!("No missing build has the delivery, event or commit {id}."), advice)),
         several => Err(CliError::new(
             format!("{id} matches {} missing builds, so none was dismissed.", several.len()),
-            format!("Give the id of one delivery. {advice}"),
+            format!("Give the id in the first column of one. {advice}"),
         )),
     }
 }

@@ -1,0 +1,226 @@
+//! The `unbuilt_heads` table: the findings of an endpoint's check, and what has become of them.
+
+use jiff::Timestamp;
+use surehook_core::model::builds::sample::HeadFacts;
+use surehook_core::model::builds::status::CommitStatus;
+use surehook_core::model::builds::{Ending, ExpectationState};
+use surehook_outbox::internal::endpoints::BuildDeadline;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
+use surehook_outbox::store::postgres::session::Params;
+use surehook_outbox::store::{Database, DatabaseError};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::expected::IS_CHECKED_HERE;
+use super::facts::IS_UNFOLLOWED;
+use super::statuses::read_state;
+
+/// The builds that open an alert, with columns of `expected_builds`. A head's id is in `event_id`.
+pub(crate) const MISSING_BUILDS: &str = "(
+    SELECT endpoint_id, repository_id, event_id, ref, ref_class, sequence, delivered_at, started_at, expired_build_at
+      FROM expected_builds WHERE state = 'missing'
+     UNION ALL
+    SELECT endpoint_id, repository_id, head_id, ref, CASE pull_request WHEN 0 THEN 'default_branch' ELSE 'other' END,
+           0::bigint, pushed_at, started_at, NULL::timestamptz
+      FROM unbuilt_heads WHERE state = 'missing' AND may_alert)";
+/// The columns that [`from_row`] needs, of the head `h` and its repository `r`.
+const HEAD_COLUMNS: &str = "
+    h.head_id, h.endpoint_id, h.repository_id, r.name AS repository, h.ref,
+    nullif(h.pull_request, 0) AS pull_request, h.head_sha, h.commit_sha, h.title, h.author, h.url, h.is_from_fork,
+    h.usual_context, h.has_usual_ci, h.pushed_at, h.may_alert, h.state, h.started_at, h.deciding_status_id";
+
+/// This limits the regular reads to 240 an hour for the heads that can alert, and to as many for the others.
+const WAIT_MIN_S: u32 = 15;
+const WAIT_MAX_S: u32 = 60;
+const DUE_MAX: u32 = 20;
+
+/// The head of a default branch or pull request, as a check has found it. The table describes the fields.
+#[derive(Clone, Debug)]
+pub struct FoundHead {
+    pub endpoint_id: Uuid,
+    pub repository_id: Uuid,
+    pub pull_request: Option<i64>,
+    pub ref_name: String,
+    pub head_sha: String,
+    pub commit_sha: String,
+    pub title: String,
+    pub url: Option<String>,
+    pub facts: HeadFacts,
+    pub pushed_at: Timestamp,
+    pub may_alert: bool,
+    pub started_at: Option<Timestamp>,
+}
+
+/// A stored head.
+#[derive(Clone, Debug)]
+pub struct KeptHead {
+    pub head_id: Uuid,
+    pub repository: String,
+    pub state: ExpectationState,
+    pub deciding_status_id: Option<i64>,
+    pub found: FoundHead,
+}
+
+/// A head whose build should be read now.
+pub struct DueHead {
+    pub head: KeptHead,
+    pub as_of: Timestamp,
+    pub is_unfollowed: bool,
+    /// Its mirror is not polled, perhaps only for a while.
+    pub is_stopped: bool,
+    /// An expected build has taken its place.
+    pub is_superseded: bool,
+}
+
+/// What a read has shown about a head.
+pub enum HeadChange {
+    Judged { state: ExpectationState, status: Option<CommitStatus>, may_alert: bool },
+    Ended(Ending),
+    Superseded,
+}
+
+/// Stores a finding. Repeating it keeps the state of the same commit.
+pub async fn keep(database: &Database, head: &FoundHead) -> Result<(), DatabaseError> {
+    statement!(KEEP_HEAD = include_str!("sql/unbuilt_heads_keep.sql"));
+    let params: Params<'_> = &[
+        &head.endpoint_id,
+        &head.repository_id,
+        &head.pull_request.unwrap_or_default(),
+        &head.ref_name.as_bytes(),
+        &head.head_sha,
+        &head.commit_sha,
+        &head.title,
+        &head.facts.author,
+        &head.url,
+        &head.facts.is_from_fork,
+        &head.facts.usual_context,
+        &head.facts.has_usual_ci,
+        &head.pushed_at,
+        &head.may_alert,
+        &head.started_at,
+    ];
+    database.session().await?.run(&KEEP_HEAD, params).await.map(drop)
+}
+
+/// The number of an endpoint's heads that wait for their deadline.
+pub async fn count_expected(database: &Database, endpoint_id: Uuid) -> Result<i64, DatabaseError> {
+    statement!(
+        COUNT_EXPECTED_HEADS = "SELECT count(*) FROM unbuilt_heads WHERE endpoint_id = $1 AND state = 'expected'"
+    );
+    Ok(database.session().await?.fetch_one(&COUNT_EXPECTED_HEADS, &[&endpoint_id]).await?.try_get(0)?)
+}
+
+/// The heads of these endpoints that are expected or missing: first those that can alert, and then the newest.
+pub async fn list(database: &Database, endpoint_ids: &[Uuid], limit: i64) -> Result<Vec<KeptHead>, DatabaseError> {
+    statement!(
+        LIST_HEADS = "
+        SELECT {HEAD_COLUMNS}
+          FROM unbuilt_heads AS h JOIN repositories AS r USING (repository_id)
+         WHERE h.state IN ('expected', 'missing') AND h.endpoint_id = ANY ($1)
+         ORDER BY h.may_alert DESC, h.pushed_at DESC, r.name, h.pull_request, h.endpoint_id LIMIT $2",
+        HEAD_COLUMNS
+    );
+    database.session().await?.fetch_all(&LIST_HEADS, &[&endpoint_ids, &limit]).await?.iter().map(from_row).collect()
+}
+
+/// Ids of anything else are ignored.
+pub async fn with_ids(database: &Database, head_ids: &[Uuid]) -> Result<Vec<KeptHead>, DatabaseError> {
+    statement!(
+        FIND_HEADS = "
+        SELECT {HEAD_COLUMNS}
+          FROM unbuilt_heads AS h JOIN repositories AS r USING (repository_id)
+         WHERE h.head_id = ANY ($1)",
+        HEAD_COLUMNS
+    );
+    database.session().await?.fetch_all(&FIND_HEADS, &[&head_ids]).await?.iter().map(from_row).collect()
+}
+
+/// The heads that the server of this storage should read now, most urgent first.
+pub async fn due(
+    database: &Database,
+    storage_id: Uuid,
+    deadlines: &[BuildDeadline],
+) -> Result<Vec<DueHead>, DatabaseError> {
+    statement!(
+        LIST_DUE_HEADS = include_str!("sql/unbuilt_heads_due.sql"),
+        HEAD_COLUMNS,
+        IS_CHECKED_HERE,
+        IS_UNFOLLOWED,
+        WAIT_MIN_S,
+        WAIT_MAX_S,
+        DUE_MAX
+    );
+    let read = |row: &Row| {
+        let head = from_row(row)?;
+        Ok(read_row!(row => DueHead { as_of, is_unfollowed, is_stopped, is_superseded; head }))
+    };
+
+    let ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
+    let within = Vec::from_iter(deadlines.iter().map(|deadline| deadline.within_s));
+    let updated = Vec::from_iter(deadlines.iter().map(|deadline| deadline.updated_at));
+    let params: Params<'_> = &[&storage_id, &ids, &within, &updated];
+    database.session().await?.fetch_all(&LIST_DUE_HEADS, params).await?.iter().map(read).collect()
+}
+
+/// Schedules the next read of a head, whether or not this one succeeds.
+pub async fn start_read(database: &Database, head: &KeptHead) -> Result<(), DatabaseError> {
+    statement!(START_HEAD_READ = "UPDATE unbuilt_heads SET checked_at = now() WHERE head_id = $1");
+    database.session().await?.run(&START_HEAD_READ, &[&head.head_id]).await.map(drop)
+}
+
+/// Stores the result of a read, unless the head's state has changed meanwhile.
+pub async fn save(database: &Database, head: &KeptHead, change: &HeadChange) -> Result<(), DatabaseError> {
+    statement!(
+        SAVE_HEAD = "
+        UPDATE unbuilt_heads SET state = $3, deciding_status_id = $4, started_at = $5, may_alert = $6
+         WHERE head_id = $1 AND state = $2"
+    );
+    statement!(
+        END_HEAD = "UPDATE unbuilt_heads SET state = 'dismissed', ending = $3 WHERE head_id = $1 AND state = $2"
+    );
+    statement!(DELETE_HEAD = "DELETE FROM unbuilt_heads WHERE head_id = $1 AND state = $2");
+
+    let session = database.session().await?;
+    let previous: &str = head.state.into();
+    match change {
+        HeadChange::Judged { state, status, may_alert } => {
+            let state: &str = state.into();
+            let (status_id, started_at) = status.as_ref().map(|status| (status.status_id, status.created_at)).unzip();
+            session.run(&SAVE_HEAD, &[&head.head_id, &previous, &state, &status_id, &started_at, may_alert]).await?
+        }
+        HeadChange::Ended(ending) => session.run(&END_HEAD, &[&head.head_id, &previous, &<&str>::from(ending)]).await?,
+        HeadChange::Superseded => session.run(&DELETE_HEAD, &[&head.head_id, &previous]).await?,
+    };
+    Ok(())
+}
+
+/// Dismisses an endpoint's missing heads, or one of them. Returns how many were dismissed, and how many still alert.
+pub async fn dismiss(
+    database: &Database,
+    endpoint_id: Uuid,
+    head_id: Option<Uuid>,
+) -> Result<(i64, i64), DatabaseError> {
+    statement!(
+        DISMISS_HEADS = "
+        WITH dismissed AS (
+            UPDATE unbuilt_heads SET state = 'dismissed'
+             WHERE endpoint_id = $1 AND state = 'missing' AND ($2::uuid IS NULL OR head_id = $2) RETURNING head_id
+        )
+        SELECT (SELECT count(*) FROM dismissed), count(*) FROM unbuilt_heads
+         WHERE endpoint_id = $1 AND state = 'missing' AND may_alert AND head_id NOT IN (SELECT head_id FROM dismissed)"
+    );
+    let row = database.session().await?.fetch_one(&DISMISS_HEADS, &[&endpoint_id, &head_id]).await?;
+    Ok((row.try_get(0)?, row.try_get(1)?))
+}
+
+fn from_row(row: &Row) -> Result<KeptHead, DatabaseError> {
+    let ref_name = String::from_utf8_lossy(row.try_get("ref")?).into_owned();
+    let state = read_state(row)?;
+    let facts = read_row!(row => HeadFacts { author, is_from_fork, usual_context, has_usual_ci });
+    let found = read_row!(row => FoundHead {
+        endpoint_id, repository_id, pull_request, head_sha, commit_sha, title, url, pushed_at, may_alert, started_at;
+        ref_name, facts
+    });
+    Ok(read_row!(row => KeptHead { head_id, repository, deciding_status_id; state, found }))
+}
