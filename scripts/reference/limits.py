@@ -172,6 +172,7 @@ def statuses() -> Rows:
         ("Statuses per commit and context", count("store/builds/statuses.rs:PER_CONTEXT_MAX"), REJECTED),
         ("Contexts per commit", count("store/builds/statuses.rs:CONTEXTS_MAX"), REJECTED),
         ("Statuses of commits that no push lists", unlisted, "Older ones are deleted"),
+        ("Listed findings of checks", count("app/builds/unbuilt_heads.rs:HEADS_LISTED_MAX"), "Omitted"),
         ("Statuses per page", count("web/github/route.rs:PER_PAGE_MAX"), "Cut"),
     ]
 
