@@ -7,7 +7,7 @@ use surehook_capture::payload::subject::subject_of;
 use surehook_capture::routing::EventRouter;
 pub use surehook_core::model::alerts::ALERT_EVENT;
 pub use surehook_core::model::alerts::message::RenderedAlert;
-use surehook_core::model::alerts::message::{Origin, details::updates, render_follow_up};
+use surehook_core::model::alerts::message::{Origin, render_follow_up, updates};
 use surehook_core::model::alerts::problem::page::PageMessage;
 use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_core::model::alerts::{Alert, FOLLOW_UP_EVENT, UPDATE_EVENT};

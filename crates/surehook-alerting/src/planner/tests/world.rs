@@ -102,7 +102,7 @@ impl World {
 
         let pages = self.store.check(&problems, second);
         let origin = Origin::default();
-        let updates = self.store.updates.iter().map(|update| message::details::updates::render(update, &origin));
+        let updates = self.store.updates.iter().map(|update| message::updates::render(update, &origin));
         let parse = |body: &[u8]| serde_json::from_slice(body).unwrap();
         let read = |bodies: RenderedAlert| Sent { native: parse(&bodies.native), pagerduty: parse(&bodies.pagerduty) };
         updates.chain(pages.iter().map(|page| message::render(page, &origin))).map(read).collect()

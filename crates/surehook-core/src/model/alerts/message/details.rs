@@ -28,6 +28,3 @@ pub fn of_page(problem: &Problem, lead: &Member, members: &BTreeSet<&str>, subje
     }
     details
 }
-
-#[path = "updates.rs"]
-pub mod updates;

@@ -2,6 +2,7 @@
 //!
 //! - `title` writes the first line of every kind, and `details` the text of a page with several members.
 //! - `missing_builds`, `unbuilt_heads` and `ended_builds` have the sentences about builds.
+//! - `updates` has the further messages about dead letters, and about the pages that a chat or pager has missed.
 //! - `native`, `pagerduty` and `slack` each render one channel. Slack's text and templates derive from the native body,
 //!   so that a backfill renders them as the monitor did.
 //!
@@ -17,6 +18,7 @@ pub mod slack;
 mod tests;
 pub mod title;
 pub mod unbuilt_heads;
+pub mod updates;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
 //! The updates of a page, which chats and pagers get between its trigger and its resolve.
 
-use crate::model::alerts::message::{Content, Origin, RenderedAlert, bytes, native, pagerduty};
+use super::{Content, Origin, RenderedAlert, bytes, native, pagerduty};
 use crate::model::alerts::problem::page::{PageMessage, PageUpdate, UpdateTopic};
 use crate::model::alerts::{Alert, UPDATE_EVENT};
 use crate::model::wording::count;

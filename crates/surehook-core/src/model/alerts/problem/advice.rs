@@ -64,7 +64,7 @@ impl Kind {
 
         let mut steps = self.steps(facts.cause);
         // The first step of these kinds only leads to the delivery. Behind a failed proxy, it has no response.
-        let is_about_delivery = matches!(self, Self::DeadLetters | Self::EndpointFailing | Self::OldestPending);
+        let is_about_delivery = matches!(self, Self::DeadLetters | Self::EndpointFailing);
         if is_about_delivery && facts.delivery_id.is_some() && facts.cause != Cause::Proxy {
             steps[0] = EXPLAIN;
         }
