@@ -27,9 +27,11 @@ pub enum UpdateClass {
     /// A pull request and its ordinary branch, which share one build. Only precedents have this class.
     BranchWithPullRequest,
     /// A family of tags that get a build when their release is published. Only precedents have this class.
-    Release(String),
-    /// A family of tags of which one got its release only after its deadline. Only precedents have this class.
-    LateRelease(String),
+    Release {
+        family: String,
+        /// One of them got its release only after its deadline.
+        is_late: bool,
+    },
     /// The updates of another class that change only documentation. Only precedents have this class.
     Documentation(Box<UpdateClass>),
 }
@@ -67,8 +69,7 @@ impl UpdateClass {
             Self::Tag(family) => ("tag", family.clone()),
             Self::PullRequest => ("pull_request", String::new()),
             Self::BranchWithPullRequest => ("branch_with_pull_request", String::new()),
-            Self::Release(family) => ("release", family.clone()),
-            Self::LateRelease(family) => ("late_release", family.clone()),
+            Self::Release { family, is_late } => (if *is_late { "late_release" } else { "release" }, family.clone()),
             Self::Documentation(class) => ("documentation", class.to_key()),
         }
     }
@@ -90,8 +91,8 @@ impl UpdateClass {
             Self::DefaultBranch(family.clone()),
             Self::SpecialBranch(family.clone()),
             Self::Tag(family.clone()),
-            Self::Release(family.clone()),
-            Self::LateRelease(family),
+            Self::Release { family: family.clone(), is_late: false },
+            Self::Release { family, is_late: true },
             Self::PullRequest,
             Self::BranchWithPullRequest,
         ];
@@ -103,17 +104,12 @@ impl UpdateClass {
     }
 
     /// `None` unless it is a class of tags.
-    pub(crate) fn release(&self) -> Option<Self> {
-        if let Self::Tag(family) = self { Some(Self::Release(family.clone())) } else { None }
-    }
-
-    /// `None` unless it is a class of tags.
-    pub(crate) fn late_release(&self) -> Option<Self> {
-        if let Self::Tag(family) = self { Some(Self::LateRelease(family.clone())) } else { None }
+    pub(crate) fn release(&self, is_late: bool) -> Option<Self> {
+        if let Self::Tag(family) = self { Some(Self::Release { family: family.clone(), is_late }) } else { None }
     }
 
     pub(crate) fn is_release(&self) -> bool {
-        matches!(self, Self::Release(_) | Self::LateRelease(_))
+        matches!(self, Self::Release { .. })
     }
 
     pub(crate) fn without_documentation(&self) -> &Self {
@@ -151,7 +147,7 @@ impl UpdateClass {
             Self::Tag(family) if family.is_empty() => "numbered tags".into(),
             Self::Tag(family) => format!("tags {family}*"),
             Self::PullRequest | Self::BranchWithPullRequest => "pull requests".into(),
-            Self::Release(family) | Self::LateRelease(family) => Self::Tag(family.clone()).describe(),
+            Self::Release { family, .. } => Self::Tag(family.clone()).describe(),
             Self::Documentation(class) => class.describe(),
         }
     }

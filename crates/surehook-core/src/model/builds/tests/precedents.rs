@@ -239,7 +239,7 @@ fn one_late_release_ends_the_expectation() {
 #[test]
 fn a_release_leaves_a_preview_as_the_build_of_pushes() {
     let tag = row("").tag().update;
-    let learned = [(class(MAIN), "vercel".into()), (tag.class.release().unwrap(), "publish".into())];
+    let learned = [(class(MAIN), "vercel".into()), (tag.class.release(false).unwrap(), "publish".into())];
     let precedents = Precedents(learned.into()).matching("*");
     assert!(precedents.has(&class(MAIN)) && precedents.has_release_for(&tag));
 }

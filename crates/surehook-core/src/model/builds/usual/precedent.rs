@@ -78,7 +78,7 @@ impl Precedents {
 
     /// A context that has built such updates, in lowercase.
     pub fn context_for(&self, class: &UpdateClass) -> Option<&str> {
-        let release = class.release();
+        let release = class.release(false);
         let is_similar = |built: &UpdateClass| {
             built.is_precedent_for(class) || (built.is_tag() && class.is_tag()) || Some(built) == release.as_ref()
         };
@@ -100,8 +100,8 @@ impl Precedents {
     /// Whether the update is a tag whose release always starts a build at once. Where one has been published later, a
     /// tag's deadline could pass before each.
     pub(crate) fn has_release_for(&self, update: &Update) -> bool {
-        let is_known = |class: Option<UpdateClass>| class.is_some_and(|class| self.has(&class));
-        is_known(update.class.release()) && !is_known(update.class.late_release())
+        let has_release = |is_late: bool| update.class.release(is_late).is_some_and(|class| self.has(&class));
+        has_release(false) && !has_release(true)
     }
 
     /// Whether the builds of such an update have something left to teach. Releases before 0.9.0 stored only the name of
@@ -154,9 +154,7 @@ impl Precedents {
 
         let possible = possible_causes(report, causes);
         if trigger == Some(Trigger::Release) {
-            let class_of = |cause: &BuildCause| {
-                if statuses[0].started_at <= cause.until { cause.class.release() } else { cause.class.late_release() }
-            };
+            let class_of = |cause: &BuildCause| cause.class.release(statuses[0].started_at > cause.until);
             return possible.into_iter().filter(|cause| cause.from.is_some()).filter_map(class_of).collect();
         }
         if trigger.is_some()
