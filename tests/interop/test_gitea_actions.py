@@ -156,3 +156,53 @@ def test_a_lost_pull_request_is_missing_beside_the_status_of_a_bot(tmp_path: Pat
         assert alert["kind"] == "build_missing"
         assert lost[:12] in alert["details"]
         assert 'The commit has only "Review assistant"' in alert["details"]
+
+
+def test_the_triggers_of_a_monorepo_tell_a_filter_from_a_fault(tmp_path: Path) -> None:
+    def workflow(name: str, trigger: str) -> str:
+        return f"name: {name}\non: {{push: {trigger}}}\njobs:\n  run: {{runs-on: linux, steps: [{{run: 'true'}}]}}\n"
+
+    with (
+        gitea.start(tmp_path / "gitea.log", extra_settings="[actions]\nENABLED = true\n") as forge,
+        watch.start(tmp_path / "surehook.log") as follower,
+    ):
+        forge.post("orgs", {"username": "acme"})
+        forge.post("orgs/acme/repos", {"name": "app", "auto_init": True, "default_branch": "main"})
+        for name, paths in (("Api", "[api/**, shared/**]"), ("Web", "[web/**, shared/**]")):
+            trigger = f"{{branches: [main], paths: {paths}}}"
+            commit(forge, f"{APP}/contents/.gitea/workflows/{name}.yml", workflow(name, trigger))
+        wait_for_statuses(forge, commit(forge, f"{APP}/contents/shared/a.c"), 2)
+        commit(forge, f"{APP}/contents/tools/a.sh")
+
+        follow(follower, forge, tmp_path)
+        builds = ["--expect-status=*", "--expect-builds=usual", "--expect-within=5s"]
+        follower.surehook("endpoint", "add", "ci", "--repo=acme/*", "--send=never", *builds)
+        findings = follower.surehook("endpoint", "test", "ci")["build_check"]["findings"]
+        assert findings["unbuilt"] + findings["too_recent"] == []
+
+        def wait_for_build(sha: str, state: str) -> Any:
+            def find() -> Any:
+                listed = follower.surehook("build", "list", f"--state={state}")
+                return next((build for build in listed if build["commit"] == sha), None)
+
+            follower.surehook("repo", "fetch", "acme/app")
+            return wait_for(f"{sha} to be {state}", find)
+
+        def wait_for_alert(kind: str) -> str:
+            def find() -> Any:
+                return next((alert for alert in follower.surehook("alert", "list") if alert["kind"] == kind), None)
+
+            return wait_for(kind, find)["details"]
+
+        assert "path filters" in wait_for_build(commit(forge, f"{APP}/contents/tools/b.sh"), "dismissed")["reason"]
+
+        route = f"{APP}/contents/.gitea/workflows/Api.yml"
+        edited = {"content": encoded(workflow("Api", "{branches: [mian]}")), "sha": forge.request("GET", route)["sha"]}
+        wait_for_build(forge.request("PUT", route, edited)["commit"]["sha"], "missing")
+        assert "No workflow's trigger matches" in wait_for_alert("build_missing")
+
+        # Gitea ignores a workflow whose jobs are invalid.
+        broken = "name: Api\non: push\njobs: [run]\n"
+        forge.request("PUT", route, {"content": encoded(broken), "sha": forge.request("GET", route)["sha"]})
+        wait_for_statuses(forge, commit(forge, f"{APP}/contents/shared/b.c"), 1)
+        assert 'acme/app: "Api"' in wait_for_alert("workflow_stopped")

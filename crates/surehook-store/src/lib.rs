@@ -104,6 +104,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0190_release_precedents",
     "m0191_other_services",
     "m0194_unbuilt_heads",
+    "m0195_workflow_triggers",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

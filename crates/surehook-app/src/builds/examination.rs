@@ -14,7 +14,7 @@ use surehook_store::builds::expected::{self, ExpectedBuild};
 use surehook_store::builds::{excuses, keys, precedents, queues};
 
 use super::rescue::Rescues;
-use super::{learning, read_usual};
+use super::{learning, read_usual, triggers};
 
 /// One build in one run of the deadline check.
 pub(super) struct Examination<'a> {
@@ -77,7 +77,8 @@ impl<'a> Examination<'a> {
         let usual = read_usual(database, &labeled.policy, push.repository_id).await?;
 
         let learned = Cow::Owned(UsualBuilds { excuses, ..usual });
-        Ok(UsualFacts { learned, keys, is_survey_pending, is_partly_unreadable: build.forge_error.is_some() })
+        let actions = Box::pin(triggers::examine_overdue(database, build, labeled)).await?;
+        Ok(UsualFacts { learned, keys, actions, is_survey_pending, is_partly_unreadable: build.forge_error.is_some() })
     }
 
     async fn store(&self, decision: &Decision<'_>) -> Result<(), DatabaseError> {

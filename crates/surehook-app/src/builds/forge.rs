@@ -177,7 +177,7 @@ async fn read_build(
     }
 
     let is_running = labeled.coverage(push).own.is_some_and(|own| !own.has_result());
-    let is_overdue = is_missing(&labeled) && !reader.end_pull_request(&read.source, push).await?;
+    let is_overdue = is_missing(&labeled) && !Box::pin(reader.end_pull_request(read, &labeled)).await?;
     if read.is_deciding && is_overdue {
         for sha in labeled.inner_heads_to_read(push) {
             reader.read_commit(&read.source, sha).await?;

@@ -6,7 +6,7 @@ use surehook_core::model::alerts::builds::{
 };
 use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::builds::status::CommitStatus;
-use surehook_core::model::builds::{CiKind, ContextGlob, LabeledFacts, Policy, Report, UpdateClass};
+use surehook_core::model::builds::{CiKind, ContextGlob, LabeledFacts, Policy, Report, UpdateClass, WORKFLOW_ACCOUNTS};
 use surehook_core::model::pushes::payload::PushEvent;
 use surehook_core::model::wording::truncate;
 use surehook_forge::Profile;
@@ -32,8 +32,6 @@ const TITLE_CHARS_MAX: usize = 100;
 const NAME_CHARS_MAX: usize = 100;
 const EXCERPT_CHARS_MAX: usize = 120;
 const URL_CHARS_MAX: usize = 1_000;
-/// The accounts of the tokens that workflows get.
-const WORKFLOW_ACCOUNTS: [&str; 3] = ["github-actions[bot]", "gitea-actions", "forgejo-actions"];
 
 /// A missing build, with the facts that its event has.
 pub(crate) struct MissingBuild<'a> {
@@ -184,8 +182,12 @@ impl<'a> MissingBuild<'a> {
             self.show_status(labeled, status);
             return Ok(MissCause::StartFailure(failure));
         }
-        if missing::has_conflict(database, build).await? {
+        if build.has_conflict {
             return Ok(MissCause::Conflict);
+        }
+        // A webhook can start a workflow in other ways.
+        if build.is_untriggered && !build.is_sent {
+            return Ok(MissCause::Untriggered);
         }
         // Another CI server gets the webhook of such an update as usual.
         let account = self.actor.as_deref().filter(|actor| WORKFLOW_ACCOUNTS.contains(actor));

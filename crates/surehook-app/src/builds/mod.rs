@@ -6,6 +6,7 @@
 //!   records what a forge's webhook means for builds.
 //! - `checker` turns deliveries into expected builds, with facts from `heads` and `declines`. `examination` gives the
 //!   rules the further facts that they need for one build, such as its `queues`, and carries out their decision.
+//! - `triggers` reads which workflows of Actions an update starts.
 //! - `learning` records which updates are not built. `dismissal` dismisses missing builds, and corrects that record.
 //! - `rescue` sends a withheld webhook unless `evidence` speaks against it. `redelivery` prepares it.
 //! - `survey` reads existing heads for precedents, and `recording` records what builds each update. `check/` compares
@@ -33,6 +34,7 @@ mod relayed;
 mod rescue;
 pub mod statuses;
 mod survey;
+mod triggers;
 pub mod unbuilt_heads;
 mod view;
 pub(crate) mod without_ci;

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::pull_request::{PullRequestChange, number_in};
 use surehook_core::model::builds::status::{AWAITS_APPROVAL, AWAITS_START, StatusOrigin, Trigger};
-use surehook_core::model::builds::{BuildTarget, ContextGlob, Update};
+use surehook_core::model::builds::{ContextGlob, LabeledFacts, Update};
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
-use surehook_forge::{Client, ForkBuild, LatestRuns};
+use surehook_forge::{ChangeSet, Client, ForkBuild, LatestRuns, PullDetails};
 use surehook_outbox::{Database, DatabaseError, error_chain};
-use surehook_store::builds::forge_statuses::{self, ReadStatus};
+use surehook_store::builds::forge_statuses::{self, DueRead, ReadStatus};
 use surehook_store::builds::missing;
 use surehook_store::builds::pull_request_changes;
 use surehook_store::builds::status_reads::{self, ForgeSource, ReadPermit};
@@ -19,6 +19,7 @@ use surehook_store::forges;
 use uuid::Uuid;
 
 use super::statuses::{CONTEXT_CHARS_MAX, plain};
+use super::triggers;
 
 /// After this long, the remaining reads are left to the next run, so that the other connections get theirs.
 pub(super) const READ_TIME_MAX: Duration = Duration::from_secs(10);
@@ -224,8 +225,9 @@ impl<'a> Reader<'a> {
     }
 
     /// Ends the expectation of a pull request that is closed or a draft, because the webhook for that may be lost.
-    /// Returns whether it did. An open one may have a conflict, which is recorded. A push has no such state.
-    pub(super) async fn end_pull_request(&self, source: &ForgeSource, build: &BuildTarget) -> Result<bool, ReadError> {
+    /// Returns whether it did. For an open one, it records what can explain the lack of a build. A push has no such state.
+    pub(super) async fn end_pull_request(&self, read: &DueRead, labeled: &LabeledFacts) -> Result<bool, ReadError> {
+        let (source, build) = (&read.source, &read.build.push);
         let number = number_in(&build.ref_name).filter(|_| build.is_pull_request());
         let Some(number) = number.and_then(|number| number.parse().ok()) else { return Ok(false) };
         let pull = match self.client.pull_request(source.upstream_id, &source.name, number).await {
@@ -236,14 +238,47 @@ impl<'a> Reader<'a> {
         };
 
         let state = &pull.state;
-        let session = self.database.session().await?;
         if state.is_open && !state.is_draft {
-            missing::record_conflict(&session, build.event_id, pull.has_blocking_conflict()).await?;
+            missing::record_conflict(&self.database.session().await?, build.event_id, pull.has_blocking_conflict())
+                .await?;
+            if read.is_deciding && read.build.expectation.started_at.is_none() {
+                Box::pin(self.read_for_actions(read, labeled, &pull)).await?;
+            }
             return Ok(false);
         }
+
+        let session = self.database.session().await?;
         let change = if state.is_open { PullRequestChange::Draft } else { PullRequestChange::Closed };
         pull_request_changes::insert_ending(&session, build.event_id, change, state.updated_at).await?;
         Ok(true)
+    }
+
+    /// Where only Actions are usual, a conflict or a path filter spares the page. So it waits for the forge to find a
+    /// conflict, and requests the files of a fork, whose head is not mirrored.
+    async fn read_for_actions(
+        &self,
+        read: &DueRead,
+        labeled: &LabeledFacts,
+        pull: &PullDetails,
+    ) -> Result<(), ReadError> {
+        let DueRead { build, source, .. } = read;
+        if !triggers::read_history(self.database, build, labeled).await?.is_some_and(|history| history.is_only_ci()) {
+            return Ok(());
+        }
+        if pull.is_conflict_unknown() {
+            missing::await_merge(&self.database.session().await?, build, labeled.policy.limits.0).await?;
+        }
+
+        let update = labeled.facts.update(&build.push);
+        if update.is_from_fork && update.listed_paths.is_none() && pull.state.head == build.push.commit_sha {
+            let change = ChangeSet::PullRequest(pull.number);
+            // A failure must not keep the build from becoming missing.
+            if let Ok(Some(paths)) = self.client.changed_paths(source.upstream_id, &source.name, change).await {
+                let session = self.database.session().await?;
+                pull_request_changes::save_listed_paths(&session, build.push.event_id, &paths).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn fetch(

@@ -17,4 +17,5 @@ pub mod pull_request;
 pub mod remote;
 pub mod service;
 pub mod watched;
+pub mod workflows;
 pub mod write_test;

@@ -49,7 +49,7 @@ fn changed_paths(objects: &mut Objects<'_>, head: ObjectId, base: ObjectId) -> O
 }
 
 /// The common ancestor that contains all others. `None` if there is none, or if `base` contains `head`.
-fn merge_base(objects: &mut Objects<'_>, head: ObjectId, base: ObjectId) -> Option<ObjectId> {
+pub(super) fn merge_base(objects: &mut Objects<'_>, head: ObjectId, base: ObjectId) -> Option<ObjectId> {
     objects.link(base).ok()?;
     let own = range(objects, head, &[base], None, COMMITS_MAX, VISITS_MAX);
     if own.cut || !own.unreadable.is_empty() || own.total > COMMITS_MAX as u64 {

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
+use surehook_core::model::builds::actions::ActionsOutlook;
 use surehook_core::model::builds::keys::UpdateKeys;
 use surehook_core::model::builds::precedent::{BuildCause, Precedents};
 use surehook_core::model::builds::{
@@ -195,6 +196,8 @@ impl<'a> Replay<'a> {
                 Err(NeededFact::Queue) => requested.queue = Some(&queue),
                 Err(NeededFact::Usual) => {
                     requested.usual = Some(UsualFacts {
+                        // The histories took their builds from the triggers, so they stand for other CI servers.
+                        actions: ActionsOutlook::OtherCi,
                         learned: Cow::Borrowed(&self.usual),
                         keys: event.keys(labeled.built_inner_head(push)),
                         is_survey_pending: false,

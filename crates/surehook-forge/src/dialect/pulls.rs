@@ -26,6 +26,11 @@ impl PullDetails {
     pub fn has_blocking_conflict(&self) -> bool {
         self.fields["mergeable_state"] == "dirty"
     }
+
+    /// Whether the forge has yet to find out about such a conflict. A request makes it start.
+    pub fn is_conflict_unknown(&self) -> bool {
+        self.fields["mergeable_state"] == "unknown"
+    }
 }
 
 /// A change of a pull request whose webhook is missing.

@@ -22,7 +22,7 @@ pub(crate) const IS_OPEN: &str = "b.state IN ('expected', 'running', 'missing')"
 pub(crate) const IS_UNCONFIRMED: &str = "b.state = 'dismissed'
     AND (SELECT reason FROM build_endings AS e WHERE e.event_id = b.event_id AND e.endpoint_id = b.endpoint_id)
         IN ('no_precedent', 'unknown_precedent', 'usually_unbuilt', 'may_hide_push', 'awaits_approval', 'doubtful_build',
-            'built_in_fork', 'awaits_other_service')";
+            'built_in_fork', 'awaits_other_service', 'excluded_by_paths', 'conflict')";
 /// Whether the server of the storage `$1` checks the repository `r`.
 pub(crate) const IS_CHECKED_HERE: &str = "(r.storage_id = $1
     OR NOT EXISTS (SELECT FROM storage_leases AS l WHERE l.storage_id = r.storage_id AND l.expires_at > now()))";
@@ -50,6 +50,10 @@ pub struct ExpectedBuild {
     pub forge_error: Option<String>,
     /// See [`Ending::BuiltInFork`].
     pub is_built_in_fork: bool,
+    /// Whether its pull request had a conflict when it was last read.
+    pub has_conflict: bool,
+    /// See [`Decision::is_untriggered`].
+    pub is_untriggered: bool,
     pub push: BuildTarget,
     pub expectation: Expectation,
 }
@@ -66,6 +70,7 @@ impl ExpectedBuild {
             is_sent: self.is_sent,
             is_rescued: self.rescued_at.is_some(),
             is_built_in_fork: self.is_built_in_fork,
+            has_conflict: self.has_conflict,
             known_until,
             now,
         }
@@ -177,6 +182,7 @@ pub async fn save(database: &Database, build: &ExpectedBuild, decision: &Decisio
         &reason,
         &obstacle.map(<&str>::from),
         &coverage.status.map(|status| status.status_id),
+        &decision.is_untriggered,
     ];
     database.session().await?.run(&SAVE_BUILD, params).await.map(drop)
 }
@@ -302,7 +308,8 @@ pub async fn count_missing(database: &Database, event_ids: &[Uuid]) -> Result<Ha
 pub(super) const BUILD_COLUMNS: &str = "
     b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha, b.sequence,
     b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions, b.forge_read_at,
-    b.forge_error, b.is_sent, b.rescued_at, b.rescue_obstacle, b.is_built_in_fork";
+    b.forge_error, b.is_sent, b.rescued_at, b.rescue_obstacle, b.is_built_in_fork, b.has_conflict,
+    b.is_untriggered";
 
 pub(crate) fn from_row(row: &Row) -> Result<ExpectedBuild, DatabaseError> {
     let ref_name = String::from_utf8_lossy(row.try_get("ref")?).into_owned();
@@ -313,7 +320,7 @@ pub(crate) fn from_row(row: &Row) -> Result<ExpectedBuild, DatabaseError> {
     let rescue_obstacle = row.try_get::<_, Option<&str>>("rescue_obstacle")?.and_then(|name| name.parse().ok());
     Ok(read_row!(row => ExpectedBuild {
         endpoint_id, delivery_id, delivered_at, is_sent, rescued_at, repository, interruptions, is_on_forge,
-        forge_read_at, forge_error, is_built_in_fork;
+        forge_read_at, forge_error, is_built_in_fork, has_conflict, is_untriggered;
         push, expectation, rescue_obstacle
     }))
 }

@@ -61,11 +61,17 @@ pub async fn earlier_build(database: &Database, build: &ExpectedBuild) -> Result
     rows.first().map(|row| Ok(read_row!(row => EarlierBuild { context, is_of_same_ref }))).transpose()
 }
 
-/// Whether the build's pull request had a conflict when it was last read.
-pub async fn has_conflict(database: &Database, build: &ExpectedBuild) -> Result<bool, DatabaseError> {
-    statement!(FIND_CONFLICT = "SELECT FROM expected_builds WHERE event_id = $1 AND endpoint_id = $2 AND has_conflict");
-    let session = database.session().await?;
-    Ok(session.fetch_optional(&FIND_CONFLICT, &[&build.push.event_id, &build.endpoint_id]).await?.is_some())
+/// Moves the deadline of a build that has not started to at most 15 seconds from now, but only once.
+/// `within_s` is the time allowed for its first status.
+pub async fn await_merge(client: &impl Sql, build: &ExpectedBuild, within_s: i32) -> Result<(), DatabaseError> {
+    statement!(
+        AWAIT_MERGE = "
+        UPDATE expected_builds
+           SET has_awaited_merge = true,
+               counted_from = greatest(counted_from, now() - greatest($3::integer - 15, 0) * interval '1 second')
+         WHERE event_id = $1 AND endpoint_id = $2 AND (state = 'expected' AND NOT has_awaited_merge) IS TRUE"
+    );
+    client.run(&AWAIT_MERGE, &[&build.push.event_id, &build.endpoint_id, &within_s]).await.map(drop)
 }
 
 /// Records for every endpoint whether the pull request of this event has a conflict. Idempotent.

@@ -144,6 +144,18 @@ pub async fn save_head(
     database.session().await?.run(&SAVE_HEAD, &[&event_id, &has_skip_marker, &paths]).await.map(drop)
 }
 
+/// Stores the files that the forge lists for the head of an event.
+pub async fn save_listed_paths(client: &impl Sql, event_id: Uuid, paths: &[String]) -> Result<(), DatabaseError> {
+    statement!(SAVE_LISTED_PATHS = "UPDATE pull_request_changes SET listed_paths = $2 WHERE event_id = $1");
+    client.run(&SAVE_LISTED_PATHS, &[&event_id, &paths]).await.map(drop)
+}
+
+/// Stores the ids of the workflows that the head of an event does not start.
+pub async fn save_excluded_workflows(client: &impl Sql, event_id: Uuid, ids: &[String]) -> Result<(), DatabaseError> {
+    statement!(SAVE_EXCLUDED_WORKFLOWS = "UPDATE pull_request_changes SET excluded_workflows = $2 WHERE event_id = $1");
+    client.run(&SAVE_EXCLUDED_WORKFLOWS, &[&event_id, &ids]).await.map(drop)
+}
+
 /// The facts that filters apply to, each with its event.
 pub(crate) async fn facts(
     database: &Database,
@@ -166,7 +178,8 @@ pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Upda
     statement!(
         LIST_UPDATES = "
         SELECT {TARGET_COLUMNS}, branch, is_from_fork, change = 'resumed' AS is_resumed,
-               least(updated_at, created_at) AS earliest_at, has_skip_marker, paths, is_retargeted
+               least(updated_at, created_at) AS earliest_at, has_skip_marker, paths, is_retargeted,
+               base_branch, listed_paths, excluded_workflows
           FROM pull_request_changes
          WHERE event_id = ANY ($1) AND change IN ('updated', 'resumed')",
         TARGET_COLUMNS
@@ -181,6 +194,9 @@ pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Upda
             earliest_at: row.try_get("earliest_at")?,
             is_documentation: is_only_documentation(row.try_get::<_, Option<Vec<String>>>("paths")?.iter().flatten()),
             is_retargeted: row.try_get("is_retargeted")?,
+            target_branch: row.try_get("base_branch")?,
+            listed_paths: row.try_get("listed_paths")?,
+            excluded_workflows: row.try_get("excluded_workflows")?,
             ..Update::of_target(target(row)?)
         })
     };

@@ -19,6 +19,8 @@ pub struct PullRequest {
     pub is_draft: bool,
     /// Whether it cannot be merged. Only GitHub shows it.
     pub has_conflict: bool,
+    /// Whether GitHub has yet to try the merge.
+    pub is_merge_untried: bool,
     /// The id of the repository that has its branch.
     pub source_id: i64,
     /// Its branch. If that is set, GitHub and Gitea show it, with the default branch as the base.
@@ -42,6 +44,7 @@ impl MockForge {
             is_open: true,
             is_draft: false,
             has_conflict: false,
+            is_merge_untried: false,
             source_id,
             branch: None,
             created_at,
@@ -141,8 +144,8 @@ pub(super) fn details(state: &State, repository: &Repository, pull: &PullRequest
         body["head"] = json!({ "sha": pull.head });
         body["base"] = json!({ "repo": bodies::repository(state, repository) });
         body["user"] = json!({ "id": 1, "login": "ada" });
-        if state.dialect == Dialect::Github && pull.has_conflict {
-            body["mergeable_state"] = "dirty".into();
+        if state.dialect == Dialect::Github && (pull.has_conflict || pull.is_merge_untried) {
+            body["mergeable_state"] = if pull.is_merge_untried { "unknown" } else { "dirty" }.into();
         }
         if let Some(branch) = &pull.branch {
             body["head"]["ref"] = branch.as_str().into();

@@ -14,4 +14,5 @@ pub(crate) mod resending;
 mod runs;
 mod simulated_ci;
 mod statuses;
+mod triggers;
 mod verdicts;

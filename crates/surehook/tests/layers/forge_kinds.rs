@@ -19,6 +19,9 @@ const ALLOWED: &[&str] = &[
     "surehook_forge::gitlab",
     // The free allowance of each service. It is below `Dialect`, with the simulation that tests it.
     "surehook_core::model::forges::budget",
+    // The dialects of Actions. A repository's runs decide which one applies, and its connection does not.
+    "surehook_core::model::builds::facts::triggers",
+    "surehook_core::model::builds::usual::actions",
     // Payload formats, which have the names of the forges that they imitate.
     "surehook_capture::payload::formats",
     "surehook_app::manifest::references",

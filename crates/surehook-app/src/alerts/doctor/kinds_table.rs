@@ -77,7 +77,7 @@ impl Waits {
                 (RECEIVER, health, "")
             }
             Kind::BuildMissing => (RECEIVER, health, "the build is marked as missing"),
-            Kind::WorkflowStopped => (RECEIVER, poll + MINUTE_S + health, "the deadline of the third update"),
+            Kind::WorkflowStopped => (RECEIVER, poll + MINUTE_S + health, "the deadline of the deciding update"),
             Kind::RemoteUnreachable => (FORGE, poll + unreachable + alert, ""),
             Kind::RemoteRejected => (FORGE, poll + MINUTE_S + alert, ""),
             Kind::PollsOverdue => (FORGE, Work::Poll.rules().overdue_after.as_secs() + health, "a poll is due"),

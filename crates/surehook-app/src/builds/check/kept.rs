@@ -118,9 +118,12 @@ async fn read(
     run.keeps_reserve = !found.may_alert;
 
     let mut change = Box::pin(sampler::read_again(&run, &repository, &due.head)).await?;
-    if let Some(HeadChange::Judged { may_alert, .. }) = &mut change
+    if let Some(HeadChange::Judged { may_alert, status, .. }) = &mut change
         && due.head.state == ExpectationState::Expected
     {
+        if status.is_none() && run.policy.chooses_contexts() && sampler::is_filtered(&run, &repository, found).await? {
+            return Ok(Some(HeadChange::Ended(Ending::ExcludedByPaths)));
+        }
         *may_alert &= !has_own_event(database, &endpoint, found).await?;
     }
     Ok(change)

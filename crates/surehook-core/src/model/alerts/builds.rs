@@ -131,6 +131,8 @@ pub enum MissCause {
     /// Other workflows have run since the page, but not these usual ones.
     AbsentWorkflows(Vec<String>),
     Conflict,
+    /// No workflow's trigger matches the update, and path filters are not the only reason.
+    Untriggered,
     /// The account of a workflow's own token has made the update.
     WorkflowToken(String),
     /// Only these contexts have reported. Each may be a CI server that surehook does not recognize.

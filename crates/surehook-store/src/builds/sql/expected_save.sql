@@ -9,11 +9,13 @@
 -- $8      Why it is dismissed. NULL in any other state.
 -- $9      Why it was not rescued, or NULL.
 -- $10     The status that decided the state, or NULL.
+-- $11     Whether no workflow's trigger matches its update.
 
 WITH saved AS (
     UPDATE expected_builds
        SET state = $4, started_at = $5, counted_from = greatest(counted_from, $6), decided_by = $7,
            was_missed = was_missed OR 'missing' IN (state, $4::text), rescue_obstacle = $9, deciding_status_id = $10,
+           is_untriggered = $11,
            -- A build that has reported may set a precedent.
            survey_due_at = CASE WHEN $4::text IN ('running', 'finished') THEN now() ELSE survey_due_at END
      -- `IS TRUE` rules out a scan of a whole partial index, such as `expected_builds_open`.

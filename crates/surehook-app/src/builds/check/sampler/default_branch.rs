@@ -8,6 +8,7 @@ use surehook_capture::repository::{heads, pull_request};
 use surehook_core::model::builds::sample::{
     BranchCommit, HeadVerdict, LATEST_COMMITS_MAX, LISTED_COMMITS_MAX, SampledHead, teaching_depths,
 };
+use surehook_core::model::builds::triggers::TriggerEvent;
 use surehook_forge::ChangeSet;
 
 use super::ages::PushPeriod;
@@ -113,6 +114,7 @@ impl Sampler<'_> {
         let unbuilt = self.heads.iter().take_while(|head| !head.is_unread && !head.is_built(&self.run.glob)).count();
         for depth in 0..unbuilt {
             self.read_paths(depth).await?;
+            Box::pin(self.read_triggers(depth, TriggerEvent::Branch(self.heads[depth].branch.clone()))).await?;
             self.read_similar_commits(depth).await?;
 
             // Another service may build documentation that this endpoint's CI server skips.

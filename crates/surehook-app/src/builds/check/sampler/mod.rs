@@ -18,6 +18,7 @@ use std::mem::discriminant;
 
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::builds::UsualBuilds;
+use surehook_core::model::builds::actions::ActionsOutlook;
 use surehook_core::model::builds::sample::{LISTED_COMMITS_MAX, ListedWorkflow, RepositorySample, SampledHead};
 use surehook_core::model::forges::ForgeError;
 use surehook_core::model::message::{Message, Setting};
@@ -25,7 +26,7 @@ use surehook_forge::{Client, LatestRuns};
 use surehook_outbox::DatabaseError;
 use surehook_store::builds::samples::SampledRepository;
 use surehook_store::builds::status_reads::{self, ForgeSource};
-use surehook_store::builds::unbuilt_heads::{HeadChange, KeptHead};
+use surehook_store::builds::unbuilt_heads::{FoundHead, HeadChange, KeptHead};
 use surehook_store::builds::{excuses, facts, precedents, records, statuses};
 
 use super::CheckRun;
@@ -143,6 +144,19 @@ pub(super) async fn read_again(
     let mut sampler = Sampler::new(run, repository).await?;
     sampler.connect().await?;
     if sampler.gap.is_some() { Ok(None) } else { sampler.read_kept(head).await }
+}
+
+/// Whether path filters excuse a head that a check has found. That check may have had no mirror yet.
+pub(super) async fn is_filtered(
+    run: &CheckRun<'_>,
+    repository: &SampledRepository,
+    found: &FoundHead,
+) -> Result<bool, DatabaseError> {
+    let mut reading = Box::pin(read(run, repository, None)).await?;
+    if found.pull_request.is_some() && !reading.is_final {
+        reading = Box::pin(read(run, repository, Some(&reading))).await?;
+    }
+    Ok(reading.heads.iter().any(|head| head.commit == found.commit_sha && head.actions == ActionsOutlook::Filtered))
 }
 
 /// What the alert has learned about a repository.

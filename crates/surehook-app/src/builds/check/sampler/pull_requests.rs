@@ -4,6 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::UsualBuilds;
 use surehook_core::model::builds::demand::{DeliveredChange, Demand};
 use surehook_core::model::builds::sample::{SampledHead, is_conclusive};
+use surehook_core::model::builds::triggers::TriggerEvent;
 use surehook_core::model::message::{Message, Setting};
 use surehook_forge::{ChangeSet, ListedPull};
 
@@ -146,6 +147,9 @@ impl Sampler<'_> {
         if self.run.policy.expects_only_usual && !head.has_skip_marker {
             let change = ChangeSet::PullRequest(pull.number);
             head.paths = client.changed_paths(source.upstream_id, &source.name, change).await?;
+            if let Some(target) = pull.facts.base_branch.clone() {
+                Box::pin(self.read_triggers(index, TriggerEvent::PullRequest { target, is_new_head: true })).await?;
+            }
         }
 
         let branch = pull.branch.as_deref().filter(|_| !pull.facts.is_from_fork);

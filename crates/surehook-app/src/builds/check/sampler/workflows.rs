@@ -1,15 +1,22 @@
-//! Reads which workflows are disabled, and the commits that can show that one has stopped while others still run.
+//! Reads the triggers of the workflows, which ones are disabled, and the commits that can show that one has stopped
+//! while others still run.
 //!
 //! The alert's rule needs 23 builds. They are read only if an older commit has a workflow that the newest ones lack.
 
 use std::collections::BTreeSet;
 
 use surehook_core::model::builds::UsualBuilds;
-use surehook_core::model::builds::sample::SampledHead;
+use surehook_core::model::builds::actions::ActionsOutlook;
+use surehook_core::model::builds::sample::{LATEST_COMMITS_MAX, SampledHead};
 use surehook_core::model::builds::stops::{MISSES_TO_STOP, REGULAR_RUNS};
+use surehook_core::model::builds::triggers::{TriggerEvent, TriggerInput};
+use surehook_outbox::DatabaseError;
+use surehook_store::builds::records;
 
 use super::Sampler;
+use crate::builds::check::CheckRun;
 use crate::builds::reader::ReadError;
+use crate::builds::triggers;
 
 /// The workflows of one older commit whose ends are searched.
 const SUSPECTS_MAX: usize = 3;
@@ -17,6 +24,48 @@ const SUSPECTS_MAX: usize = 3;
 const COMMITS_PER_BUILD_MAX: usize = 3;
 
 impl Sampler<'_> {
+    /// Applies the triggers of the workflows to a head without a build, after its files have been read.
+    pub(super) async fn read_triggers(&mut self, index: usize, event: TriggerEvent) -> Result<(), ReadError> {
+        if !self.run.policy.chooses_contexts() || self.forge.is_none() {
+            return Ok(());
+        }
+        let head = &self.heads[index];
+        let parent = self.heads.get(index + 1).filter(|next| next.pull_request.is_none());
+        let bases = Vec::from_iter(parent.map(|parent| parent.commit.clone()));
+        let input = TriggerInput { event, head: head.commit.clone(), bases, listed_paths: head.paths.clone() };
+        let mut outlook = self.outlook(&self.known, index, &input).await?;
+
+        // Another usual workflow may have a broken trigger, so an excuse needs the history that the alert would have.
+        if outlook == ActionsOutlook::Filtered {
+            if head.pull_request.is_none() {
+                for depth in 0..self.heads.len().min(LATEST_COMMITS_MAX) {
+                    self.read_statuses(depth).await?;
+                }
+            }
+            let CheckRun { database, policy, .. } = self.run;
+            let record =
+                records::find(&database.session().await?, policy.endpoint_id, self.repository.repository_id).await?;
+            let known = UsualBuilds { record: record.for_glob(&policy.context), ..UsualBuilds::default() };
+            outlook = self.outlook(&known, index, &input).await?;
+        }
+        self.heads[index].actions = outlook;
+        Ok(())
+    }
+
+    async fn outlook(
+        &self,
+        known: &UsualBuilds,
+        index: usize,
+        input: &TriggerInput,
+    ) -> Result<ActionsOutlook, DatabaseError> {
+        let Some(history) = known.actions_history(&self.heads, &self.heads[index]) else {
+            return Ok(ActionsOutlook::OtherCi);
+        };
+        let judged =
+            triggers::judge(self.run.database, self.repository.repository_id, &history, Some(input.clone())).await?;
+        Ok(history.outlook(judged.as_ref()))
+    }
+
     /// It costs a request, so a head that another CI server has built does without.
     pub(super) async fn list_workflows(&mut self) -> Result<(), ReadError> {
         let (Some((client, source)), Some(head)) = (&self.forge, self.heads.first()) else { return Ok(()) };

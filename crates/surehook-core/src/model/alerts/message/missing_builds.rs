@@ -4,7 +4,8 @@
 //! |---|---|
 //! | The build hangs | Check the runner, or restart the build |
 //! | A run executed nothing | Correct its file, or restore the runners |
-//! | A conflict, or an update by a workflow's token | Resolve it, or push with another account |
+//! | No trigger matches | Correct the workflow |
+//! | An update by a workflow's token | Push with another account |
 //! | The CI server got surehook's webhook | Correct the CI server, and redeliver |
 //! | The forge's own CI started nothing | Push again, or reopen the pull request: no webhook or run exists |
 //! | Anything else | Resend the forge's webhook, or push again |
@@ -109,7 +110,15 @@ pub fn explanation(build: &AlertedBuild, diagnosis: &MissDiagnosis) -> Vec<Strin
         MissCause::Stuck => return vec!["Check its runner, or restart it".into()],
         MissCause::StartFailure(failure) => return start_failure(build, *failure),
         MissCause::Conflict => {
-            return vec!["It has a conflict, so the CI cannot build the merge. Resolve the conflict, and push".into()];
+            sentences
+                .push("It has a conflict, which keeps some CI servers from building it. Resolve the conflict".into());
+        }
+        MissCause::Untriggered => {
+            return vec![
+                precedent(build, diagnosis),
+                "No workflow's trigger matches it now".into(),
+                format!("Check the events and branches under `on:`, or if it needs no build: {dismiss}{remember}"),
+            ];
         }
         MissCause::WorkflowToken(account) => {
             return vec![

@@ -117,7 +117,8 @@ kinds! {
         "Show the cause, and how to start the build: surehook delivery explain DELIVERY",
         "If the build is not needed (with usual builds, --remember also silences similar ones): surehook build dismiss DELIVERY",
     ];
-    /// One of several workflows or services has missed three updates after 20 in a row, or has executed nothing.
+    /// One of several workflows or services has missed an update that must start it, or three after 20 in a row, or
+    /// has executed nothing.
     WorkflowStopped = "workflow_stopped", "A workflow has stopped",
     Some(Warning), explained_by: [], remedy: [
         "Check that its file is valid, that it is enabled, and that its triggers still match. Its next run resolves the alert.",

@@ -16,8 +16,11 @@ pub enum Lesson {
     BuiltEarlier(UpdateKeys),
     /// Its build becomes missing without having started.
     Missed(MissedUpdate),
-    /// The same, but another CI server may have built it. Only an operator can say so, with `--remember`.
-    MissedBesideOther(MissedUpdate),
+    /// The same, but it shows no filter: another CI server may have built it, or it must start a workflow. Only an
+    /// operator can excuse it, with `--remember`.
+    MissedUnexplained(MissedUpdate),
+    /// A workflow's own commit has started no workflow, which says the same about its others. These keys stand for all.
+    MissedInAnyArea(UpdateKeys),
 }
 
 impl Lesson {
@@ -26,14 +29,14 @@ impl Lesson {
         match self {
             Self::Built | Self::BuiltEarlier(_) => excuses.record_build(keys, pushed_at),
             Self::BuiltLate => excuses.clear(keys),
-            Self::Missed(_) => excuses.record_miss(keys, pushed_at),
-            Self::MissedBesideOther(_) => {}
+            Self::Missed(_) | Self::MissedInAnyArea(_) => excuses.record_miss(keys, pushed_at),
+            Self::MissedUnexplained(_) => {}
         }
     }
 
     pub fn keys(&self) -> Option<&UpdateKeys> {
         match self {
-            Self::BuiltEarlier(keys) => Some(keys),
+            Self::BuiltEarlier(keys) | Self::MissedInAnyArea(keys) => Some(keys),
             _ => self.missed().map(|missed| &missed.keys),
         }
     }
@@ -41,8 +44,8 @@ impl Lesson {
     /// What `--remember` needs.
     pub fn missed(&self) -> Option<&MissedUpdate> {
         match self {
-            Self::Built | Self::BuiltLate | Self::BuiltEarlier(_) => None,
-            Self::Missed(missed) | Self::MissedBesideOther(missed) => Some(missed),
+            Self::Built | Self::BuiltLate | Self::BuiltEarlier(_) | Self::MissedInAnyArea(_) => None,
+            Self::Missed(missed) | Self::MissedUnexplained(missed) => Some(missed),
         }
     }
 }

@@ -30,8 +30,12 @@ pub enum Rule {
     NoResult,
     #[strum(to_string = "Asked to skip")]
     Skipped,
+    #[strum(to_string = "Excluded by paths")]
+    PathFilters,
     #[strum(to_string = "Not usually built")]
     NotUsual,
+    #[strum(to_string = "Has a conflict")]
+    Conflict,
     #[strum(to_string = "Rescued")]
     Rescue,
     #[strum(to_string = "Built for another ref")]
@@ -66,6 +70,8 @@ impl Rule {
             Ending::AwaitsOtherService => Self::OtherService,
             Ending::SkipRequested | Ending::MayHidePush => Self::Skipped,
             Ending::NoPrecedent | Ending::UnknownPrecedent | Ending::UsuallyUnbuilt => Self::NotUsual,
+            Ending::ExcludedByPaths => Self::PathFilters,
+            Ending::Conflict => Self::Conflict,
             Ending::DoubtfulBuild => Self::OtherRef,
             Ending::BuiltInFork => Self::Fork,
         }

@@ -133,8 +133,8 @@ impl BuildState {
             Self::Failed | Self::Superseded | Self::Ended(_) | Self::Missing | Self::Dismissed | Self::BuiltInFork => {
                 ProgressResult::Failure
             }
-            // The other service may be a CI server that hangs.
-            Self::Excused(Ending::AwaitsOtherService) => ProgressResult::Failure,
+            // The other service may be a CI server that hangs. A conflict has left the change untested.
+            Self::Excused(Ending::AwaitsOtherService | Ending::Conflict) => ProgressResult::Failure,
             Self::Excused(ending) if is_sent && !ending.is_unconfirmed() => ProgressResult::Success,
             Self::Excused(_) => ProgressResult::NotSent,
         }

@@ -19,6 +19,7 @@ use crate::model::builds::facts::update::{BuildTarget, Update};
 use crate::model::builds::labels::coverage::{Coverage, Question};
 use crate::model::builds::labels::roles::LabeledFacts;
 use crate::model::builds::policy::Policy;
+use crate::model::builds::usual::actions::ActionsOutlook;
 use crate::model::builds::usual::memories::UsualBuilds;
 
 /// What is stored about the build that one endpoint expects of one update.
@@ -32,6 +33,8 @@ pub struct StoredBuild<'a> {
     pub is_rescued: bool,
     /// See [`Ending::BuiltInFork`].
     pub is_built_in_fork: bool,
+    /// See [`Ending::Conflict`].
+    pub has_conflict: bool,
     /// The time up to which its statuses are known. A later deadline cannot have been missed yet.
     pub known_until: Timestamp,
     pub now: Timestamp,
@@ -61,6 +64,7 @@ pub struct RequestedFacts<'a> {
 pub struct UsualFacts<'a> {
     pub learned: Cow<'a, UsualBuilds>,
     pub keys: EventKeys,
+    pub actions: ActionsOutlook,
     /// A survey may still find a precedent.
     pub is_survey_pending: bool,
     /// Some of the forge's results cannot be read.
@@ -76,6 +80,8 @@ pub struct Decision<'a> {
     pub coverage: Coverage<'a>,
     /// Why the build becomes missing without a rescue.
     pub obstacle: Option<RescueObstacle>,
+    /// The build becomes missing, and no workflow's trigger matches its update.
+    pub is_untriggered: bool,
     pub lessons: Vec<Lesson>,
     /// The builds ahead whose statuses must be read before this one can become missing.
     pub unread: Vec<&'a QueueEntry>,
@@ -146,6 +152,8 @@ impl Overdue<'_> {
             start: BuildStart::of(labeled, build.push, decision.next, decision.coverage),
             skip: self.update.skip,
             precedent: usual.map_or(Precedent::Unneeded, |usual| self.precedent(usual)),
+            actions: usual.map(|usual| usual.actions).unwrap_or_default(),
+            has_conflict: build.has_conflict,
             is_only_sender: !policy.has_own_webhook() && build.is_sent,
             has_doubtful_build: labeled.has_doubtful_build(build.push),
             rescue: None,
@@ -169,7 +177,8 @@ impl Overdue<'_> {
             Verdict::Miss(obstacle) => {
                 decision.obstacle = obstacle;
                 if let Some(usual) = usual.filter(|_| overdue.start == BuildStart::Unreported) {
-                    decision.lessons.extend(self.lesson_of_miss(usual));
+                    decision.is_untriggered = usual.actions == ActionsOutlook::Untriggered;
+                    decision.lessons.extend(self.lessons_of_miss(usual));
                 }
             }
         }
@@ -206,18 +215,31 @@ impl Overdue<'_> {
     }
 
     /// A run that executed nothing shows a fault, and not an update that the CI server skips.
-    fn lesson_of_miss(&self, usual: &UsualFacts<'_>) -> Option<Lesson> {
+    fn lessons_of_miss(&self, usual: &UsualFacts<'_>) -> Vec<Lesson> {
         let push = self.build.push;
         if self.labeled.bystanders(push).iter().any(|report| report.origin.start_failure.is_some()) {
-            return None;
+            return Vec::new();
         }
-        let unrecognized_contexts = self.labeled.unrecognized_contexts(push);
-        let missed = MissedUpdate { keys: usual.keys.head.clone(), unrecognized_contexts };
-        Some(if self.labeled.may_have_other_builder(push) {
-            Lesson::MissedBesideOther(missed)
-        } else {
-            Lesson::Missed(missed)
-        })
+
+        let keys = &usual.keys.head;
+        let missed =
+            MissedUpdate { keys: keys.clone(), unrecognized_contexts: self.labeled.unrecognized_contexts(push) };
+        let is_unexplained = self.labeled.may_have_other_builder(push) || self.shows_fault(usual);
+        let mut lessons = vec![if is_unexplained { Lesson::MissedUnexplained(missed) } else { Lesson::Missed(missed) }];
+        if usual.actions != ActionsOutlook::OtherCi && !self.update.is_ordinary_push {
+            lessons.extend(keys.in_any_area().map(Lesson::MissedInAnyArea));
+        }
+        lessons
+    }
+
+    /// Whether the triggers show that no filter explains the miss.
+    ///
+    /// An update that must start a workflow may still come from a workflow's token, and must then be learned. Where that
+    /// is unknown, each miss counts only if the workflow has run since the one before, and so has not stopped.
+    fn shows_fault(&self, usual: &UsualFacts<'_>) -> bool {
+        let ActionsOutlook::Starts(last_run_at) = usual.actions else { return false };
+        let keys = &usual.keys.head;
+        (self.update.is_ordinary_push && !keys.has_bot()) || usual.learned.excuses.has_miss_after(keys, last_run_at)
     }
 }
 
@@ -232,6 +254,7 @@ impl<'a> StoredBuild<'a> {
             is_sent: false,
             is_rescued: false,
             is_built_in_fork: false,
+            has_conflict: false,
             known_until: now,
             now,
         }
@@ -252,7 +275,7 @@ impl<'a> StoredBuild<'a> {
 impl<'a> Decision<'a> {
     fn new(next: Expectation, coverage: Coverage<'a>) -> Self {
         let rule = Rule::leading_to(next, Some(coverage.dismissal()));
-        Self { next, rule, coverage, obstacle: None, lessons: Vec::new(), unread: Vec::new() }
+        Self { next, rule, coverage, obstacle: None, is_untriggered: false, lessons: Vec::new(), unread: Vec::new() }
     }
 
     fn keep(&mut self, stored: Expectation, rule: Rule) {

@@ -18,6 +18,7 @@ use crate::model::builds::facts::keys::UpdateKeys;
 use crate::model::builds::facts::update::{BuildTarget, SkipRequest, Update};
 use crate::model::builds::labels::coverage::Coverage;
 use crate::model::builds::labels::roles::LabeledFacts;
+use crate::model::builds::usual::actions::ActionsOutlook;
 use crate::model::builds::usual::excuses::Excuses;
 use crate::model::builds::usual::precedent::Precedents;
 
@@ -30,6 +31,9 @@ pub(crate) struct OverdueBuild {
     pub(super) start: BuildStart,
     pub(super) skip: SkipRequest,
     pub(super) precedent: Precedent,
+    pub(super) actions: ActionsOutlook,
+    /// Its pull request has a conflict that keeps workflows from starting.
+    pub(super) has_conflict: bool,
     /// The CI server gets no webhooks from the forge, so it has seen a combined push only as one.
     pub(super) is_only_sender: bool,
     /// Only the precedents keep the commit's build from counting.
@@ -200,11 +204,16 @@ impl OverdueBuild {
         }
 
         match self.precedent {
+            Precedent::Unknown if self.can_wait() => return Verdict::Wait,
+            _ if self.actions == ActionsOutlook::Filtered => return Verdict::Dismiss(Ending::ExcludedByPaths),
             Precedent::Absent => return Verdict::Dismiss(Ending::NoPrecedent),
             Precedent::Excused => return Verdict::Dismiss(Ending::UsuallyUnbuilt),
-            Precedent::Unknown if self.can_wait() => return Verdict::Wait,
             Precedent::Unknown | Precedent::Unreadable => return Verdict::Dismiss(Ending::UnknownPrecedent),
             Precedent::Unneeded | Precedent::Found | Precedent::Probable => {}
+        }
+
+        if self.has_conflict && self.actions != ActionsOutlook::OtherCi {
+            return Verdict::Dismiss(Ending::Conflict);
         }
 
         match self.rescue {
@@ -252,6 +261,8 @@ mod tests {
             start: BuildStart::Unreported,
             skip: SkipRequest::None,
             precedent: Precedent::Unneeded,
+            actions: ActionsOutlook::OtherCi,
+            has_conflict: false,
             is_only_sender: false,
             has_doubtful_build: false,
             rescue: None,
@@ -285,6 +296,8 @@ mod tests {
             (OverdueBuild { start: BuildStart::Started, ..usual(Precedent::Excused) }, Miss(None)),
             (old(usual(Precedent::Unknown)), Dismiss(Ending::UnknownPrecedent)),
             (lost, Rescue),
+            (OverdueBuild { actions: ActionsOutlook::Filtered, ..lost }, Dismiss(Ending::ExcludedByPaths)),
+            (OverdueBuild { actions: ActionsOutlook::Unknown, has_conflict: true, ..lost }, Dismiss(Ending::Conflict)),
             (old(lost), Rescue),
             (OverdueBuild { precedent: Precedent::Probable, ..lost }, Miss(Some(MayBeSkipped))),
             (marked(lost), Dismiss(Ending::SkipRequested)),

@@ -1,6 +1,7 @@
 //! Recognizes the files that define a workflow or configure a CI server.
 
-const WORKFLOW_DIRECTORIES: [&str; 3] = [".github/workflows/", ".gitea/workflows/", ".forgejo/workflows/"];
+use super::triggers::{WORKFLOW_DIRECTORIES, WorkflowFile};
+
 /// The starts of the paths of other CI servers' files.
 const SERVER_PATHS: &str = ".gitlab-ci.yml .woodpecker .circleci/ .buildkite/ .semaphore/ .teamcity/ .travis.yml \
     .drone.yml .cirrus.yml .appveyor.yml appveyor.yml Jenkinsfile azure-pipelines.yml bitrise.yml buildspec.yml \
@@ -26,29 +27,9 @@ impl CiFile {
             return None;
         }
         if WORKFLOW_DIRECTORIES.iter().any(|directory| path.starts_with(directory)) {
-            return Some(
-                content.and_then(|content| run_names(path, content)).map_or(Self::UnknownWorkflow, Self::Workflow),
-            );
+            let WorkflowFile { names, has_run_name, .. } = WorkflowFile::parse(path, content);
+            return Some(if names.is_empty() || has_run_name { Self::UnknownWorkflow } else { Self::Workflow(names) });
         }
         SERVER_PATHS.split_whitespace().any(|known| path.starts_with(known)).then_some(Self::OtherServer)
     }
-}
-
-/// `None` unless the file has a plain `name` at the start of a line, or clearly has none.
-fn run_names(path: &str, content: &str) -> Option<Vec<String>> {
-    let value_of = |key: &str| content.lines().find_map(|line| line.trim_start_matches('\u{feff}').strip_prefix(key));
-    if value_of("run-name:").is_some() || value_of("jobs:").is_none() {
-        return None;
-    }
-    let Some(value) = value_of("name:") else {
-        // GitHub then uses the path, and Gitea the name of the file.
-        return Some(vec![path.to_owned(), path.rsplit('/').next()?.to_owned()]);
-    };
-
-    let value = value.split(" #").next()?.trim();
-    let unquoted = ['"', '\''].iter().find_map(|quote| value.strip_prefix(*quote)?.strip_suffix(*quote));
-    let name = unquoted.unwrap_or(value);
-    let is_plain =
-        !name.is_empty() && !name.starts_with(['|', '>', '*', '&', '!']) && !name.contains(['"', '\'', '\\']);
-    is_plain.then(|| vec![name.to_owned()])
 }

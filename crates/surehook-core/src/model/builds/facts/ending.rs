@@ -24,6 +24,10 @@ pub enum Ending {
     UnknownPrecedent,
     /// Similar updates have gone unbuilt before.
     UsuallyUnbuilt,
+    /// The path filter of each usual workflow excludes it.
+    ExcludedByPaths,
+    /// GitHub starts no workflow for a pull request with a conflict. Unlike other unconfirmed builds, it fails a wait.
+    Conflict,
     /// The head has a skip marker, but a poll may have combined its push with one that has none.
     MayHidePush,
     AwaitsApproval,
@@ -44,6 +48,8 @@ impl Ending {
             Self::NoPrecedent
                 | Self::UnknownPrecedent
                 | Self::UsuallyUnbuilt
+                | Self::ExcludedByPaths
+                | Self::Conflict
                 | Self::MayHidePush
                 | Self::AwaitsApproval
                 | Self::AwaitsOtherService
@@ -68,6 +74,8 @@ impl Ending {
             Self::UsuallyUnbuilt => {
                 "the CI server has skipped such updates before; the endpoint lists them as not built"
             }
+            Self::ExcludedByPaths => "the path filters of the workflows exclude every changed file",
+            Self::Conflict => "the pull request has a conflict, so no workflow starts",
             Self::MayHidePush => "the last commit asks to skip CI, but an earlier one may have been pushed separately",
             Self::AwaitsApproval => "the build waits for a person's approval, or for its scheduled start",
             Self::AwaitsOtherService => "the usual CI has finished, and another service may be waiting for a person",

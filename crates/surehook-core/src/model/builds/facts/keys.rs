@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::class::UpdateClass;
-use super::update::{changed_paths, first_parents};
+use super::update::{WORKFLOW_ACCOUNTS, changed_paths, first_parents};
 use crate::model::pushes::payload::{Commit, PushEvent};
 use crate::text::shortened;
 
@@ -14,6 +14,8 @@ use crate::text::shortened;
 const KEYS_PER_UPDATE_MAX: usize = 100;
 const LONE_AREAS_MAX: usize = 3;
 const TEXT_BYTES_MAX: usize = 200;
+/// The area of [`UpdateKeys::in_any_area`].
+const ANY_AREA: &str = "**";
 /// An account is taken for a bot if its name has one of these words.
 const BOT_WORDS: [&str; 5] = ["bot", "robot", "actions", "dependabot", "renovate"];
 
@@ -144,6 +146,20 @@ impl UpdateKeys {
         Vec::from_iter(by_person.iter().map(|(person, areas)| self.describe_person(person, areas))).join("; ")
     }
 
+    /// One key for whatever a workflow's account commits. `None` if anybody else has a part in the update.
+    pub(crate) fn in_any_area(&self) -> Option<Self> {
+        let person = &self.keys.first()?.person;
+        let is_by_workflow =
+            WORKFLOW_ACCOUNTS.contains(&person.as_str()) && self.keys.iter().all(|key| key.person == *person);
+        let key = ChangeKey { person: person.clone(), area: ANY_AREA.to_owned() };
+        is_by_workflow.then(|| Self { class: self.class.clone(), keys: BTreeSet::from([key]) })
+    }
+
+    /// Whether a bot has a part in the update.
+    pub(crate) fn has_bot(&self) -> bool {
+        self.keys.iter().any(|key| is_bot(&key.person))
+    }
+
     /// One shared key for all that it changes, if that is one area, or a few of one directory, such as a manifest and its
     /// lock file.
     pub(crate) fn lone_key(&self) -> Option<ChangeKey> {
@@ -173,6 +189,7 @@ impl UpdateKeys {
         };
 
         match areas {
+            [ANY_AREA] => subject,
             [""] => format!("{subject} that change no file"),
             ["", others @ ..] => format!("{subject} that change no file, or only {}", others.join(", ")),
             _ => format!("{subject} that change only {}", areas.join(", ")),

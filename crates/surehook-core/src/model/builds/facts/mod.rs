@@ -4,6 +4,7 @@
 //!   `demand` applies an endpoint's filters to it, and `sightings` has the other refs that had its commit.
 //! - `status` has one report of a CI server, and `reporter` classifies the service behind it. `checks` decides which
 //!   statuses are current, and `progress` what they say together. `blocked_runs` recognizes an approval in Gitea Actions.
+//! - `triggers` says which workflows of Actions an update starts.
 
 pub(super) mod blocked_runs;
 pub(super) mod checks;
@@ -20,4 +21,5 @@ pub mod pull_request;
 pub(super) mod reporter;
 pub(super) mod sightings;
 pub mod status;
+pub mod triggers;
 pub(super) mod update;

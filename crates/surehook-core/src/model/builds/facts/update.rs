@@ -6,9 +6,12 @@ use uuid::Uuid;
 use super::ci_files::CiFile;
 use super::class::{UpdateClass, is_only_documentation};
 use super::status::Report;
+use super::triggers::{TriggerEvent, TriggerInput};
 use crate::model::endpoints::filter::{SKIP_OPTION, has_skip_marker};
 use crate::model::pushes::payload::{Commit, OPTIONS_SHORTENED, PushEvent};
 
+/// The accounts of the tokens that workflows get. Their updates start no workflow.
+pub const WORKFLOW_ACCOUNTS: [&str; 3] = ["github-actions[bot]", "gitea-actions", "forgejo-actions"];
 /// The most commits before its head that are considered as the heads of pushes which an event combines.
 const INNER_HEADS_MAX: usize = 20;
 /// A CI server that reports a build as soon as it has the webhook does so within this time.
@@ -88,6 +91,16 @@ pub struct Update {
     pub deleted_ci_files: Vec<String>,
     /// It is a push that only a poll has found.
     pub is_pusher_unknown: bool,
+    /// It is known to be one push, by another account than a workflow's.
+    pub is_ordinary_push: bool,
+    /// Its event may combine several pushes.
+    pub may_be_combined: bool,
+    /// The target branch of a pull request, if it is known.
+    pub target_branch: Option<String>,
+    /// See [`TriggerInput::listed_paths`].
+    pub listed_paths: Option<Vec<String>>,
+    /// For a pull request whose build has become missing, the ids of the usual workflows that it does not start.
+    pub excluded_workflows: Vec<String>,
     /// It is a pull request that the forge has since moved to another target branch, without an event.
     pub is_retargeted: bool,
 }
@@ -144,6 +157,9 @@ impl Update {
             head_before_documentation,
             deleted_ci_files,
             is_pusher_unknown: push.pusher.is_none(),
+            is_ordinary_push: !push.reconstructed
+                && push.pusher.is_some_and(|pusher| !WORKFLOW_ACCOUNTS.contains(&pusher.name.as_str())),
+            may_be_combined: push.reconstructed,
             ..Self::of_target(target)
         })
     }
@@ -165,6 +181,11 @@ impl Update {
             head_before_documentation: None,
             deleted_ci_files: Vec::new(),
             is_pusher_unknown: false,
+            is_ordinary_push: false,
+            may_be_combined: false,
+            target_branch: None,
+            listed_paths: None,
+            excluded_workflows: Vec::new(),
             is_retargeted: false,
             target,
         }
@@ -173,6 +194,34 @@ impl Update {
     /// The class whose builds are its precedents.
     pub fn precedent_class(&self) -> UpdateClass {
         if self.is_documentation { self.class.documentation() } else { self.class.clone() }
+    }
+
+    /// What the triggers of workflows see of it. `built_head` is the newest commit beneath the head that has a build of
+    /// its own, and so was pushed earlier. `None` if the event that the forge saw is unknown.
+    pub fn trigger_input(&self, built_head: Option<&str>) -> Option<TriggerInput> {
+        let event = if self.class == UpdateClass::PullRequest {
+            let target = self.target_branch.clone().filter(|_| !self.is_retargeted)?;
+            TriggerEvent::PullRequest { target, is_new_head: self.kind == UpdateKind::Advance }
+        } else if self.class.is_tag() {
+            TriggerEvent::Tag(self.branch.clone())
+        } else {
+            TriggerEvent::Branch(self.target.ref_name.strip_prefix("refs/heads/")?.to_owned())
+        };
+
+        let mut bases = Vec::new();
+        let inner_heads = if self.may_be_combined { &self.inner_heads[..] } else { &[] };
+        if self.kind == UpdateKind::Advance && inner_heads.len() < INNER_HEADS_MAX {
+            bases.extend(inner_heads.iter().chain(&self.previous_head).cloned());
+        }
+        if let Some(built) = bases.iter().position(|base| Some(base.as_str()) == built_head) {
+            bases.truncate(built + 1);
+        }
+        Some(TriggerInput {
+            event,
+            head: self.target.commit_sha.clone(),
+            bases,
+            listed_paths: self.listed_paths.clone(),
+        })
     }
 
     /// Whether it can remove a workflow for the whole repository, and not only for one ordinary branch.

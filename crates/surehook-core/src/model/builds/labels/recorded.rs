@@ -1,6 +1,6 @@
 //! Decides what the record keeps of an update, or of a head that predates it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -114,6 +114,7 @@ impl LabeledFacts {
             is_conclusive: has_started_all(&statuses) && workflows.len() < NAMES_PER_UPDATE_MAX,
             unexecuted: unexecuted.filter(|id| !workflows.contains_key(id)).collect(),
             workflows,
+            missed: BTreeMap::new(),
             others: Some(workflows_of(&self.own_statuses_of_others(&update))),
             has_passed: build.has_passed(),
             is_documentation: update.is_documentation,

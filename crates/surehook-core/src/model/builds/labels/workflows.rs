@@ -34,7 +34,8 @@ impl LabeledFacts {
             return Vec::new();
         }
         // Another CI server may skip forks.
-        let is_due = |id: &str| !update.is_from_fork || is_github_workflow(id);
+        let is_due =
+            |id: &String| (!update.is_from_fork || is_github_workflow(id)) && !update.excluded_workflows.contains(id);
         usual.iter().filter(|(id, _)| is_due(id) && !present.contains_key(*id)).map(|(_, name)| name.as_str()).collect()
     }
 

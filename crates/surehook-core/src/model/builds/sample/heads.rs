@@ -21,6 +21,7 @@ use crate::model::builds::facts::update::{BuildTarget, SkipRequest, Update};
 use crate::model::builds::labels::recorded::FormerHead;
 use crate::model::builds::labels::roles::LabeledFacts;
 use crate::model::builds::policy::Policy;
+use crate::model::builds::usual::actions::ActionsOutlook;
 use crate::model::builds::usual::memories::UsualBuilds;
 use crate::model::builds::usual::precedent::BuildCause;
 use crate::model::endpoints::filter::has_skip_marker;
@@ -64,6 +65,8 @@ pub struct SampledHead {
     pub paths: Option<Vec<String>>,
     /// The files that it deletes, if they were read.
     pub removed_paths: Vec<String>,
+    /// What the triggers of the workflows say about it, if they were read.
+    pub actions: ActionsOutlook,
     /// When its first status is due. `None` if it cannot be a finding, and only shows what the CI server usually does.
     pub due_at: Option<Timestamp>,
     /// The time allowed for its result. `None` if a pending build is no finding.
@@ -238,6 +241,7 @@ impl UsualBuilds {
         let usual = UsualFacts {
             learned: Cow::Borrowed(self),
             keys: head.keys().into(),
+            actions: head.actions,
             is_survey_pending: false,
             is_partly_unreadable: false,
         };

@@ -11,6 +11,7 @@ use super::history::default_branch_of;
 use super::{SampledHead, contexts_of, has_run};
 use crate::model::builds::decision::rule::Rule;
 use crate::model::builds::facts::status::CommitStatus;
+use crate::model::builds::usual::actions::ActionsHistory;
 use crate::model::builds::usual::memories::UsualBuilds;
 use crate::model::builds::usual::recorded_update::RecordedUpdate;
 use crate::model::builds::usual::stops::{MISSES_TO_STOP, StoppedWorkflow};
@@ -57,6 +58,17 @@ impl UsualBuilds {
         let newest = chain[..older].iter().map(|commit| self.workflows_of(commit)).filter(|ids| !ids.is_empty());
         let running = BTreeSet::from_iter(newest.take(MISSES_TO_STOP).flatten());
         &self.workflows_of(&chain[older]) - &running
+    }
+
+    /// The workflows that have run for the `heads` of one head's class.
+    pub fn actions_history(&self, heads: &[SampledHead], head: &SampledHead) -> Option<ActionsHistory> {
+        let class = head.class();
+        let of_class = heads.iter().filter(|other| other.class() == class);
+
+        let mut record = self.record.clone();
+        record.note_contexts(of_class.clone().flat_map(|other| &other.reports));
+        record.add(&class, of_class.rev().filter_map(|other| self.recorded(other)));
+        record.actions_history(&class, &head.reports)
     }
 
     /// Those that the alert knows, and those that the commits of the default branch show.

@@ -3,6 +3,7 @@
 //! A row is a timeline in seconds. At 0, `main` is fast-forwarded to the new commit `a`, and delivered to an endpoint that
 //! expects any status within 300 s. Each `expect` runs the check of the deadlines at its time, so keep the steps in order.
 
+mod actions;
 mod excuses;
 mod own_builds;
 mod precedents;

@@ -52,6 +52,7 @@ fn update(step: &str, second: i64) -> RecordedUpdate {
         is_documentation: property == "docs",
         is_from_fork: property == "fork",
         directories: directory.map(|name| BTreeSet::from([name.to_owned()])),
+        ..RecordedUpdate::default()
     }
 }
 
@@ -277,7 +278,7 @@ fn only_the_deletion_of_its_own_file_retires_a_workflow() {
         // Any workflow of Actions may have been deleted.
         (workflow, None, "jenkins"),
         (workflow, Some("name: Release\nrun-name: ${{ github.ref }}\njobs:"), "jenkins"),
-        (workflow, Some("name: >\n  Release\njobs:"), "jenkins"),
+        (workflow, Some("name: [Release\njobs:"), "jenkins"),
     ] {
         let mut record = play(&main(), "20*lint,jenkins,test 3*lint");
         record.note_contexts(&job["a"]);

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::fmt::Write as _;
 
 use super::timeline::{Timeline, at, row};
+use crate::model::builds::actions::ActionsOutlook;
 use crate::model::builds::keys::UpdateKeys;
 use crate::model::builds::status::StatusState::{self, Failure, Pending, Success};
 use crate::model::builds::status::{StartFailure, Trigger};
@@ -50,6 +51,8 @@ const LATE_S: i64 = 7000;
 struct Setting {
     is_usual: bool,
     ci: &'static str,
+    actions: ActionsOutlook,
+    has_conflict: bool,
 }
 
 /// A status at 10 s, or at [`LATE_S`].
@@ -74,9 +77,11 @@ fn the_snapshot_has_the_current_verdicts() {
         writeln!(current, "\n==== --expect-builds {title}\n").unwrap();
         current += &line("statuses", ["page", "list", "--wait", "rule"].map(String::from));
         for statuses in combinations(ci) {
-            current += &lines(Setting { is_usual, ci }, &statuses);
+            current +=
+                &lines(Setting { is_usual, ci, actions: ActionsOutlook::OtherCi, has_conflict: false }, &statuses);
         }
     }
+    current += &rows_of_actions();
 
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(SNAPSHOT, &current).unwrap();
@@ -87,6 +92,25 @@ fn the_snapshot_has_the_current_verdicts() {
         stored == current,
         "{difference:#?}\nrun: UPDATE_DOCS=1 cargo test -p surehook-core builds::tests::verdicts"
     );
+}
+
+/// What the triggers and a conflict change.
+fn rows_of_actions() -> String {
+    let mut text = String::new();
+    for (title, actions, has_conflict) in [
+        ("only Actions, whose path filters exclude the update", ActionsOutlook::Filtered, false),
+        ("only Actions, of which no trigger matches for another reason", ActionsOutlook::Untriggered, false),
+        ("only Actions, and a conflict of the pull request", ActionsOutlook::Unknown, true),
+        ("another CI, and a conflict of the pull request", ActionsOutlook::OtherCi, true),
+    ] {
+        writeln!(text, "\n==== --expect-builds usual, with {title}\n").unwrap();
+        let is_telling =
+            |statuses: &Vec<Status>| statuses.len() < 2 && statuses.iter().all(|one| ["CI", "bot"].contains(&one.name));
+        for statuses in combinations("ci/test").into_iter().filter(is_telling) {
+            text += &lines(Setting { is_usual: true, ci: "ci/test", actions, has_conflict }, &statuses);
+        }
+    }
+    text
 }
 
 fn combinations(ci: &'static str) -> Vec<Vec<Status>> {
@@ -115,7 +139,7 @@ fn combinations(ci: &'static str) -> Vec<Vec<Status>> {
 fn lines(setting: Setting, statuses: &[Status]) -> String {
     let mut verdicts: Vec<([String; 4], Vec<&str>)> = Vec::new();
     for kind in REFS {
-        let verdict = verdict(update(kind, setting), statuses);
+        let verdict = verdict(update(kind, setting), setting, statuses);
         match verdicts.iter_mut().find(|(known, _)| *known == verdict) {
             Some((_, kinds)) => kinds.push(kind),
             None => verdicts.push((verdict, vec![kind])),
@@ -139,7 +163,7 @@ fn line(subject: &str, [page, list, wait, rule]: [String; 4]) -> String {
 }
 
 /// An update of this kind of ref, whose CI has built the earlier ones.
-fn update(kind: &str, Setting { is_usual, ci }: Setting) -> Timeline {
+fn update(kind: &str, Setting { is_usual, ci, .. }: Setting) -> Timeline {
     let mut timeline = row("").with_own_webhook().result_within(3600);
     match kind {
         "main" => timeline.update.class = UpdateClass::DefaultBranch("main".into()),
@@ -167,11 +191,12 @@ fn update(kind: &str, Setting { is_usual, ci }: Setting) -> Timeline {
 }
 
 /// Runs the deadline check at each of the [`CHECKS`].
-fn verdict(mut timeline: Timeline, statuses: &[Status]) -> [String; 4] {
+fn verdict(mut timeline: Timeline, setting: Setting, statuses: &[Status]) -> [String; 4] {
     let push = timeline.update.target.clone();
     let usual = UsualFacts {
         learned: Cow::Owned(timeline.usual.clone()),
         keys: UpdateKeys::unknown(timeline.update.class.clone()).into(),
+        actions: setting.actions,
         is_survey_pending: false,
         is_partly_unreadable: false,
     };
@@ -188,7 +213,8 @@ fn verdict(mut timeline: Timeline, statuses: &[Status]) -> [String; 4] {
             timeline = report(timeline, *status);
         }
         let labeled = timeline.labeled();
-        let build = StoredBuild { expectation, ..StoredBuild::new(&push, at(seconds)) };
+        let has_conflict = setting.has_conflict && push.is_pull_request();
+        let build = StoredBuild { expectation, has_conflict, ..StoredBuild::new(&push, at(seconds)) };
         let decision = step(&labeled, build, &requested).unwrap();
         if decision.next != expectation {
             expectation = decision.next;

@@ -50,7 +50,14 @@ pub struct MissCount {
 impl Excuses {
     /// Whether the update needs no build.
     pub fn cover(&self, update: &UpdateKeys) -> bool {
-        self.are_all(update, MissCount::is_excused)
+        let is_excused = |update: &UpdateKeys| self.are_all(update, MissCount::is_excused);
+        is_excused(update) || update.in_any_area().is_some_and(|any| is_excused(&any))
+    }
+
+    /// Whether a miss of one of the update's keys has been counted after this time.
+    pub(crate) fn has_miss_after(&self, update: &UpdateKeys, time: Timestamp) -> bool {
+        let mut counts = keys_with_class(update).filter_map(|key| self.0.get(&key));
+        counts.any(|count| count.misses > 0 && count.pushed_at > time)
     }
 
     /// Whether the update would need no build if none of its keys were proven.
@@ -74,6 +81,10 @@ impl Excuses {
     pub fn record_build(&mut self, update: &UpdateKeys, pushed_at: Timestamp) {
         self.clear(update);
         self.count_lone_build(update, pushed_at);
+        if let Some(any) = update.in_any_area() {
+            self.clear(&any);
+            self.count_lone_build(&any, pushed_at);
+        }
 
         for ((class, _), count) in &mut self.0 {
             if *class == update.class && count.has_uncounted_miss && count.pushed_at < pushed_at {

@@ -3,8 +3,9 @@
 //! - `precedent`: the classes of updates that have been built.
 //! - `excuses`: the updates that are not built, although their class is.
 //! - `record`: what has built each `recorded_update`. It shows the `usual_ci`, and the workflows that `stops` finds,
-//!   unless they are among the `retirements`.
+//!   unless they are among the `retirements`. `actions` compares it with the triggers of the workflows.
 
+pub mod actions;
 pub mod excuses;
 pub(super) mod memories;
 pub mod precedent;

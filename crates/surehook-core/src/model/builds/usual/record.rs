@@ -33,9 +33,9 @@ pub struct BuildRecord {
     /// The endpoint's glob for contexts, which has selected the recorded statuses.
     glob: String,
     /// By [`UpdateClass::to_key`], oldest first. A class is present once its existing heads have been read.
-    classes: BTreeMap<String, Vec<RecordedUpdate>>,
+    pub(super) classes: BTreeMap<String, Vec<RecordedUpdate>>,
     #[serde(flatten)]
-    retirements: Retirements,
+    pub(super) retirements: Retirements,
     pub(crate) usual_ci: UsualCi,
     stopped: Vec<StoppedWorkflow>,
 }
@@ -85,7 +85,7 @@ impl BuildRecord {
         let lacks_other = update
             .of_others()
             .is_some_and(|update| stops::lacks_usual_workflow(&watched_others(class, known), &update));
-        lacks_ci || lacks_other || stops::lacks_usual_workflow(known, update)
+        lacks_ci || lacks_other || !update.missed.is_empty() || stops::lacks_usual_workflow(known, update)
     }
 
     /// Adds updates of one class, or replaces those with the same commits.
@@ -101,7 +101,8 @@ impl BuildRecord {
         known.drain(..known.len().saturating_sub(UPDATES_PER_CLASS_MAX));
 
         let of_others = stops::find(class, &watched_others(class, known), &self.retirements);
-        for found in stops::find(class, known, &self.retirements).into_iter().chain(of_others) {
+        let missed = stops::find_missed(class, known, &self.retirements);
+        for found in stops::find(class, known, &self.retirements).into_iter().chain(of_others).chain(missed) {
             if !self.stopped.iter().any(|stopped| stopped.is_same(&found)) {
                 self.stopped.push(found);
             }

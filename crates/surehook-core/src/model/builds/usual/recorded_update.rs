@@ -22,6 +22,9 @@ pub struct RecordedUpdate {
     /// The ids of the workflows whose runs executed nothing.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) unexecuted: BTreeSet<String>,
+    /// By id, the workflows that did not run although their triggers match.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub missed: BTreeMap<String, LastRun>,
     /// Like `workflows`, for the other services except known bots. `None` if release 0.10.0 has recorded it.
     pub(crate) others: Option<BTreeMap<String, String>>,
     /// Every workflow that it starts should have reported. A failure, for example, keeps later stages from starting.
@@ -32,6 +35,15 @@ pub struct RecordedUpdate {
     pub(crate) is_from_fork: bool,
     /// The top-level directories that it changes, if they are known.
     pub(crate) directories: Option<BTreeSet<String>>,
+}
+
+/// The newest recorded run of a workflow.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LastRun {
+    pub name: String,
+    pub(crate) commit: String,
+    pub(crate) pushed_at: Timestamp,
 }
 
 impl RecordedUpdate {

@@ -35,9 +35,13 @@ impl Retirements {
 
     /// When a file was last deleted that can have been its own.
     pub(super) fn deleted_at(&self, id: &str, name: &str) -> Option<Timestamp> {
-        let is_of_actions = is_github_workflow(id) || self.actions.contains(id);
-        let by_kind = if is_of_actions { self.unknown_workflow_deleted_at } else { self.other_server_deleted_at };
+        let by_kind =
+            if self.is_of_actions(id) { self.unknown_workflow_deleted_at } else { self.other_server_deleted_at };
         by_kind.max(self.deleted_workflows.get(&name_key(name)).copied())
+    }
+
+    pub(super) fn is_of_actions(&self, id: &str) -> bool {
+        is_github_workflow(id) || self.actions.contains(id)
     }
 
     pub(super) fn note_reporter(&mut self, report: &Report) {
@@ -76,6 +80,6 @@ impl Retirements {
 }
 
 /// Gitea joins the names of the workflow and the job with a slash, so only the part before one is known.
-fn name_key(name: &str) -> String {
+pub(super) fn name_key(name: &str) -> String {
     recorded_name(&name.split(" / ").next().unwrap_or(name).to_lowercase())
 }

@@ -1,7 +1,8 @@
 //! Finds a workflow that has stopped while others still run, so that no build is missing.
 //!
 //! A workflow is *regular* once it has run for 20 updates of a class in a row. It has *stopped* when it then misses three.
-//! Any workflow that has run before has also stopped as soon as its run executes nothing.
+//! Any workflow that has run before has also stopped as soon as its run executes nothing, or as soon as it misses an
+//! update that [must start it](super::actions). That takes two pull requests, of which a few lack a run for no known reason.
 //!
 //! | These are no misses | Because |
 //! |---|---|
@@ -81,15 +82,28 @@ pub(super) fn find(class: &UpdateClass, updates: &[RecordedUpdate], retirements:
             continue;
         };
 
-        stopped.push(StoppedWorkflow {
-            id: id.to_owned(),
-            class: class.to_key(),
-            name: name.clone(),
-            updates: class.describe(),
-            last_run_at: last_run.pushed_at,
-            first_missed: first_missed.commit.clone(),
-            is_own_member: true,
-        });
+        stopped.push(StoppedWorkflow::new(class, (id, name), last_run.pushed_at, first_missed));
+    }
+    stopped
+}
+
+/// Like [`find`], for the workflows that have not run since they [missed](RecordedUpdate::missed) an update.
+pub(super) fn find_missed(
+    class: &UpdateClass,
+    updates: &[RecordedUpdate],
+    retirements: &Retirements,
+) -> Vec<StoppedWorkflow> {
+    let misses_to_stop = if *class == UpdateClass::PullRequest { 2 } else { 1 };
+    let mut stopped = Vec::new();
+    for (index, update) in updates.iter().enumerate() {
+        for (id, run) in &update.missed {
+            let last_run_at = run.pushed_at.min(update.pushed_at);
+            let has_resumed = updates[index..].iter().any(|later| later.has_reporter(id));
+            let misses = updates[index..].iter().filter(|later| later.missed.contains_key(id)).count();
+            if !has_resumed && misses >= misses_to_stop && Some(last_run_at) > retirements.of(id, &run.name) {
+                stopped.push(StoppedWorkflow::new(class, (id, &run.name), last_run_at, update));
+            }
+        }
     }
     stopped
 }
@@ -106,6 +120,23 @@ pub(crate) fn lacks_usual_workflow(known: &[RecordedUpdate], update: &RecordedUp
 }
 
 impl StoppedWorkflow {
+    fn new(
+        class: &UpdateClass,
+        (id, name): (&str, &str),
+        last_run_at: Timestamp,
+        first_missed: &RecordedUpdate,
+    ) -> Self {
+        Self {
+            id: id.to_owned(),
+            class: class.to_key(),
+            name: name.to_owned(),
+            updates: class.describe(),
+            last_run_at,
+            first_missed: first_missed.commit.clone(),
+            is_own_member: true,
+        }
+    }
+
     /// Identifies it in an alert, so that each workflow of a repository gets a message.
     pub fn member_id(&self, repository_id: Uuid) -> String {
         if self.is_own_member { format!("{repository_id} {}", self.id) } else { repository_id.to_string() }

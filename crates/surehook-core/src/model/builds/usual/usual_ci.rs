@@ -101,7 +101,7 @@ fn common_workflows(built: &[&RecordedUpdate]) -> BTreeMap<String, String> {
     common
 }
 
-fn companions(built: &[&RecordedUpdate]) -> BTreeSet<String> {
+pub(super) fn companions(built: &[&RecordedUpdate]) -> BTreeSet<String> {
     let others = Vec::from_iter(built.iter().filter_map(|update| update.others.as_ref()));
     let is_beside_most = |id: &&String| 2 * others.iter().filter(|ids| ids.contains_key(*id)).count() > others.len();
     others.iter().flat_map(|ids| ids.keys()).filter(is_beside_most).cloned().collect()

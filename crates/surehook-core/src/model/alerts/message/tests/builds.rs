@@ -119,6 +119,7 @@ fn causes() -> Vec<(&'static str, PageMessage)> {
         ("a hung build", MAIN, diagnosis(MissCause::Stuck)),
         ("a run that could not start", MAIN, diagnosis(MissCause::StartFailure(StartFailure::InvalidFile))),
         ("a conflict", PULL_REQUEST, diagnosis(Conflict)),
+        ("an edited trigger", MAIN, diagnosis(MissCause::Untriggered)),
         ("a push by a workflow", MAIN, diagnosis(MissCause::WorkflowToken("github-actions[bot]".into()))),
         ("only a review bot", MAIN, diagnosis(MissCause::UnrecognizedContexts(vec!["Review".into()]))),
         ("a wrong glob", MAIN, MissDiagnosis { precedent: None, ..unmatched }),

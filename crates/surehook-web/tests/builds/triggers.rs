@@ -1,0 +1,216 @@
+//! The triggers of GitHub's workflows, read from the mirror. Core's `actions` tests have the cases.
+
+use jiff::SignedDuration;
+use serde_json::json;
+use surehook_app::builds::{self, CheckExtent};
+use surehook_app::pushes::progress::ProgressResult::{Failure, NotSent};
+use surehook_test_app::{DeadlineCheck, ForgeSite, view};
+use surehook_testkit::forge::{Dialect, PullRequest, Run, RunOutcome};
+use surehook_testkit::receiver::Receiver;
+
+use super::deadlines::assert_status;
+use super::forge_results::{APP, deliver, prepare, seconds_ago};
+use crate::problems::{assert_cleared, assert_reported};
+
+const API_FILE: &str = ".github/workflows/api.yml";
+
+fn workflow(name: &str, branch: &str) -> String {
+    let filters = format!("{{branches: [{branch}], paths: ['{}/**']}}", name.to_lowercase());
+    format!("name: {name}\non: {{push: {filters}, pull_request: {filters}}}\njobs: {{}}\n")
+}
+
+/// Writes files on top of `main`, and gives the commit this ref.
+fn commit(site: &ForgeSite, ref_name: &str, files: &[(&str, &str)]) -> String {
+    let mock = &site.mock;
+    mock.git(APP, ["read-tree", "main"]);
+    for &(path, text) in files {
+        std::fs::write(mock.path(APP).join("new-file"), text).unwrap();
+        let blob = mock.git(APP, ["hash-object", "-w", "new-file"]);
+        mock.git(APP, ["update-index", "--add", "--cacheinfo", "100644", &blob, path]);
+    }
+    let sha = mock.git(APP, ["commit-tree", &mock.git(APP, ["write-tree"]), "-p", "main", "-m", ref_name]);
+    mock.git(APP, ["update-ref", ref_name, &sha]);
+    sha
+}
+
+async fn push(site: &ForgeSite, files: &[(&str, &str)]) -> String {
+    let sha = commit(site, "refs/heads/main", files);
+    deliver(site).await;
+    sha
+}
+
+fn run(site: &ForgeSite, sha: &str, workflow: &str, (event, branch): (&str, &str)) {
+    site.mock.add_run(APP, sha, Run { workflow, event, branch }, RunOutcome::Passed);
+}
+
+/// Watches a repository in which `Api` and `Web` have each built their own directory.
+async fn watch(receiver: &Receiver, event_type: &str) -> ForgeSite {
+    let options = json!({ "send": "never", "expect_builds": "usual", "format": "github", "event_types": [event_type] });
+    let (site, _) = prepare(Dialect::Github, receiver, options).await;
+    site.test.execute("UPDATE remotes SET last_success_at = now() - interval '2 minutes'").await;
+    site.test.execute("UPDATE forges SET created_at = now() - interval '1 hour'").await;
+
+    let (api, web) = (workflow("Api", "main"), workflow("Web", "main"));
+    commit(&site, "refs/heads/main", &[(API_FILE, &api), (".github/workflows/web.yml", &web)]);
+    for (name, path) in [("Api", "api/a.c"), ("Web", "web/a.js")] {
+        let sha = commit(&site, "refs/heads/main", &[(path, "")]);
+        seconds_ago(&site, 60, || run(&site, &sha, name, ("push", "main")));
+    }
+
+    // They arrive while the endpoint has no deadline.
+    let worker = site.test.start_worker();
+    deliver(&site).await;
+    worker.stop().await;
+    site.test.execute("UPDATE endpoints SET updated_at = clock_timestamp()").await;
+    site
+}
+
+/// Lets the deadline pass and the surveys run. Returns the state of the newest build.
+async fn settle(site: &ForgeSite, check: &mut DeadlineCheck<'_>) -> String {
+    check.states_after(2).await;
+    deliver(site).await;
+    site.test.execute("UPDATE expected_builds SET survey_due_at = now() WHERE survey_due_at IS NOT NULL").await;
+    check.states_after(2).await.rsplit(' ').next().unwrap().to_owned()
+}
+
+async fn unbuilt_heads(site: &ForgeSite) -> usize {
+    let report =
+        view(Box::pin(builds::check_to_extent(&site.test.app, "ci", CheckExtent::Complete, &|_| {})).await.unwrap());
+    ["unbuilt", "too_recent"].iter().map(|list| report["findings"][list].as_array().unwrap().len()).sum()
+}
+
+#[tokio::test]
+async fn a_path_filter_excuses_a_push_and_an_edited_trigger_does_not() {
+    let receiver = Receiver::accepting().await;
+    let site = watch(&receiver, "push").await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    let filtered = push(&site, &[("tools/a.sh", "")]).await;
+    assert_eq!(unbuilt_heads(&site).await, 0);
+    assert_eq!(settle(&site, &mut check).await, "dismissed");
+    assert_status(&site.test, &filtered, NotSent, "the path filters of the workflows exclude every changed file").await;
+
+    push(&site, &[(API_FILE, &workflow("Api", "mian")), ("api/b.c", "")]).await;
+    assert_eq!(settle(&site, &mut check).await, "missing");
+    let alert = assert_reported(&site.test, "build_missing").await.to_string();
+    assert!(alert.contains("No workflow's trigger matches") && !alert.contains("ush again"), "{alert}");
+    assert_eq!(unbuilt_heads(&site).await, 1);
+}
+
+#[tokio::test]
+async fn a_head_that_was_checked_before_its_first_fetch_is_excused_at_its_deadline() {
+    let receiver = Receiver::accepting().await;
+    let site = watch(&receiver, "push").await;
+    let _worker = site.test.start_worker();
+
+    commit(&site, "refs/heads/main", &[("tools/a.sh", "")]);
+    for table in ["remotes", "forges"] {
+        site.test.execute(&format!("UPDATE {table} SET last_success_at = now() - interval '1 hour'")).await;
+    }
+    assert_eq!(unbuilt_heads(&site).await, 1);
+
+    // The endpoint expects no build of its own for the push.
+    deliver(&site).await;
+    site.test.execute("UPDATE endpoints SET updated_at = clock_timestamp()").await;
+    site.test.execute("UPDATE unbuilt_heads SET state = 'expected', pushed_at = now() - interval '2 hours', checked_at = now() - interval '2 hours'").await;
+    site.test.start_deadline_check().await.states_after(0).await;
+    assert_eq!(site.test.count("SELECT count(*) FROM unbuilt_heads WHERE ending = 'excluded_by_paths'").await, 1);
+}
+
+#[tokio::test]
+async fn one_of_two_workflows_is_missed_at_once_unless_a_person_has_disabled_it() {
+    let receiver = Receiver::accepting().await;
+    let site = watch(&receiver, "push").await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    for (state, is_stopped) in [("disabled_manually", false), ("active", true)] {
+        site.mock.update(APP, |repository| drop(repository.workflows.insert("Api".into(), state.into())));
+        let sha = push(&site, &[("api/a.c", state), ("web/a.js", state)]).await;
+        run(&site, &sha, "Web", ("push", "main"));
+        assert_eq!(settle(&site, &mut check).await, "finished");
+        let stopped = site.test.count("SELECT count(*) FROM build_records WHERE has_stopped_workflow").await;
+        assert_eq!(stopped, i64::from(is_stopped), "{state}");
+    }
+    let alert = assert_reported(&site.test, "workflow_stopped").await.to_string();
+    assert!(alert.contains(r#"stopped in acme/app: \"Api\". Other"#), "{alert}");
+
+    run(&site, &push(&site, &[("api/b.c", "")]).await, "Api", ("push", "main"));
+    settle(&site, &mut check).await;
+    assert_cleared(&site.test, "workflow_stopped").await;
+}
+
+/// Opens a pull request that writes these files. The head of a fork has no branch in the repository.
+async fn open_pull(site: &ForgeSite, branch: &str, paths: &[&str], change: impl FnOnce(&mut PullRequest)) -> String {
+    let is_from_fork = branch.starts_with("fork");
+    let ref_name = format!("refs/{}/{branch}", if is_from_fork { "forks" } else { "heads" });
+    let sha = commit(site, &ref_name, &Vec::from_iter(paths.iter().map(|path| (*path, branch))));
+    deliver(site).await;
+
+    let number = site.mock.open_pull(APP, &sha, SignedDuration::from_mins(10));
+    site.mock.update_pull(APP, number, SignedDuration::from_mins(10), |pull| {
+        pull.branch = Some(branch.to_owned());
+        pull.source_id += i64::from(is_from_fork);
+        change(pull);
+    });
+    site.test.compare_pull_requests().await;
+    sha
+}
+
+/// Watches a repository in which both workflows have built three pull requests.
+async fn watch_pull_requests(receiver: &Receiver) -> ForgeSite {
+    let site = watch(receiver, "pull_request").await;
+    site.test.execute("UPDATE endpoints SET updated_at = now() - interval '1 hour'").await;
+    for branch in ["first", "second", "third"] {
+        let sha = commit(&site, &format!("refs/heads/{branch}"), &[("api/a.c", branch), ("web/a.js", branch)]);
+        let number = site.mock.open_pull(APP, &sha, SignedDuration::from_hours(3));
+        site.mock.update_pull(APP, number, SignedDuration::from_hours(3), |pull| pull.branch = Some(branch.into()));
+        for name in ["Api", "Web"] {
+            seconds_ago(&site, 60, || run(&site, &sha, name, ("pull_request", branch)));
+        }
+    }
+    site
+}
+
+#[tokio::test]
+async fn a_pull_request_is_excused_by_a_path_filter_or_a_conflict() {
+    let receiver = Receiver::accepting().await;
+    let site = watch_pull_requests(&receiver).await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    for branch in ["own", "fork"] {
+        let filtered = open_pull(&site, branch, &["tools/a.sh"], |_| {}).await;
+        assert_eq!(settle(&site, &mut check).await, "dismissed", "{branch}");
+        assert_status(&site.test, &filtered, NotSent, "exclude every changed file").await;
+    }
+
+    let conflicting = open_pull(&site, "conflict", &["api/a.c"], |pull| pull.is_merge_untried = true).await;
+    assert!(check.states_after(2).await.ends_with("expected"));
+    site.mock.update_pull(APP, 6, SignedDuration::from_mins(10), |pull| {
+        (pull.is_merge_untried, pull.has_conflict) = (false, true)
+    });
+    assert_eq!(settle(&site, &mut check).await, "dismissed");
+    assert_status(&site.test, &conflicting, Failure, "has a conflict, so no workflow starts").await;
+
+    open_pull(&site, "never-tried", &["api/a.c"], |pull| pull.is_merge_untried = true).await;
+    assert_eq!(settle(&site, &mut check).await, "missing");
+}
+
+#[tokio::test]
+async fn a_late_pull_request_needs_no_workflow_whose_path_filter_excludes_it() {
+    let receiver = Receiver::accepting().await;
+    let site = watch_pull_requests(&receiver).await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    for (branch, paths, expected) in
+        [("api", &["api/a.c"][..], "finished"), ("both", &["api/a.c", "web/a.js"], "missing")]
+    {
+        let sha = open_pull(&site, branch, paths, |_| {}).await;
+        assert_eq!(settle(&site, &mut check).await, "missing");
+        run(&site, &sha, "Api", ("pull_request", branch));
+        assert_eq!(settle(&site, &mut check).await, expected, "{branch}");
+    }
+}
