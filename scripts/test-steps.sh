@@ -50,6 +50,11 @@ binaries() {
     [ -e "$scratch/build.passed" ] || workspace build --quiet --bins
 }
 
+# Builds the example through which the tests with Gitea call the reader of triggers, unless the step `build` has done so.
+trigger_judge() {
+    [ -e "$scratch/build.passed" ] || workspace build --quiet --example judge_triggers
+}
+
 drill() {
     "$target/debug/surehook-drill" "$@"
 }
@@ -158,6 +163,7 @@ step_build() {
     build_tests
     check_filters
     workspace build --quiet --bins
+    workspace build --quiet --example judge_triggers
 }
 
 step_schema() {
@@ -217,6 +223,7 @@ step_ownership() {
 
 step_interop() {
     binaries
+    trigger_judge
     tests/interop/run quick
 }
 
@@ -403,6 +410,7 @@ step_rolling_upgrade() {
 
 step_interop_long() {
     binaries
+    trigger_judge
     tests/interop/run long
 }
 
