@@ -35,3 +35,6 @@ pub mod model {
 pub mod payload {
     pub mod object;
 }
+
+#[path = "../../crates/surehook-core/src/model/builds/facts/triggers/mod.rs"]
+pub mod triggers;

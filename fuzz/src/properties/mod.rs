@@ -6,3 +6,4 @@ pub mod push_request;
 pub mod reflog;
 pub mod refs;
 pub mod signature;
+pub mod workflow;
