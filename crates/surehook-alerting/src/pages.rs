@@ -82,7 +82,7 @@ async fn add_early_failures(
     Ok(())
 }
 
-/// Replays the triggers, follow-ups and updates of open pages, and the resolves whose trigger has arrived. Returns their number.
+/// Replays the messages of open pages, and those about the end of a page whose trigger has arrived. Returns their number.
 pub(crate) async fn replay_lost(transaction: &Transaction<'_>) -> Result<usize, DatabaseError> {
     let letters = dead_alerts(transaction).await?;
     // The lock keeps a trigger from being queued behind its resolve.
@@ -94,13 +94,15 @@ pub(crate) async fn replay_lost(transaction: &Transaction<'_>) -> Result<usize, 
     let bodies = letters.iter().map(|letter| serde_json::from_slice::<Value>(&letter.payload).unwrap_or_default());
     let letters = Vec::from_iter(letters.iter().zip(bodies));
     let is_page = |body: &Value| body["event_type"] != FOLLOW_UP_EVENT && body["event_type"] != UPDATE_EVENT;
+    let is_trigger = |body: &Value| is_page(body) && body["state"] != "resolved";
 
     let mut replayed = 0;
     for (letter, body) in letters.iter().filter(|(letter, _)| letter.is_due) {
-        let is_needed = if body["state"] == "resolved" && is_page(body) {
-            let of_endpoint =
-                letters.iter().filter(|(other, body)| other.endpoint_id == letter.endpoint_id && is_page(body));
-            let is_trigger_lost = of_endpoint.filter(|(_, other)| other["alert_id"] == body["alert_id"]).count() > 1;
+        // In a chat, a follow-up can take the place of a resolve.
+        let is_needed = if body["state"] == "resolved" {
+            let mut of_endpoint = letters.iter().filter(|(other, _)| other.endpoint_id == letter.endpoint_id);
+            let is_trigger_lost =
+                of_endpoint.any(|(_, other)| is_trigger(other) && other["alert_id"] == body["alert_id"]);
             // Releases before 0.5.0 reused their keys.
             !is_trigger_lost && open().all(|page| body["dedup_key"] != page.message.dedup_key)
         } else {

@@ -7,7 +7,7 @@ use surehook_app::endpoints;
 use surehook_test_app::{ForgeSite, request};
 use surehook_testkit::forge::{Dialect, Run, RunOutcome};
 use surehook_testkit::pager::{ROUTING_KEY, violations};
-use surehook_testkit::receiver::Receiver;
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::forge_results::{APP, deliver, prepare, push};
 
@@ -124,6 +124,31 @@ async fn every_lost_build_is_named_and_its_end_is_reported_without_a_further_pag
     assert_eq!(incident["payload"]["summary"], trigger["title"]);
     let pager = team.receiver.requests().into_iter().filter(|request| request.path == "/v2/enqueue");
     assert_eq!(Vec::from_iter(pager.flat_map(|request| violations(&request))), [""; 0]);
+}
+
+#[tokio::test]
+async fn a_rejected_follow_up_that_replaces_the_resolve_is_sent_again() {
+    let team = Team::new(Dialect::Gitea, json!({})).await;
+    let ForgeSite { test, mock, .. } = &team.site;
+    endpoints::update(&test.app, "chat", request(json!({ "max_attempts": 1 }))).await.unwrap();
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+
+    let lost = push(&team.site, "main").await;
+    assert_eq!(check.states_after(2).await, "missing");
+    team.expect(&["No build"]).await;
+    mock.add_status(APP, &lost, "ci/test", "pending");
+    assert_eq!(check.states_after(2).await, "running");
+    assert_eq!(team.messages_after(0).await, [""; 0]);
+
+    team.receiver.respond_to_all(MockResponse::status(403));
+    mock.add_status(APP, &lost, "ci/test", "success");
+    assert_eq!(check.states_after(2).await, "finished");
+    let rejected = team.expect(&["Built late, and passed"]).await;
+
+    team.receiver.respond_to_all(MockResponse::status(200));
+    test.execute("UPDATE outbox_dlq SET failed_at = failed_at - interval '1 minute'").await;
+    assert!(team.messages_after(61).await.contains(&rejected));
 }
 
 #[tokio::test]
