@@ -8,9 +8,10 @@ use surehook_capture::routing::EventRouter;
 pub use surehook_core::model::alerts::ALERT_EVENT;
 pub use surehook_core::model::alerts::message::RenderedAlert;
 use surehook_core::model::alerts::message::{Origin, render_follow_up, updates};
-use surehook_core::model::alerts::problem::page::PageMessage;
-use surehook_core::model::alerts::problem::{Kind, Problem};
+use surehook_core::model::alerts::problem::page::{PageMessage, PageUpdate, UpdateTopic};
+use surehook_core::model::alerts::problem::{Kind, Problem, subject_id};
 use surehook_core::model::alerts::{Alert, FOLLOW_UP_EVENT, UPDATE_EVENT};
+use surehook_outbox::internal::endpoints::{self, EndpointError};
 use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::monitoring::monitor::{self, Progress};
 use surehook_outbox::store::publishing::routing::enqueue_routed;
@@ -133,6 +134,18 @@ pub async fn vitals(database: &Database) -> Result<Vitals, DatabaseError> {
     Ok(Vitals { now, pending, oldest_pending_age_s, is_work_without_workers })
 }
 
+/// The number of missed pages comes together with a resolve, which it could overtake at an unordered pager. So only
+/// chats get it, unless a pager has missed them. That pager is ordered.
+async fn is_for_pagers(transaction: &Transaction<'_>, update: &PageUpdate) -> Result<bool, DatabaseError> {
+    let UpdateTopic::MissedPages(_) = update.topic else { return Ok(true) };
+    let Some(endpoint_id) = subject_id(&update.page.alert.subject) else { return Ok(false) };
+    match endpoints::find_by_id(transaction, endpoint_id).await {
+        Ok(endpoint) => Ok(endpoint.format == PAGERDUTY),
+        Err(EndpointError::Database(error)) => Err(error),
+        Err(_) => Ok(false),
+    }
+}
+
 /// Returns the number of events.
 async fn enqueue(
     transaction: &Transaction<'_>,
@@ -143,7 +156,8 @@ async fn enqueue(
     // An update is in the lane of its page, and must precede the resolve, or it would open the incident again.
     let mut pages = Vec::new();
     for update in &due.updates {
-        pages.push((UPDATE_EVENT, update.page.alert.aggregate_id(), updates::render(update, origin)));
+        let event_type = if is_for_pagers(transaction, update).await? { UPDATE_EVENT } else { FOLLOW_UP_EVENT };
+        pages.push((event_type, update.page.alert.aggregate_id(), updates::render(update, origin)));
     }
     for page in &due.pages {
         pages.push((ALERT_EVENT, page.alert.aggregate_id(), render(page)));

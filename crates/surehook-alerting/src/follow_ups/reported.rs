@@ -162,9 +162,12 @@ impl<'a> ReportedBuilds<'a> {
         let mut newest = None;
         let mut due: Vec<AlertedBuild> = Vec::new();
         for (position, page) in self.pages().enumerate().filter(|(_, page)| self.may_follow_up(page)) {
+            // Each further pending status would extend the wait for a result.
+            let is_resolve_overdue = Self::owes_resolve(page)
+                && page.message.alert.resolved_at.is_some_and(|at| !self.is_within(RESULTS_WAIT, at));
             for named in page.message.builds.listed.iter().filter(|named| self.may_have_ended(named)) {
                 let Some(build) = find(ended, named).filter(|build| build.result != named.result) else { continue };
-                if !self.waits(build, ended) && find(&due, build).is_none() {
+                if (is_resolve_overdue || !self.waits(build, ended)) && find(&due, build).is_none() {
                     newest = Some(position);
                     due.push(build.clone());
                 }
@@ -196,10 +199,13 @@ impl<'a> ReportedBuilds<'a> {
 
     /// A follow-up that takes the place of a resolve needs no pause, like the resolve itself.
     fn may_follow_up(&self, page: &Page) -> bool {
+        !self.is_muted && (Self::owes_resolve(page) || !self.is_paused())
+    }
+
+    fn owes_resolve(page: &Page) -> bool {
         let builds = &page.message.builds;
-        let owes_resolve = page.message.alert.resolved_at > builds.followed_up_at
-            && builds.listed.iter().any(|named| named.result.is_missing());
-        !self.is_muted && (owes_resolve || !self.is_paused())
+        page.message.alert.resolved_at > builds.followed_up_at
+            && builds.listed.iter().any(|named| named.result.is_missing())
     }
 
     fn is_paused(&self) -> bool {

@@ -6,8 +6,8 @@
 use std::collections::HashSet;
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::alerts::problem::Kind;
 use surehook_core::model::alerts::problem::page::{NamedMember, Page};
+use surehook_core::model::alerts::problem::scopes::is_outbound_fault;
 
 use super::failing::FailingMember;
 
@@ -34,33 +34,20 @@ pub(super) fn due_at(
     group: &[&FailingMember<'_>],
     failed_at: Timestamp,
 ) -> Option<Timestamp> {
-    let own = next_in_series(pages, lead.kind, lead, group, failed_at).map(|(last_at, wait)| last_at + wait);
-    if lead.kind != Kind::DeadLetters {
-        return own;
-    }
-    // In an outage, a failing member can become a dead letter while it waits for its page. It then keeps waiting.
-    let outage =
-        next_in_series(pages, Kind::EndpointFailing, lead, group, failed_at).filter(|(_, wait)| *wait > WAIT_MIN);
-    own.max(outage.map(|(last_at, wait)| last_at + wait))
-}
-
-/// When the last page of this kind was sent, and the wait after it.
-fn next_in_series(
-    pages: &[Page],
-    kind: Kind,
-    lead: &FailingMember<'_>,
-    group: &[&FailingMember<'_>],
-    failed_at: Timestamp,
-) -> Option<(Timestamp, SignedDuration)> {
+    // All hosts share the scope of such a fault, although each can have it for its own reason.
+    let is_outbound = is_outbound_fault(lead.kind, lead.member.cause);
+    let names_group =
+        |page: &Page| page.named.iter().any(|named| group.iter().any(|failing| failing.subject == named.subject));
     let is_similar = |page: &&Page| {
-        page.kind == kind && page.scope == lead.scope && page.message.cause.class() == lead.member.cause.class()
+        let is_same_fault = page.kind == lead.kind && page.message.cause.class() == lead.member.cause.class();
+        is_same_fault && page.scope == lead.scope && (!is_outbound || names_group(page))
     };
     let similar = Vec::from_iter(pages.iter().filter(is_similar).filter(|page| page.is_open() && members(page) > 0));
     let series = series(&similar, failed_at);
     let first = series.first()?;
     let last = series.last()?;
     if is_much_worse(group.iter().map(|failing| failing.member.failures).sum(), last.failures()) {
-        return Some((last.opened_at(), WAIT_MIN));
+        return Some(last.opened_at() + WAIT_MIN);
     }
     // A member that worked after the last page shows that the outage is over, however many it has left failing.
     let has_recovered = group.iter().any(|failing| failing.has_worked_since(last.opened_at()));
@@ -68,7 +55,7 @@ fn next_in_series(
     let excess = i64::try_from(named.saturating_sub(SEPARATE_FAULTS_MAX)).unwrap_or(i64::MAX);
     let by_size = SignedDuration::from_secs(excess.saturating_mul(WAIT_PER_MEMBER_S));
     let by_duration = last.opened_at().duration_since(first.opened_at()).saturating_mul(WAIT_PER_DURATION);
-    Some((last.opened_at(), by_size.min(by_duration).clamp(WAIT_MIN, WAIT_MAX)))
+    Some(last.opened_at() + by_size.min(by_duration).clamp(WAIT_MIN, WAIT_MAX))
 }
 
 /// The latest pages that lead up to a failure without a pause.

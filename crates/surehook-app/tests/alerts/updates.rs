@@ -133,6 +133,9 @@ async fn a_repaired_chat_or_pager_gets_the_open_pages_and_the_number_of_the_othe
         let last = actions.iter().rfind(|action| action["dedup_key"] == outage["dedup_key"]).unwrap();
         assert_eq!(last["event_action"], "resolve");
     }
+    let counts = actions.iter().filter_map(|action| action["payload"]["summary"].as_str());
+    let counts = Vec::from_iter(counts.filter(|summary| summary.ends_with("came and went")));
+    assert!(matches!(counts[..], [only] if only.starts_with("Endpoint pager")), "{counts:?}");
     let bodies = payloads(&site.native.requests());
     assert_eq!(bodies.iter().filter(|body| body["kind"] == "ref_locked").count(), 7);
 

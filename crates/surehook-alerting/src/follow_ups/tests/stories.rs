@@ -163,3 +163,13 @@ fn programs_get_the_resolve_at_once_with_every_released_field() {
     assert_eq!([&resolve["state"], &builds[0]["result"], &builds[1]["result"]], ["resolved", "running", "running"]);
     assert_eq!([&builds[0]["author"], &builds[1]["author"]], ["AUTHOR", "login"]);
 }
+
+#[test]
+fn further_pending_statuses_do_not_extend_the_wait_for_a_result() {
+    let (mut story, builds) = Story::of_pull_request("a long pipeline");
+    let texts = story.texts;
+    for event_id in [builds; 3].concat() {
+        story.report(event_id, StatusState::Pending, 2);
+    }
+    assert_eq!(story.texts, texts + 1, "{}", story.log);
+}
