@@ -6,7 +6,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
-use futures_util::future::{join_all, join4};
+use futures_util::future::{join_all, join3};
 use surehook_core::model::builds::{self, ExpectationState, LabeledFacts, Policy, StoredBuild};
 use surehook_forge::{Client, ForkBuild};
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
@@ -44,8 +44,9 @@ pub async fn read_forges(database: &Database, storage_id: Uuid) -> Result<(), Da
     let scheduled = Vec::from_iter(scheduled);
     let requested = read_requested(database, storage_id, started);
     let surveys = survey::run_due(database, storage_id, &deadlines, started);
-    let heads = check::read_due_heads(database, storage_id, &deadlines, started);
-    let (scheduled, requested, surveys, heads) = join4(join_all(scheduled), requested, surveys, heads).await;
+    let (scheduled, requested, surveys) = join3(join_all(scheduled), requested, surveys).await;
+    // The builds of new updates come first.
+    let heads = Box::pin(check::read_due_heads(database, storage_id, &deadlines, started)).await;
     scheduled.into_iter().chain([requested, surveys, heads]).collect()
 }
 
