@@ -73,6 +73,16 @@ def remove_hooks_lost(results, connection):
         del results[f"alert hooks_lost of {connection} at {endpoint}"]
 
 
+def link_pull_requests_from_their_repositories(results):
+    """The link came from the event, which can lack it or have an inner address."""
+    paths = {"acme/app": "pull", "lab/app": "-/merge_requests", "tea/app": "pulls"}
+    for request in requests_of(results, "alert build_missing of unbuilt at (alerts|pager)"):
+        for build in alert_fields(request["body"])["builds"]:
+            if match := re.fullmatch(r"refs/(?:pull|merge-requests)/(\d+)/head", build["ref"]):
+                repository = build["repository"]
+                build["links"]["pull_request"] = f"http://<receiver>/{repository}/{paths[repository]}/{match[1]}"
+
+
 # The formats to which each correction applies.
 CORRECTIONS = {
     show_pull_requests: (2,),
@@ -80,6 +90,7 @@ CORRECTIONS = {
     share_the_page_about_missing_builds: (4,),
     lose_no_hooks_that_are_recovered: (3, 4, 5),
     lose_no_github_hooks_that_are_recovered: (3, 4, 5, 6, 7, 8),
+    link_pull_requests_from_their_repositories: (10,),
 }
 
 
