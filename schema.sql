@@ -3661,6 +3661,7 @@ END $function$;
 --  76. crates/surehook-store/migrations/m0190_release_precedents.sql
 --  77. crates/surehook-store/migrations/m0191_other_services.sql
 --  78. crates/surehook-store/migrations/m0194_unbuilt_heads.sql
+--  79. crates/surehook-store/migrations/m0195_workflow_triggers.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -3860,7 +3861,8 @@ CREATE TABLE build_endings (
     endpoint_id uuid NOT NULL,
     -- ref_deleted, closed, draft, unfollowed, excluded (by expect_pull_requests), no_new_commits, out_of_scope,
     -- skip_requested, filtered, declined (by the CI server) or built_in_fork. For an unconfirmed build: no_precedent,
-    -- unknown_precedent, usually_unbuilt, may_hide_push, awaits_approval, awaits_other_service or doubtful_build.
+    -- unknown_precedent, usually_unbuilt, excluded_by_paths (of the workflows), conflict, may_hide_push,
+    -- awaits_approval, awaits_other_service or doubtful_build.
     reason text NOT NULL,
     CONSTRAINT build_endings_pkey PRIMARY KEY (event_id, endpoint_id),
     CONSTRAINT build_endings_event_id_endpoint_id_fkey FOREIGN KEY (event_id, endpoint_id)
@@ -3869,7 +3871,7 @@ CREATE TABLE build_endings (
         'draft'::text, 'unfollowed'::text, 'excluded'::text, 'no_new_commits'::text, 'out_of_scope'::text,
         'skip_requested'::text, 'filtered'::text, 'declined'::text, 'no_precedent'::text, 'unknown_precedent'::text,
         'usually_unbuilt'::text, 'may_hide_push'::text, 'awaits_approval'::text, 'doubtful_build'::text,
-        'built_in_fork'::text, 'awaits_other_service'::text]))
+        'built_in_fork'::text, 'awaits_other_service'::text, 'excluded_by_paths'::text, 'conflict'::text]))
 );
 
 -- Internal. The keys of the updates whose builds have never started, and those that alone have started builds. They
@@ -4084,6 +4086,10 @@ CREATE TABLE expected_builds (
     -- Whether the fork of its pull request has a pipeline with a matching context. It is then dismissed instead of
     -- missing, unless it has started.
     is_built_in_fork boolean NOT NULL DEFAULT false,
+    -- Whether it became missing although no workflow's trigger matches its update.
+    is_untriggered boolean NOT NULL DEFAULT false,
+    -- Whether its deadline was postponed because the forge did not yet know of a conflict.
+    has_awaited_merge boolean NOT NULL DEFAULT false,
     -- default_branch, tags or other. Set by a trigger when the build becomes missing.
     ref_class text,
     -- For a missing build: when the last build of its repository and endpoint began that has worked, and has expired
@@ -4887,6 +4893,10 @@ CREATE TABLE pull_request_changes (
     paths text[],
     -- Whether base_branch has changed since the event, whose webhook is therefore outdated.
     is_retargeted boolean NOT NULL DEFAULT false,
+    -- The files of an overdue head from a fork, as the forge lists them. NULL: unknown.
+    listed_paths text[],
+    -- For an overdue head, the ids of the workflows whose triggers exclude it.
+    excluded_workflows text[] NOT NULL DEFAULT '{}'::text[],
     CONSTRAINT pull_request_changes_pkey PRIMARY KEY (event_id),
     CONSTRAINT pull_request_changes_change_check CHECK (change = ANY (ARRAY['updated'::text, 'resumed'::text,
         'draft'::text, 'closed'::text])),

@@ -256,6 +256,14 @@ impl Client {
         self.dialect().workflows(self, full_name).await
     }
 
+    /// The paths of the workflows of Actions that a person has disabled. Costs one request. Empty if the forge does not
+    /// list its workflows, as Forgejo and Gitea before 1.24.
+    pub async fn disabled_workflow_paths(&self, full_name: &str) -> Result<Vec<String>, ForgeError> {
+        let route = format!("/repos/{full_name}/actions/workflows?per_page=100");
+        let path = |fields: &Value| text(&fields["path"]).filter(|_| fields["state"] == "disabled_manually");
+        Ok(api::if_visible(self.api.first_page(&route, "workflows", path).await)?.unwrap_or_default())
+    }
+
     /// Whether the forge may have deleted the results of a build from this time. Costs up to one request.
     pub async fn may_have_deleted_results(
         &self,

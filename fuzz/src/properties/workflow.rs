@@ -4,7 +4,7 @@ use crate::triggers::{ActionsDialect, ChangedFiles, Exclusion, TriggerEvent, Tri
 
 const PATH: &str = ".github/workflows/ci.yml";
 const SOURCE: &str = "src/lib/app.c";
-const GUIDE: &str = "docs/guide.md";
+const GUIDE: &str = "docs/guide.txt";
 
 pub fn check(input: &[u8]) {
     let text = str::from_utf8(input).ok();

@@ -5,9 +5,11 @@ import random
 import re
 from typing import Any
 
+# A whole path in this directory would be taken for a link to the manual.
+DOCS = "docs"
 PATHS = [
-    *["README.md", "Dockerfile", "src.c", ".gitignore", ".config/lint.yml", "mydocs/plan.md", "Docs/old.MD"],
-    *["docs/guide.md", "docs/read me.md", "docs/naïve.md", "docs/api/index.md", "docs/api/v1/logo.png"],
+    *["README.md", "Dockerfile", "src.c", ".gitignore", ".config/lint.yml", f"my{DOCS}/plan.md", "Docs/old.MD"],
+    *[f"{DOCS}/{name}" for name in ("guide.md", "read me.md", "naïve.md", "api/index.md", "api/v1/logo.png")],
     *["src/app.c", "src/README.md", "src/lib/util.c", "src/lib/util.h", "src/lib/docs/notes.txt"],
     *["web/package.json", "web/src/app.js", "web/src/app.test.js", "web/Dockerfile", "2024/report.txt"],
 ]

@@ -7,7 +7,6 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_capture::repository::heads;
 use surehook_core::model::builds::keys::UpdateKeys;
 use surehook_core::model::builds::record::BuildRecord;
-use surehook_core::model::builds::sample::{DisabledBy, title_of};
 use surehook_core::model::builds::{
     CiFile, ExpectationState, LabeledFacts, RecordedUpdate, RequestedFacts, StoredBuild, Update, step,
 };
@@ -82,7 +81,7 @@ impl<'a> Recorder<'a> {
             reconsider(self.database, build, &labeled, self.due.as_of).await?;
         }
 
-        let Some(recorded) = Box::pin(self.to_record(build, &labeled, &keys)).await? else { return Ok(true) };
+        let Some(recorded) = Box::pin(self.to_record(build, &labeled, &keys, &[])).await? else { return Ok(true) };
         let is_unusual = self.record.is_unusual(&update.class, &recorded);
         if !is_unusual {
             self.add(update, &labeled, Some(recorded)).await?;
@@ -98,20 +97,23 @@ impl<'a> Recorder<'a> {
             self.note_deleted_files(update).await?;
         }
         let labeled = read_labeled(self.database, &[&build.push], self.deadline).await?;
-        let mut recorded = Box::pin(self.to_record(build, &labeled, &keys)).await?;
-        if let Some(recorded) = recorded.as_mut().filter(|recorded| !recorded.missed.is_empty()) {
-            Box::pin(self.excuse_disabled_workflows(recorded)).await?;
+        let mut recorded = Box::pin(self.to_record(build, &labeled, &keys, &[])).await?;
+        if recorded.as_ref().is_some_and(|recorded| !recorded.missed.is_empty()) {
+            let disabled = Box::pin(self.disabled_workflows()).await?;
+            recorded = Box::pin(self.to_record(build, &labeled, &keys, &disabled)).await?;
         }
         self.add(update, &labeled, recorded).await?;
         Ok(true)
     }
 
-    /// What the record keeps of a build, including the workflows that it lacks so far.
+    /// What the record keeps of a build, including the workflows that it lacks so far. No trigger starts those
+    /// whose paths are `disabled`.
     async fn to_record(
         &self,
         build: &ExpectedBuild,
         labeled: &LabeledFacts,
         keys: &UpdateKeys,
+        disabled: &[String],
     ) -> Result<Option<RecordedUpdate>, DatabaseError> {
         let push = &build.push;
         let Some(mut recorded) = labeled.recorded_update(push, keys) else { return Ok(None) };
@@ -119,24 +121,21 @@ impl<'a> Recorder<'a> {
 
         let applies = labeled.policy.chooses_contexts() && build.is_on_forge;
         if let Some(history) = triggers::history_in(&self.record, labeled, &update).filter(|_| applies)
-            && let Some(judged) =
+            && let Some(mut judged) =
                 triggers::judge(self.database, push.repository_id, &history, update.trigger_input(None)).await?
         {
+            judged.files.retain(|file| !disabled.contains(&file.path));
             recorded.missed = history.missed(&judged, (&update, &recorded), triggers::statuses_of(labeled, &update));
         }
         Ok(Some(recorded))
     }
 
-    /// No trigger starts a workflow that a person has disabled. Costs one request.
-    async fn excuse_disabled_workflows(&self, recorded: &mut RecordedUpdate) -> Result<(), ReadError> {
-        let Some(source) = status_reads::source(self.database, self.due.repository_id).await? else { return Ok(()) };
+    async fn disabled_workflows(&self) -> Result<Vec<String>, ReadError> {
+        let Some(source) = status_reads::source(self.database, self.due.repository_id).await? else {
+            return Ok(Vec::new());
+        };
         let client = client_of(self.database, source.connection_id).await?.keeping_reserve();
-        for listed in client.workflows(&source.name).await? {
-            if listed.disabled_by == Some(DisabledBy::Person) {
-                recorded.missed.retain(|_, run| title_of(&run.name) != listed.name);
-            }
-        }
-        Ok(())
+        Ok(client.disabled_workflow_paths(&source.name).await?)
     }
 
     /// The endpoint may not get the push to the default branch that has deleted a workflow's file.

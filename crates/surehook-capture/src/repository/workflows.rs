@@ -23,6 +23,10 @@ use crate::payload::{files, object};
 const ENTRIES_MAX: usize = 500;
 /// The most text in one set of files, and in all sets that are kept.
 const SET_BYTES_MAX: usize = 4 << 20;
+/// The most bytes of patterns in one set, and their greatest product with the bytes of the changed paths. The deadline
+/// check waits for each verdict.
+const PATTERN_BYTES_MAX: usize = 128 * 1024;
+const COMPARISONS_MAX: usize = 200_000_000;
 /// What a file costs in addition to its text.
 const FILE_OVERHEAD_BYTES: usize = 256;
 
@@ -55,6 +59,8 @@ pub fn judge(
     let repository = directory::open(git_dir, repository_id).ok()?;
     let mut reader = WorkflowReader { repository: &repository, objects: Objects::new(&repository), dialect };
     let (versions, changed) = reader.read_update(input)?;
+    let pattern_bytes: usize = versions.iter().map(|set| pattern_bytes(set)).sum();
+    let changed = changed.filter(|changed| changed.bytes().saturating_mul(pattern_bytes) <= COMPARISONS_MAX);
 
     let mut judged =
         JudgedFiles { files: reader.apply(&versions, &input.event, changed.as_ref()), ..JudgedFiles::default() };
@@ -182,11 +188,15 @@ impl WorkflowReader<'_> {
                 }
             }
         }
-        Some((set, bytes))
+        (pattern_bytes(&set) <= PATTERN_BYTES_MAX).then_some((set, bytes))
     }
 
     fn content(&self, blob: ObjectId) -> Option<String> {
         let size = usize::try_from(self.repository.find_header(blob).ok()?.size()).ok()?;
         (size <= WORKFLOW_BYTES_MAX).then(|| String::from_utf8(self.objects.read(blob).ok()?.1).ok())?
     }
+}
+
+fn pattern_bytes(set: &WorkflowSet) -> usize {
+    set.values().map(|file| file.pattern_bytes).sum()
 }

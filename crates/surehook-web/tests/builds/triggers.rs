@@ -189,7 +189,7 @@ async fn a_pull_request_is_excused_by_a_path_filter_or_a_conflict() {
     let conflicting = open_pull(&site, "conflict", &["api/a.c"], |pull| pull.is_merge_untried = true).await;
     assert!(check.states_after(2).await.ends_with("expected"));
     site.mock.update_pull(APP, 6, SignedDuration::from_mins(10), |pull| {
-        (pull.is_merge_untried, pull.has_conflict) = (false, true)
+        (pull.is_merge_untried, pull.has_conflict) = (false, true);
     });
     assert_eq!(settle(&site, &mut check).await, "dismissed");
     assert_status(&site.test, &conflicting, Failure, "has a conflict, so no workflow starts").await;
@@ -206,7 +206,7 @@ async fn a_late_pull_request_needs_no_workflow_whose_path_filter_excludes_it() {
     let mut check = site.test.start_deadline_check().await;
 
     for (branch, paths, expected) in
-        [("api", &["api/a.c"][..], "finished"), ("both", &["api/a.c", "web/a.js"], "missing")]
+        [("both", &["api/a.c", "web/a.js"][..], "missing"), ("api", &["api/a.c"], "finished")]
     {
         let sha = open_pull(&site, branch, paths, |_| {}).await;
         assert_eq!(settle(&site, &mut check).await, "missing");

@@ -111,6 +111,11 @@ fn a_workflow_that_was_deleted_or_ran_for_another_event_is_not_usual() {
 
     record.retire_file(&CiFile::Workflow(vec!["Nightly".into()]), at(3));
     assert_eq!(outlook(&record, &judged("Api:paths")), Filtered);
+    assert_eq!(outlook(&record, &judged("Nightly:refs Api:paths")), Untriggered, "its file was only renamed");
+
+    let mut record = record_of(&main(), &format!("ci/test {}", "Api ".repeat(30)));
+    record.retire_file(&CiFile::OtherServer, at(40));
+    assert_eq!(outlook(&record, &judged("Api:paths")), OtherCi, "it may have further files, and run rarely");
 }
 
 #[test]

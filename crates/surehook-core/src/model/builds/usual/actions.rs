@@ -29,10 +29,11 @@ use crate::model::builds::facts::update::Update;
 /// A workflow has *lately* built a class if it ran for one of this many updates.
 const LATE_UPDATES: usize = 20;
 
-/// The workflows that have run in a repository and are not retired, by id.
+/// The workflows that have run in a repository, by id.
 #[derive(Clone, Debug)]
 pub struct ActionsHistory {
     pub dialect: ActionsDialect,
+    /// Those that are not retired.
     all: BTreeMap<String, LastRun>,
     /// Those that have lately built one class. Empty if another CI server is usual too.
     lately: BTreeMap<String, LastRun>,
@@ -64,8 +65,9 @@ pub enum ActionsOutlook {
 impl BuildRecord {
     /// For an update of this class, whose commit has these statuses. `None` unless Actions have run.
     pub fn actions_history(&self, class: &UpdateClass, reports: &[Report]) -> Option<ActionsHistory> {
-        let mut all = self.last_runs(self.classes.values().flatten());
-        all.retain(|id, _| self.retirements.is_of_actions(id));
+        let retirements = &self.retirements;
+        let mut all = last_runs(self.classes.values().flatten());
+        all.retain(|id, run| retirements.is_of_actions(id) && Some(run.pushed_at) > retirements.of(id, &run.name));
         let is_on_github = is_github_workflow(all.keys().next()?);
         if all.keys().any(|id| is_github_workflow(id) != is_on_github) {
             return None;
@@ -73,27 +75,14 @@ impl BuildRecord {
 
         let of_class = self.classes.get(&class.to_key()).map_or(&[][..], Vec::as_slice);
         let latest = &of_class[of_class.len().saturating_sub(LATE_UPDATES)..];
-        let mut lately = self.last_runs(latest);
-        if lately.keys().any(|id| !all.contains_key(id)) || may_lack_other_ci(latest, reports) {
-            lately.clear();
-        }
+        // The deletion of one of its files retires a whole CI server, which may still be in use.
+        let has_other_ci =
+            of_class.iter().flat_map(|update| update.workflows.keys()).any(|id| !retirements.is_of_actions(id));
+        let lately =
+            if has_other_ci || may_lack_other_ci(latest, reports) { BTreeMap::new() } else { last_runs(latest) };
 
         let dialect = if is_on_github { ActionsDialect::Github } else { ActionsDialect::Gitea };
         Some(ActionsHistory { dialect, all, lately })
-    }
-
-    fn last_runs<'u>(&self, updates: impl IntoIterator<Item = &'u RecordedUpdate>) -> BTreeMap<String, LastRun> {
-        let mut updates = Vec::from_iter(updates);
-        updates.sort_by_key(|update| update.pushed_at);
-
-        let mut runs = BTreeMap::new();
-        for RecordedUpdate { workflows, commit, pushed_at, .. } in updates {
-            for (id, name) in workflows {
-                runs.insert(id.clone(), LastRun { name: name.clone(), commit: commit.clone(), pushed_at: *pushed_at });
-            }
-        }
-        runs.retain(|id, run| Some(run.pushed_at) > self.retirements.of(id, &run.name));
-        runs
     }
 }
 
@@ -126,7 +115,8 @@ impl ActionsHistory {
         let mut exclusions = BTreeSet::new();
         for (id, run) in &self.lately {
             let files = judged.possible_files(id, &run.name);
-            if files.is_empty() {
+            // A workflow that is retired and has no file was deleted on purpose.
+            if files.is_empty() && self.all.contains_key(id) {
                 exclusions.insert(Exclusion::Event);
             }
             for file in files.into_iter().filter(|file| !judged.ran_for_other_event(file, run)) {
@@ -199,6 +189,19 @@ impl JudgedFiles {
         matches!(file.verdict, TriggerVerdict::Excluded(Exclusion::Event | Exclusion::Types))
             && earlier.any(|version| version.path == file.path && version.verdict == file.verdict)
     }
+}
+
+fn last_runs<'u>(updates: impl IntoIterator<Item = &'u RecordedUpdate>) -> BTreeMap<String, LastRun> {
+    let mut updates = Vec::from_iter(updates);
+    updates.sort_by_key(|update| update.pushed_at);
+
+    let mut runs = BTreeMap::new();
+    for RecordedUpdate { workflows, commit, pushed_at, .. } in updates {
+        for (id, name) in workflows {
+            runs.insert(id.clone(), LastRun { name: name.clone(), commit: commit.clone(), pushed_at: *pushed_at });
+        }
+    }
+    runs
 }
 
 fn is_excluded(file: &JudgedWorkflow) -> bool {

@@ -224,7 +224,7 @@ async fn only_missing_build(
 
     let mut found = Vec::from_iter(builds.into_iter().map(|build| (build.endpoint_name, build.event_id)));
     if found.is_empty() {
-        let mut heads = missing_heads(client, &query).await?;
+        let mut heads = missing_heads(client, &query).await.unwrap_or_default();
         heads.retain(|head| head.head_id.to_string().starts_with(&prefix) || head.commit.starts_with(&prefix));
         found.extend(heads.into_iter().map(|head| (head.endpoint, head.head_id)));
     }

@@ -16,6 +16,8 @@ pub struct WorkflowFile {
     pub names: Vec<String>,
     /// GitHub may then give each run another name.
     pub has_run_name: bool,
+    /// The length of its patterns, with which the cost of a verdict grows.
+    pub pattern_bytes: usize,
     /// Some releases of Gitea ignore the whole file.
     is_doubtful_on_gitea: bool,
     push: EventTrigger,
@@ -36,6 +38,7 @@ struct Filters {
     paths: Option<PatternList>,
     /// How many of `opened` and `synchronize` its `types` lack.
     lacking_types: usize,
+    pattern_bytes: usize,
 }
 
 impl WorkflowFile {
@@ -44,6 +47,7 @@ impl WorkflowFile {
         let mut file = Self {
             names: Vec::new(),
             has_run_name: false,
+            pattern_bytes: 0,
             is_doubtful_on_gitea: false,
             push: EventTrigger::Doubtful,
             pull_request: EventTrigger::Doubtful,
@@ -64,6 +68,11 @@ impl WorkflowFile {
             file.is_doubtful_on_gitea = on.has_anchor || has_event_that_gitea_rejects(on);
             file.push = EventTrigger::of(on, "push").unwrap_or(EventTrigger::Doubtful);
             file.pull_request = EventTrigger::of(on, "pull_request").unwrap_or(EventTrigger::Doubtful);
+        }
+        for trigger in [&file.push, &file.pull_request] {
+            if let EventTrigger::Filtered(filters) = trigger {
+                file.pattern_bytes += filters.pattern_bytes;
+            }
         }
         file
     }
@@ -113,6 +122,7 @@ impl Filters {
                 continue;
             }
 
+            filters.pattern_bytes += texts.iter().map(|text| text.len()).sum::<usize>();
             let subject = key.strip_suffix("-ignore").unwrap_or(key);
             let list = match subject {
                 "branches" => &mut filters.branches,

@@ -9,6 +9,8 @@ use regex_automata::meta::Regex;
 
 const PATTERNS_MAX: usize = 500;
 const PATTERN_BYTES_MAX: usize = 300;
+/// Each further `*` multiplies the states of the matcher.
+const STARS_MAX: usize = 8;
 
 /// Its patterns are compiled for each use, because they are kept for many repositories.
 #[derive(Clone, Debug)]
@@ -30,7 +32,8 @@ impl PatternList {
                 || (is_for_paths && pattern.contains(['?', '+', '[']))
                 || pattern.starts_with('/')
                 || pattern.ends_with('/');
-            if is_doubtful || pattern.len() > PATTERN_BYTES_MAX || patterns.len() == PATTERNS_MAX {
+            let is_too_long = pattern.len() > PATTERN_BYTES_MAX || pattern.matches('*').count() > STARS_MAX;
+            if is_doubtful || is_too_long || patterns.len() == PATTERNS_MAX {
                 return None;
             }
             patterns.push((expression(pattern)?, !is_ignoring && excluded.is_none()));

@@ -123,6 +123,11 @@ impl ChangedFiles {
         is_usable.then(|| Self { certain: BTreeSet::new(), possible: paths.iter().cloned().collect() })
     }
 
+    /// The length of the paths, with which the cost of a verdict grows.
+    pub fn bytes(&self) -> usize {
+        self.possible.iter().map(String::len).sum()
+    }
+
     /// For a forge that has seen one of two differences.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
