@@ -193,6 +193,7 @@ async fn a_push_that_the_endpoint_has_got_is_left_to_its_own_deadline() {
 
     let _worker = test.start_worker();
     deadline_check.states_after(0).await;
+    assert_eq!(listed(&site).await, [""; 0]);
     assert_eq!(an_hour_later(&site).await, [""; 0]);
     check_again(&site, "ci").await;
     assert_eq!(listed(&site).await, [""; 0]);

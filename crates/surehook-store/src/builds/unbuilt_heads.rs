@@ -29,6 +29,12 @@ const HEAD_COLUMNS: &str = "
     h.head_id, h.endpoint_id, h.repository_id, r.name AS repository, h.ref,
     nullif(h.pull_request, 0) AS pull_request, h.head_sha, h.commit_sha, h.title, h.author, h.url, h.is_from_fork,
     h.usual_context, h.has_usual_ci, h.pushed_at, h.may_alert, h.state, h.started_at, h.deciding_status_id";
+/// The endpoint has its own build of the head `h`. An older finding also gives way to the alert about a later one.
+const IS_SUPERSEDED: &str = "
+    EXISTS (SELECT FROM expected_builds AS b
+             WHERE b.repository_id = h.repository_id AND b.endpoint_id = h.endpoint_id AND b.ref = h.ref
+               AND (b.commit_sha = h.head_sha OR b.state = 'missing' AND NOT h.may_alert) AND b.after_sha <> ''
+            OFFSET 0)";
 
 /// This limits the regular reads to 240 an hour for the heads that can alert, and to as many for the others.
 const WAIT_MIN_S: u32 = 15;
@@ -112,14 +118,16 @@ pub async fn count_expected(database: &Database, endpoint_id: Uuid) -> Result<i6
 }
 
 /// The heads of these endpoints that are expected or missing: first those that can alert, and then the newest.
+/// Omits a superseded head even before its next read, so that no list has one build twice.
 pub async fn list(database: &Database, endpoint_ids: &[Uuid], limit: i64) -> Result<Vec<KeptHead>, DatabaseError> {
     statement!(
         LIST_HEADS = "
         SELECT {HEAD_COLUMNS}
           FROM unbuilt_heads AS h JOIN repositories AS r USING (repository_id)
-         WHERE h.state IN ('expected', 'missing') AND h.endpoint_id = ANY ($1)
+         WHERE h.state IN ('expected', 'missing') AND h.endpoint_id = ANY ($1) AND NOT {IS_SUPERSEDED}
          ORDER BY h.may_alert DESC, h.pushed_at DESC, r.name, h.pull_request, h.endpoint_id LIMIT $2",
-        HEAD_COLUMNS
+        HEAD_COLUMNS,
+        IS_SUPERSEDED
     );
     database.session().await?.fetch_all(&LIST_HEADS, &[&endpoint_ids, &limit]).await?.iter().map(from_row).collect()
 }
@@ -147,6 +155,7 @@ pub async fn due(
         HEAD_COLUMNS,
         IS_CHECKED_HERE,
         IS_UNFOLLOWED,
+        IS_SUPERSEDED,
         WAIT_MIN_S,
         WAIT_MAX_S,
         DUE_MAX

@@ -8,6 +8,7 @@
 -- {HEAD_COLUMNS}     The columns of a `KeptHead`, from the head `h` and its repository `r`.
 -- {IS_CHECKED_HERE}  The repository `r` is in this storage, or in one without a server. See ../expected.rs.
 -- {IS_UNFOLLOWED}    surehook has stopped following the remote `m` for good. See ../facts.rs.
+-- {IS_SUPERSEDED}    An expected build has taken the place of `h`.
 -- {WAIT_MIN_S}       Each open head adds this much to the shortest wait between two reads.
 -- {WAIT_MAX_S}       And this much to the longest, which is at least five times as long.
 -- {DUE_MAX}          The most rows to return.
@@ -29,11 +30,7 @@ WITH waiting AS (
      WHERE h.state IN ('expected', 'running', 'missing')
 )
 SELECT {HEAD_COLUMNS}, now() AS as_of, {IS_UNFOLLOWED} IS TRUE AS is_unfollowed, m.stopped IS NOT NULL AS is_stopped,
-       -- The endpoint has its own build of the head. An older finding also gives way to the alert about a later one.
-       EXISTS (SELECT FROM expected_builds AS b
-                WHERE b.repository_id = h.repository_id AND b.endpoint_id = h.endpoint_id AND b.ref = h.ref
-                  AND (b.commit_sha = h.head_sha OR b.state = 'missing' AND NOT h.may_alert) AND b.after_sha <> ''
-               OFFSET 0) AS is_superseded
+       {IS_SUPERSEDED} AS is_superseded
   FROM waiting AS w
   JOIN unbuilt_heads AS h USING (head_id)
   JOIN repositories AS r USING (repository_id)
