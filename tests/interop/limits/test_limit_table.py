@@ -49,6 +49,10 @@ UNIT_TESTS = {
         "surehook-web/tests/pushes/figures.rs",
         "the_totals_include_the_repositories_beyond_the_first_thousand",
     ),
+    "Listed findings of checks": (
+        "surehook-web/tests/pushes/figures.rs",
+        "the_list_of_findings_has_the_newest_five_hundred_and_any_that_alerts",
+    ),
     "Free space": THRESHOLDS,
     "Last free space": THRESHOLDS,
     "Search for inaccessible files": ("surehook-app/src/alerts/doctor/files.rs", "the_search_ends_at_its_deadline"),

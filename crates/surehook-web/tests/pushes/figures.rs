@@ -221,6 +221,26 @@ async fn an_older_finding_is_shown_to_administrators_until_it_is_dismissed() {
 }
 
 #[tokio::test]
+async fn the_list_of_findings_has_the_newest_five_hundred_and_any_that_alerts() {
+    let test = observed_app().await;
+    test.add_endpoint("ci", "", json!({ "repository": "*", "send": "never", "expect_status": "*" })).await;
+    test.create_repository("app").await;
+    test.execute(
+        "INSERT INTO unbuilt_heads (endpoint_id, repository_id, pull_request, ref, head_sha, commit_sha, title, author,
+                                    is_from_fork, usual_context, has_usual_ci, pushed_at, may_alert, state)
+         SELECT endpoint_id, repository_id, n, 'refs/pull/7/head', 'a', 'a', format('Change %s.', n), '', false, 'ci',
+                false, now() - n * interval '1 minute', n = 501, 'missing'
+           FROM endpoints, repositories, generate_series(1, 501) AS n",
+    )
+    .await;
+
+    let page = Browser::sign_in(&test).await.page("/-/builds?state=missing").await;
+    let omitted = Vec::from_iter((1..=501).filter(|number| !page.contains(&format!("Change {number}."))));
+    assert_eq!(omitted, [500]);
+    assert!(page.contains("The list has at most 500 heads."));
+}
+
+#[tokio::test]
 async fn the_links_of_an_alert_open_for_a_token_that_reads_only_that_repository() {
     let receiver = Receiver::accepting().await;
     let test = observed_app().await;
