@@ -77,6 +77,8 @@ def test_the_list_tells_passed_failed_rescued_and_missing_pushes_apart(page, pro
     page.goto(f"pushes?repository={project.full_name}")
     rows = page.get_by_role("table", name="Pushes").locator("tbody tr")
     expect(rows.first).to_contain_text("no build matching ci/* yet")
+    # The deadline check ignores the deliveries that precede a change of an endpoint that it has not seen yet.
+    wait_for("the deadline check", lambda: len(surehook("build", "list", repository)) == 3)
     # The pause holds the rescue until its own deadline is long again.
     surehook("endpoint", "pause", project.name)
     surehook("endpoint", "set", project.name, "--expect-within=1s")
