@@ -46,18 +46,42 @@ pub(crate) struct MissingBuild<'a> {
 }
 
 impl<'a> MissingBuild<'a> {
-    /// Takes three queries.
+    /// Reads builds of one repository, in three queries.
     pub(crate) async fn read(
         database: &Database,
         deadline: &'a BuildDeadline,
-        build: &'a ExpectedBuild,
-    ) -> Result<Self, AppError> {
-        let push = &build.push;
-        let home_page = links::home_pages_in(database, &[push.repository_id]).await?.remove(&push.repository_id);
-        let commit_url = home_page.as_ref().map(|page| links::commit_url(page, &push.commit_sha));
-        let forge = forges::of_repository(&database.session().await?, push.repository_id).await?;
+        builds: &[&'a ExpectedBuild],
+    ) -> Result<Vec<Self>, AppError> {
+        let Some(first) = builds.first() else { return Ok(Vec::new()) };
+        let repository_id = first.push.repository_id;
+        let home_page = links::home_pages_in(database, &[repository_id]).await?.remove(&repository_id);
+        let forge = forges::of_repository(&database.session().await?, repository_id).await?;
         let profile = forge.map(|(forge, _)| Profile::of(forge.settings.kind));
+        let mut read =
+            Vec::from_iter(builds.iter().map(|build| Self::new(deadline, build, home_page.clone(), profile)));
 
+        let event_ids = Vec::from_iter(builds.iter().map(|build| build.push.event_id));
+        inspect_payloads(database, &event_ids, |event_id, event| {
+            for missing in read.iter_mut().filter(|missing| missing.alerted.event_id == event_id) {
+                missing.read_change(event.payload);
+            }
+        })
+        .await?;
+
+        for missing in &mut read {
+            missing.link_to_forge();
+        }
+        Ok(read)
+    }
+
+    fn new(
+        deadline: &'a BuildDeadline,
+        build: &'a ExpectedBuild,
+        home_page: Option<Url>,
+        profile: Option<&'static Profile>,
+    ) -> Self {
+        let push = &build.push;
+        let commit_url = home_page.as_ref().map(|page| links::commit_url(page, &push.commit_sha));
         let alerted = AlertedBuild {
             event_id: push.event_id,
             delivery_id: build.delivery_id,
@@ -72,10 +96,7 @@ impl<'a> MissingBuild<'a> {
             result: if build.expectation.started_at.is_some() { BuildResult::Stuck } else { BuildResult::Missing },
             ..AlertedBuild::default()
         };
-        let mut this = Self { alerted, build, deadline, home_page, profile, actor: None };
-        inspect_payloads(database, &[push.event_id], |_, event| this.read_change(event.payload)).await?;
-        this.link_to_forge();
-        Ok(this)
+        Self { alerted, build, deadline, home_page, profile, actor: None }
     }
 
     /// Also adds the status that shows the cause. Only an administrator gets the body of the CI server's response,

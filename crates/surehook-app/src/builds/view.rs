@@ -102,10 +102,11 @@ pub(crate) async fn missing_build_notes(app: &App, event_id: Uuid) -> Result<Has
             continue;
         };
 
-        let mut missing = MissingBuild::read(&app.database, deadline, &build).await?;
-        let diagnosis = Box::pin(missing.diagnose(&app.database, app.actor.is_admin)).await?;
-        let sentences = missing_builds::full_explanation(&missing.alerted, &diagnosis);
-        notes.insert(build.endpoint_id, sentences.iter().map(|text| sentence(text)).collect());
+        for mut missing in MissingBuild::read(&app.database, deadline, &[&build]).await? {
+            let diagnosis = Box::pin(missing.diagnose(&app.database, app.actor.is_admin)).await?;
+            let sentences = missing_builds::full_explanation(&missing.alerted, &diagnosis);
+            notes.insert(build.endpoint_id, sentences.iter().map(|text| sentence(text)).collect());
+        }
     }
     Ok(notes)
 }

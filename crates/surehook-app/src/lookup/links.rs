@@ -27,8 +27,8 @@ pub(crate) async fn home_pages_in(
 }
 
 /// The page of a commit, below its repository's home page.
-pub(crate) fn commit_url(home_page: &Url, commit: &str) -> String {
-    format!("{}/commit/{commit}", home_page.as_str().trim_end_matches('/'))
+pub(crate) fn commit_url(home_page: impl AsRef<str>, commit: &str) -> String {
+    format!("{}/commit/{commit}", home_page.as_ref().trim_end_matches('/'))
 }
 
 /// `None` unless it is safe to link to.

@@ -81,15 +81,15 @@ async fn problem(
     let mut details = None;
     for (position, group) in misses.iter().enumerate() {
         let mut member = member(deadline, group);
-        for (index, build) in group.event_ids.iter().filter_map(find).enumerate() {
-            let mut missing = MissingBuild::read(database, deadline, build).await?;
+        let builds = Vec::from_iter(group.event_ids.iter().filter_map(find));
+        for (index, mut missing) in MissingBuild::read(database, deadline, &builds).await?.into_iter().enumerate() {
             if position < diagnosed_members && index < diagnosed_per_member {
                 let sentences = Box::pin(explain(database, &mut missing)).await?;
                 let describe = |builds: u64| describe(deadline, &missing.alerted, builds, &sentences);
                 details.get_or_insert_with(|| describe(total));
                 if index == 0 {
                     member.details = Some(describe(member.failures));
-                    member.delivery_id = Some(build.delivery_id);
+                    member.delivery_id = Some(missing.alerted.delivery_id);
                 }
             }
             member.builds.push(missing.alerted);

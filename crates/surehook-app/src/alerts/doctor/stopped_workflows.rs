@@ -10,7 +10,7 @@ use surehook_store::builds::records::{self, RecordSummary};
 
 use super::Finding;
 use crate::AppError;
-use crate::wording::count;
+use crate::wording::list;
 
 /// The most workflows, and the most repositories, in one text.
 const NAMED_MAX: usize = 5;
@@ -44,7 +44,8 @@ fn problem(deadline: &BuildDeadline, found: &[RecordSummary]) -> Option<Problem>
     let repositories = BTreeSet::from_iter(members.iter().map(|member| member.name.as_str()));
     let mut details = members.first()?.details.clone()?;
     if repositories.len() > 1 {
-        details = format!("workflows have stopped in {}. For example, {details}", named(repositories.into_iter()));
+        let named = list(&Vec::from_iter(repositories), NAMED_MAX);
+        details = format!("workflows have stopped in {named}. For example, {details}");
     }
     if let [only] = &mut members[..] {
         only.details = None;
@@ -59,15 +60,9 @@ fn describe(repository: &str, workflow: &StoppedWorkflow, stopped: &[StoppedWork
     format!(
         "{subject} stopped in {repository}: {}. Other workflows still run, but \"{}\" has missed the {} since commit \
          {:.12}",
-        named(names.iter().map(String::as_str)),
+        list(&Vec::from_iter(names), NAMED_MAX),
         workflow.name,
         workflow.updates,
         workflow.first_missed,
     )
-}
-
-fn named<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
-    let others = names.len().saturating_sub(NAMED_MAX);
-    let listed = Vec::from_iter(names.take(NAMED_MAX)).join(", ");
-    if others == 0 { listed } else { format!("{listed} and {}", count(others, "other", "others")) }
 }

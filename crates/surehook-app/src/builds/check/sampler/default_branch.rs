@@ -16,6 +16,7 @@ use super::{Gap, Sampler};
 use crate::builds::CheckExtent;
 use crate::builds::heads::read_repository;
 use crate::builds::reader::ReadError;
+use crate::lookup::links;
 
 /// Stands for the default branch, whatever its name.
 const UNNAMED_BRANCH: &str = "HEAD";
@@ -97,7 +98,7 @@ impl Sampler<'_> {
     pub(super) fn head_of_commit(&self, branch: &str, commit: BranchCommit) -> SampledHead {
         SampledHead {
             branch: branch.to_owned(),
-            url: self.repository.web_url.as_ref().map(|url| format!("{url}/commit/{}", commit.id)),
+            url: self.repository.web_url.as_ref().map(|url| links::commit_url(url, &commit.id)),
             commit: commit.id,
             title: commit.title,
             has_other_author: commit.author.as_ref().is_some_and(|author| *author != commit.committer),

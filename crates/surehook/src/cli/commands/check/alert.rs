@@ -3,6 +3,7 @@
 use clap::Subcommand;
 use surehook_app::alerts::AlertQuery;
 use surehook_app::health::alerts::AlertView;
+use surehook_app::wording::short_id;
 use surehook_app::{Page, PageRequest};
 use surehook_core::manual;
 use surehook_core::model::alerts::message::title;
@@ -61,7 +62,7 @@ pub(crate) async fn run(globals: &Globals, command: AlertCommand, out: Out) -> R
 fn print_list(page: &Page<AlertView>, all: bool, out: Out) -> Result<(), CliError> {
     out.page(page, if all { "There are no alerts." } else { "There are no open alerts." }, |alert| {
         vec![
-            ("ID", format!("{:.8}", alert.alert_id.to_string())),
+            ("ID", short_id(alert.alert_id)),
             ("KIND", alert.kind.clone()),
             ("OPENED", when(alert.opened_at, alert.as_of)),
             ("RESOLVED", when_or(alert.resolved_at, alert.as_of, "-")),

@@ -8,7 +8,7 @@ use surehook_app::builds::{DismissBuilds, ExpectationState, ForgetExcuses};
 use surehook_app::lookup::ids::DIGITS_MIN;
 use surehook_app::pushes::build_list::{BuildFilter, BuildQuery, ExpectedBuildView};
 use surehook_app::pushes::progress::PushResult;
-use surehook_app::wording::count;
+use surehook_app::wording::{count, short_id};
 use uuid::Uuid;
 
 use crate::cli::arguments::values::{Since, parse_id, parse_since};
@@ -186,7 +186,7 @@ async fn missing_heads(client: Client<'_>, query: &BuildQuery) -> Result<Vec<Unb
 
 fn head_row(head: &UnbuiltHeadView, now: Timestamp) -> Row {
     vec![
-        ("ID", format!("{:.8}", head.head_id.to_string())),
+        ("ID", short_id(head.head_id)),
         ("ENDPOINT", head.endpoint.clone()),
         ("REPOSITORY", cell(&head.repository, 40)),
         ("REF", cell(&head.subject(), 40)),
@@ -262,8 +262,8 @@ fn list_row(build: &ExpectedBuildView, now: Timestamp) -> Row {
     };
     let change = build.change.as_ref();
     vec![
-        ("DELIVERY", format!("{:.8}", build.delivery_id.to_string())),
-        ("EVENT", format!("{:.8}", build.event_id.to_string())),
+        ("DELIVERY", short_id(build.delivery_id)),
+        ("EVENT", short_id(build.event_id)),
         ("ENDPOINT", build.endpoint_name.clone()),
         ("REPOSITORY", cell(&build.repository, 40)),
         ("REF", cell(&build.subject(), 40)),

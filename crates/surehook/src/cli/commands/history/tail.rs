@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use surehook_app::deliveries::feed::{Feed, FeedItem, FeedQuery};
 use surehook_app::views::mask::Mask;
+use surehook_app::wording::short_id;
 use surehook_app::{AppError, ErrorKind, PageRequest};
 use surehook_core::model::state::DEAD_LETTER;
 use surehook_outbox::store::operate::DeliveryStatus;
@@ -77,9 +78,9 @@ fn describe(item: &FeedItem, mask: Mask) -> String {
         if attempt.ends == Some(DeliveryStatus::Failed.into()) { DEAD_LETTER } else { attempt.outcome_label() };
     let result = attempt.error.clone().or(attempt.status_code.map(|code| format!("HTTP {code}")));
     format!(
-        "{:.0}  {outcome:11}  {:.8}  {} -> {}  attempt {}, {} ms  {}",
+        "{:.0}  {outcome:11}  {}  {} -> {}  attempt {}, {} ms  {}",
         item.recorded_at,
-        item.delivery_id.to_string(),
+        short_id(item.delivery_id),
         source_text(item.aggregate_name.as_ref().unwrap_or(&item.aggregate_id), &item.push),
         item.endpoint_name,
         attempt.attempt,
