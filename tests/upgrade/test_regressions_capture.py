@@ -91,3 +91,26 @@ class WritableRepositoriesWithoutHooks(unittest.TestCase):
         site.stop(server)
 
         self.assert_each_push_has_an_event(paths)
+
+    def test_one_whose_central_hooks_run_its_own_gets_no_reflogs_that_could_reject_a_push(self) -> None:
+        hook = self.site.root / "central/reference-transaction"
+        hook.parent.mkdir()
+        hook.write_text('#!/bin/sh\nexec "hooks/${0##*/}" "$@"\n')
+        hook.chmod(0o755)
+        paths = {command: self.create(command) for command in COMMANDS}
+        for command, path in paths.items():
+            self.site.run("git", "-C", path, "config", "core.hooksPath", str(hook.parent))
+            self.add(command, path)
+
+        self.assert_each_push_has_an_event(paths)
+        self.assertFalse(any(map(self.has_reflogs, paths.values())))
+
+    def test_a_private_one_gets_hooks_if_an_included_file_turns_its_reflogs_off(self) -> None:
+        site = self.site
+        (site.root / "no-reflogs").write_text("[core]\nlogAllRefUpdates = false\n")
+        path = f"{site.root}/private.git"
+        site.run("git", "init", "--bare", path)
+        site.run("git", "-C", path, "config", "include.path", "../no-reflogs")
+        self.add("import", path)
+
+        self.assert_each_push_has_an_event({"private": path})

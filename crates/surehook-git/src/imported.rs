@@ -185,14 +185,18 @@ impl ImportedRepository {
     }
 
     /// Installs the `post-receive` hook, unless another one exists. If there is a `post-receive.d` directory, as in
-    /// Gitea, the hook goes there, and the hooks that record the pusher are installed too. A shared repository
-    /// also gets those, and reflogs if Git may not run them. Idempotent.
+    /// Gitea, the hook goes there, and the hooks that record the pusher are installed too. A repository without
+    /// reflogs also gets those, and a shared one gets reflogs if Git does not run them. Idempotent.
     ///
     /// # Errors
     /// As [`Self::adopt`].
     pub async fn install_hook(&self, id: Uuid, notify_command: &NotifyCommand) -> Result<Hook, ImportedError> {
         reflogs::try_hooks(self).await;
         reflogs::repair(self, false).await?;
+        // An included file can override the setting.
+        if !keeps_logs(&self.git, &self.path).await {
+            self.record_with_hooks().await?;
+        }
 
         let elsewhere = self.git.config_value(&self.path, "core.hooksPath").await?;
         let hook = self.path.join("hooks").join(POST_RECEIVE);

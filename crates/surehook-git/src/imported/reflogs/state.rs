@@ -3,7 +3,8 @@
 //! | A reflog [can lock out a pusher](crate::sharing) | Another account has written | Git runs our hook | Reflogs |
 //! |---|---|---|---|
 //! | No | | | On |
-//! | Yes | No | Not certainly | On |
+//! | Yes | No | No | On |
+//! | Yes | No | Possibly | Unchanged |
 //! | Yes | No | Yes | Off |
 //! | Yes | Yes | | Off. Without the hook, the updates are [`Unrecorded`] |
 
@@ -99,7 +100,7 @@ impl ReflogState {
         let at_risk = SharedRepository::at_risk(git_dir, obsolete.as_ref());
         let mut keeps_reflogs = true;
         if let Some(shared) = &at_risk {
-            let has_hook = is_hook_certain(git_dir);
+            let has_hook = relies_on_hook(git_dir, is_added);
             // Objects are many, and matter only if they decide: they are all that a rejected push leaves.
             let checks_objects = !has_hook && state.other_accounts.is_empty();
             for account in shared.other_writers(checks_objects) {
@@ -121,10 +122,15 @@ impl ReflogState {
     }
 }
 
-fn is_hook_certain(git_dir: &Path) -> bool {
+fn relies_on_hook(git_dir: &Path, has_reflogs: bool) -> bool {
     let Ok(owner) = Owner::of(git_dir) else { return false };
     let configs = AccountConfig::all_of(owner, git_dir);
-    configs.iter().all(|config| Recording::of(git_dir, config.hooks_path.as_deref()) == Recording::Certain)
+    configs.iter().all(|config| match Recording::of(git_dir, config.hooks_path.as_deref()) {
+        Recording::Certain => true,
+        // A guess neither takes reflogs away, nor adds any that can reject a push.
+        Recording::Possible => !has_reflogs,
+        Recording::Impossible(_) => false,
+    })
 }
 
 fn stored_accounts(config: &File) -> BTreeSet<u32> {
