@@ -103,6 +103,15 @@ async fn a_package_update_breaks_no_connection_and_doctor_asks_for_a_restart() {
     joined.stop().await.unwrap();
 }
 
+#[test]
+fn the_server_starts_with_another_library_path() {
+    let (_directory, data) = data_directory();
+    output_of(&mut surehook(&data, &["migrate"]));
+    shell(r#"echo "dynamic_library_path = '/opt/extensions'" >> "$1/postgres/postgresql.conf""#, &data);
+
+    assert_eq!(output_of(&mut surehook(&data, &["endpoint", "list", "--json"])).trim(), "[]");
+}
+
 #[tokio::test]
 async fn interrupted_command_stops_its_server() {
     let (_directory, data) = data_directory();

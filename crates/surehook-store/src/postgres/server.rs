@@ -169,6 +169,9 @@ async fn create(layout: &Layout) -> Result<Binaries, EmbeddedError> {
 /// Connections inherit a preloaded library, so they never read the file. It is the only library that surehook's SQL
 /// needs.
 async fn preloaded_libraries(layout: &Layout, binaries: &Binaries) -> String {
+    // A name without a directory would depend on `dynamic_library_path`.
+    const PLPGSQL: &str = "$libdir/plpgsql";
+
     let mut show = command(layout, &binaries.program("postgres"));
     show.args(["-C", "shared_preload_libraries", "-D"]).arg(layout.cluster());
     let output = tokio::process::Command::from(show).kill_on_drop(true).output().await;
@@ -176,10 +179,12 @@ async fn preloaded_libraries(layout: &Layout, binaries: &Binaries) -> String {
     // If the configuration cannot be read, the start fails too, and reports why.
     let printed = output.map(|output| output.stdout).unwrap_or_default();
     match String::from_utf8_lossy(&printed).trim() {
-        "" => "plpgsql".to_owned(),
+        "" => PLPGSQL.to_owned(),
         // Each reload logs a value that differs from the file's.
-        configured if configured.split(',').any(|name| name.trim() == "plpgsql") => configured.to_owned(),
-        configured => format!("{configured},plpgsql"),
+        configured if configured.split(',').any(|name| ["plpgsql", PLPGSQL].contains(&name.trim())) => {
+            configured.to_owned()
+        }
+        configured => format!("{configured},{PLPGSQL}"),
     }
 }
 
