@@ -159,6 +159,12 @@ class ReceiversThatEncodeAgain(WithServer):
 
         self.assertEqual(self.verdicts("shop"), [False, False])
 
+    def test_it_rejects_the_test_before_the_first_event_of_an_application(self) -> None:
+        add_endpoint(self.site, "shop", "--repo *")
+        self.site.cli("endpoint test shop")
+
+        self.assertEqual([self.verifies(request) for request in self.site.receiver.received("shop")], [False])
+
 
 class WritableRepositories(WithServer):
     def create_with_reflogs(self, path: str, mode: str, keeps_logging: bool) -> None:
@@ -188,7 +194,9 @@ class WritableRepositories(WithServer):
                 site.cli(f"repo import {path} --name {name}" if command == "import" else f"repo watch {directory}")
                 self.assertIn(name, [repository["name"] for repository in site.cli("repo list")])
 
-                push = wait_for_push(site, site.push(site.root / path, "main", f"work-{path}"))
+                # The date keeps two cases within one second from making the same commit.
+                commit = site.push(site.root / path, "main", f"work-{path}", date=f"2026-01-01T00:00:{number:02}Z")
+                push = wait_for_push(site, commit)
                 self.assertEqual(push["repository"]["name"], name)
 
 

@@ -70,7 +70,8 @@ async fn a_mistake_breaks_the_signature_of_a_test_exactly_if_it_breaks_that_of_a
 async fn before_the_first_event_the_event_types_decide_the_encoding_of_a_test() {
     let site = TestApp::new().await;
     for (name, event_types, harmless) in [
-        ("default", json!(null), &["removes the spaces"][..]),
+        ("without-repositories", json!(null), &["adds spaces"][..]),
+        ("default", json!(null), &["removes the spaces"]),
         ("alerts", json!(["surehook.alert"]), &["removes the spaces"]),
         ("application", json!(["Order*"]), &["adds spaces"]),
         ("both", json!(["push", "OrderPaid"]), &[]),
@@ -79,6 +80,7 @@ async fn before_the_first_event_the_event_types_decide_the_encoding_of_a_test() 
         site.add_endpoint(name, &receiver.url("/"), json!({ "repository": "*", "event_types": event_types })).await;
         ping(&site, name).await;
         assert_eq!(harmless_mistakes(&receiver.requests()), harmless, "{name}");
+        site.create_repository(name).await;
     }
 }
 

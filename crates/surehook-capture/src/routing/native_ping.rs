@@ -13,6 +13,7 @@ use surehook_outbox::internal::bodies::{find_by_key, list_subscribed_keys, load_
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::Webhook;
 use surehook_outbox::{Database, DatabaseError};
+use surehook_store::repositories::lookup::first_repository_names;
 use uuid::Uuid;
 
 use super::configure::{ALL_TYPES, is_push_type};
@@ -97,6 +98,11 @@ pub(super) async fn render(database: &Database, endpoint: &StoredEndpoint) -> Re
         }
     }
 
+    // An installation without repositories serves an application.
+    if encodings.is_empty() && !has_repositories(database).await? {
+        encodings.insert(Encoding::Spaced);
+    }
+
     Ok(Webhook::new(PING_EVENT, Encoding::common(encodings).ping(&endpoint.name)))
 }
 
@@ -115,6 +121,11 @@ async fn recent_encodings(database: &Database, endpoint: &StoredEndpoint) -> Res
         }
     }
     Ok(encodings)
+}
+
+async fn has_repositories(database: &Database) -> Result<bool, DatabaseError> {
+    let first = first_repository_names(database).await?;
+    Ok(first.hosted.or(first.followed).or(first.imported).is_some())
 }
 
 fn is_own_type(name: &str) -> bool {
