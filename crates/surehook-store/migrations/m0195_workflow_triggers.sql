@@ -18,4 +18,4 @@ ALTER TABLE pull_request_changes
     ADD COLUMN listed_paths text[],
     ADD COLUMN excluded_workflows text[] NOT NULL DEFAULT '{}';
 COMMENT ON COLUMN pull_request_changes.listed_paths IS 'The files of an overdue head from a fork, as the forge lists them. NULL: unknown.';
-COMMENT ON COLUMN pull_request_changes.excluded_workflows IS 'For an overdue head, the ids of the workflows whose triggers exclude it.';
+COMMENT ON COLUMN pull_request_changes.excluded_workflows IS 'For an overdue head, the ids of the workflows that it need not start.';

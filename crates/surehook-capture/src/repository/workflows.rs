@@ -110,6 +110,7 @@ impl WorkflowReader<'_> {
                 path: path.clone(),
                 names: files.iter().flat_map(|file| file.names.clone()).collect(),
                 has_run_name: files.iter().any(|file| file.has_run_name),
+                is_dispatched: files.iter().any(|file| file.is_dispatched),
                 verdict: versions.iter().map(verdict_in).reduce(TriggerVerdict::or).unwrap_or(TriggerVerdict::Unknown),
             });
         }

@@ -99,7 +99,7 @@ pub struct Update {
     pub target_branch: Option<String>,
     /// See [`TriggerInput::listed_paths`].
     pub listed_paths: Option<Vec<String>>,
-    /// For a pull request whose build has become missing, the ids of the usual workflows that it does not start.
+    /// For a pull request whose build has become missing, the ids of the usual workflows that it need not start.
     pub excluded_workflows: Vec<String>,
     /// It is a pull request that the forge has since moved to another target branch, without an event.
     pub is_retargeted: bool,

@@ -59,14 +59,21 @@ fn record_of(class: &UpdateClass, story: &str) -> BuildRecord {
 fn files(verdicts: &str) -> Vec<JudgedWorkflow> {
     let file = |(index, word): (usize, &str)| {
         let (name, verdict) = word.split_once(':').unwrap();
+        let is_dispatched = verdict == "dispatch";
         let verdict = match verdict {
             "starts" => TriggerVerdict::Starts,
             "paths" => TriggerVerdict::Excluded(Exclusion::Paths),
             "refs" => TriggerVerdict::Excluded(Exclusion::Refs),
-            "event" => TriggerVerdict::Excluded(Exclusion::Event),
+            "event" | "dispatch" => TriggerVerdict::Excluded(Exclusion::Event),
             _ => TriggerVerdict::Unknown,
         };
-        JudgedWorkflow { path: index.to_string(), names: vec![name.into()], has_run_name: false, verdict }
+        JudgedWorkflow {
+            path: index.to_string(),
+            names: vec![name.into()],
+            has_run_name: false,
+            is_dispatched,
+            verdict,
+        }
     };
     verdicts.split_whitespace().enumerate().map(file).collect()
 }
@@ -83,6 +90,8 @@ fn only_the_path_filters_of_all_usual_workflows_excuse_an_update() {
         ("Api Web", "", "Api:refs Web:paths", Untriggered),
         ("Api Web", "", "Api:event Web:paths", Untriggered),
         ("Api Web", "", "Web:paths", Untriggered),
+        ("Api Web", "", "Api:dispatch Web:paths", ActionsOutlook::Unknown),
+        ("Web", "", "Api:dispatch Web:paths", Filtered),
         ("Api Web", "", "Api:paths Web:unknown", ActionsOutlook::Unknown),
         ("Api Web", "", "Api:paths Web:paths New:starts", ActionsOutlook::Unknown),
         ("Api", "", "Api:paths Api:refs", Untriggered),
@@ -91,6 +100,8 @@ fn only_the_path_filters_of_all_usual_workflows_excuse_an_update() {
         ("Api,tests Api,tests", "", "Api:paths", OtherCi),
         ("Api,tests Api,tests", "tests", "Api:paths", Filtered),
         ("Api,tests Api Api", "", "Api:paths", Filtered),
+        ("tests Api Api", "", "Api:paths", OtherCi),
+        ("tests Api Api", "tests", "Api:paths", Filtered),
     ] {
         let history = record_of(&main(), story).actions_history(&main(), &reports(present, "push")).unwrap();
         assert_eq!(history.outlook(Some(&judged(verdicts))), expected, "{story} with {verdicts}");
@@ -99,7 +110,7 @@ fn only_the_path_filters_of_all_usual_workflows_excuse_an_update() {
 }
 
 #[test]
-fn a_workflow_that_was_deleted_or_ran_for_another_event_is_not_usual() {
+fn a_workflow_that_ran_for_another_event_is_not_usual_but_a_deleted_one_is() {
     let mut record = record_of(&main(), "Nightly Api");
     let outlook = |record: &BuildRecord, judged: &JudgedFiles| {
         record.actions_history(&main(), &[]).unwrap().outlook(Some(judged))
@@ -110,12 +121,23 @@ fn a_workflow_that_was_deleted_or_ran_for_another_event_is_not_usual() {
     }
 
     record.retire_file(&CiFile::Workflow(vec!["Nightly".into()]), at(3));
-    assert_eq!(outlook(&record, &judged("Api:paths")), Filtered);
+    assert_eq!(outlook(&record, &judged("Api:paths")), Untriggered);
     assert_eq!(outlook(&record, &judged("Nightly:refs Api:paths")), Untriggered, "its file was only renamed");
 
     let mut record = record_of(&main(), &format!("ci/test {}", "Api ".repeat(30)));
     record.retire_file(&CiFile::OtherServer, at(40));
     assert_eq!(outlook(&record, &judged("Api:paths")), OtherCi, "it may have further files, and run rarely");
+}
+
+#[test]
+fn a_late_build_awaits_only_the_workflows_that_must_start() {
+    let mut record = record_of(&main(), "Api,Deleted,Doubtful,Filtered,Retired");
+    record.retire_file(&CiFile::Workflow(vec!["Retired".into()]), at(2));
+
+    let history = record.actions_history(&main(), &[]).unwrap();
+    let excluded = history.excluded(&judged("Api:starts Doubtful:unknown Filtered:paths"));
+    let expected = reports("Deleted,Doubtful,Filtered,Retired", "push");
+    assert_eq!(excluded, Vec::from_iter(expected.iter().map(|report| report.workflow().id)));
 }
 
 #[test]

@@ -321,3 +321,13 @@ fn a_workflow_for_reviews_that_the_previous_release_has_recorded_does_not_stop()
         assert_eq!(record.stopped().len(), expected);
     }
 }
+
+#[test]
+fn a_run_for_a_review_makes_no_bystander_of_a_workflow_that_builds_updates() {
+    let review = row("").status(1, "a", "Test / unit (pull_request_review)", Success).labeled().facts.statuses;
+    for (story, is_bystander) in [("3*test", false), ("3*lint", true)] {
+        let mut record = play(&main(), story);
+        record.note_contexts(&review["a"]);
+        assert_eq!(!record.usual_ci().unrecognized.is_empty(), is_bystander, "{story}");
+    }
+}

@@ -35,6 +35,7 @@ pub struct ActionsHistory {
     pub dialect: ActionsDialect,
     /// Those that are not retired.
     all: BTreeMap<String, LastRun>,
+    retired: BTreeSet<String>,
     /// Those that have lately built one class. Empty if another CI server is usual too.
     lately: BTreeMap<String, LastRun>,
 }
@@ -67,7 +68,9 @@ impl BuildRecord {
     pub fn actions_history(&self, class: &UpdateClass, reports: &[Report]) -> Option<ActionsHistory> {
         let retirements = &self.retirements;
         let mut all = last_runs(self.classes.values().flatten());
-        all.retain(|id, run| retirements.is_of_actions(id) && Some(run.pushed_at) > retirements.of(id, &run.name));
+        all.retain(|id, _| retirements.is_of_actions(id));
+        let is_retired = |id: &String, run: &mut LastRun| Some(run.pushed_at) <= retirements.of(id, &run.name);
+        let retired = all.extract_if(.., is_retired).map(|(id, _)| id).collect();
         let is_on_github = is_github_workflow(all.keys().next()?);
         if all.keys().any(|id| is_github_workflow(id) != is_on_github) {
             return None;
@@ -82,7 +85,7 @@ impl BuildRecord {
             if has_other_ci || may_lack_other_ci(latest, reports) { BTreeMap::new() } else { last_runs(latest) };
 
         let dialect = if is_on_github { ActionsDialect::Github } else { ActionsDialect::Gitea };
-        Some(ActionsHistory { dialect, all, lately })
+        Some(ActionsHistory { dialect, all, retired, lately })
     }
 }
 
@@ -115,13 +118,17 @@ impl ActionsHistory {
         let mut exclusions = BTreeSet::new();
         for (id, run) in &self.lately {
             let files = judged.possible_files(id, &run.name);
-            // A workflow that is retired and has no file was deleted on purpose.
-            if files.is_empty() && self.all.contains_key(id) {
+            // Its file may have been moved or deleted by mistake.
+            if files.is_empty() {
                 exclusions.insert(Exclusion::Event);
             }
-            for file in files.into_iter().filter(|file| !judged.ran_for_other_event(file, run)) {
-                if let TriggerVerdict::Excluded(exclusion) = file.verdict {
-                    exclusions.insert(exclusion);
+            for file in files {
+                match file.verdict {
+                    TriggerVerdict::Excluded(Exclusion::Event) if file.is_dispatched => return ActionsOutlook::Unknown,
+                    TriggerVerdict::Excluded(exclusion) if !judged.ran_for_other_event(file, run) => {
+                        exclusions.insert(exclusion);
+                    }
+                    _ => {}
                 }
             }
         }
@@ -132,11 +139,10 @@ impl ActionsHistory {
         }
     }
 
-    /// The ids of the workflows that the update certainly does not start.
+    /// The ids of the workflows that the update need not start. No build waits for them.
     pub fn excluded(&self, judged: &JudgedFiles) -> Vec<String> {
-        let is_not_started =
-            |(id, run): &(&String, &LastRun)| judged.possible_files(id, &run.name).into_iter().all(is_excluded);
-        self.all.iter().filter(is_not_started).map(|(id, _)| id.clone()).collect()
+        let optional = self.all.iter().filter(|(id, run)| !judged.must_start(id, &run.name));
+        optional.map(|(id, _)| id).chain(&self.retired).cloned().collect()
     }
 
     /// The workflows that the update must start, and of which its commit has no status. Empty unless it has started
@@ -213,10 +219,14 @@ fn has_name(file: &JudgedWorkflow, id: &str, name: &str) -> bool {
     file.names.iter().any(|own| key(own) == key(name))
 }
 
-/// Whether an unrecognized service has reported on most of the `latest` updates, and is not among `reports`. It may be a
-/// CI server that has lost the update. Release 0.10.0 did not record such services.
+/// Whether an unrecognized service is not among `reports`, although it has reported on most of the `latest` updates, or
+/// on one without Actions. It may be a CI server that has lost the update. Release 0.10.0 did not record such services.
 fn may_lack_other_ci(latest: &[RecordedUpdate], reports: &[Report]) -> bool {
     let has_reported = |id: &String| reports.iter().any(|report| recorded_name(&report.workflow().id) == *id);
-    let latest = Vec::from_iter(latest);
-    latest.iter().all(|update| update.others.is_none()) || !companions(&latest).iter().all(has_reported)
+    let lacks_service =
+        |update: &RecordedUpdate| update.others.as_ref().is_none_or(|ids| !ids.keys().all(has_reported));
+
+    latest.iter().all(|update| update.others.is_none())
+        || latest.iter().any(|update| !update.is_by_ci() && lacks_service(update))
+        || !companions(&Vec::from_iter(latest)).iter().all(has_reported)
 }

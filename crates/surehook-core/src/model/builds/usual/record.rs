@@ -129,13 +129,16 @@ impl BuildRecord {
 
     /// Notes which of these contexts belong to unrecognized services.
     pub fn note_contexts<'r>(&mut self, reports: impl IntoIterator<Item = &'r Report>) {
-        let (recognized, others): (Vec<_>, Vec<_>) = reports.into_iter().partition(|report| report.is_recognized());
+        let (recognized, mut others): (Vec<_>, Vec<_>) = reports.into_iter().partition(|report| report.is_recognized());
         for report in others.iter().filter(|report| report.is_incidental()) {
             let id = report.workflow().id;
             if recognized.iter().all(|other| other.workflow().id != id) {
                 self.drop_incidental_workflow(&recorded_name(&id));
             }
         }
+
+        // A workflow that builds updates can also run for a review, under the same contexts.
+        others.retain(|report| !report.is_incidental() || !self.has_workflow(&recorded_name(&report.workflow().id)));
 
         let unrecognized = &mut self.usual_ci.unrecognized;
         for report in others {
@@ -184,6 +187,10 @@ impl BuildRecord {
         for time in updates.chain(stops).chain(self.retirements.times_mut()) {
             *time = now.min(*time);
         }
+    }
+
+    fn has_workflow(&self, id: &str) -> bool {
+        self.classes.values().flatten().any(|update| update.workflows.contains_key(id))
     }
 
     /// Release 0.10.0 has recorded the runs for reviews as builds. Their workflow would now seem to have stopped.

@@ -16,6 +16,8 @@ pub struct WorkflowFile {
     pub names: Vec<String>,
     /// GitHub may then give each run another name.
     pub has_run_name: bool,
+    /// It runs for `repository_dispatch`, which another program can send for each update.
+    pub is_dispatched: bool,
     /// The length of its patterns, with which the cost of a verdict grows.
     pub pattern_bytes: usize,
     /// Some releases of Gitea ignore the whole file.
@@ -47,6 +49,7 @@ impl WorkflowFile {
         let mut file = Self {
             names: Vec::new(),
             has_run_name: false,
+            is_dispatched: false,
             pattern_bytes: 0,
             is_doubtful_on_gitea: false,
             push: EventTrigger::Doubtful,
@@ -66,6 +69,7 @@ impl WorkflowFile {
         };
         if let Some(on) = keys.get("on") {
             file.is_doubtful_on_gitea = on.has_anchor || has_event_that_gitea_rejects(on);
+            file.is_dispatched = !matches!(EventTrigger::of(on, "repository_dispatch"), Some(EventTrigger::Absent));
             file.push = EventTrigger::of(on, "push").unwrap_or(EventTrigger::Doubtful);
             file.pull_request = EventTrigger::of(on, "pull_request").unwrap_or(EventTrigger::Doubtful);
         }

@@ -85,6 +85,7 @@ pub struct JudgedWorkflow {
     /// See [`WorkflowFile::names`].
     pub names: Vec<String>,
     pub has_run_name: bool,
+    pub is_dispatched: bool,
     pub verdict: TriggerVerdict,
 }
 
