@@ -46,9 +46,10 @@ BEGIN
 
     FOR item IN
         WITH wanted AS (
-            -- The table's policies do not apply to a query that names the partition.
+            -- The table's policies do not apply to a query that names the partition. A role for backups is exempt from them.
             SELECT DISTINCT g.grantee, g.privilege, true AS is_wanted FROM pg_class AS c, outbox_list_grants(c.relacl) AS g
-             WHERE c.oid = parent AND NOT c.relrowsecurity AND g.grantee <> owner::text
+             WHERE c.oid = parent AND g.grantee <> owner::text
+               AND (NOT c.relrowsecurity OR g.grantee IN (SELECT r.oid::regrole::text FROM pg_roles AS r WHERE r.rolbypassrls))
         ), held AS (
             SELECT g.grantee, g.privilege, true AS is_held FROM pg_class AS c, outbox_list_grants(c.relacl) AS g
              WHERE c.oid = child AND g.grantor = owner
@@ -104,6 +105,18 @@ BEGIN
         RETURN;
     END IF;
     DELETE FROM outbox_partition_grants WHERE partition NOT IN (SELECT p.partition FROM outbox_partitions AS p);
+
+    -- A new grant on every partition comes from GRANT ON ALL TABLES, even if the table's own is revoked by now.
+    INSERT INTO outbox_partition_grants (partition, grantee, privilege, is_copy)
+    SELECT unnest(array_agg(DISTINCT c.oid::regclass::text)), g.grantee, g.privilege, true
+      FROM pg_class AS p JOIN pg_inherits AS i ON i.inhparent = p.oid JOIN pg_class AS c ON c.oid = i.inhrelid,
+           outbox_list_grants(c.relacl) AS g
+     WHERE p.oid = ANY (parents::oid[]) AND NOT p.relrowsecurity
+       AND NOT EXISTS (SELECT FROM outbox_partition_grants AS r
+                        WHERE (r.partition, r.grantee, r.privilege) = (c.oid::regclass::text, g.grantee, g.privilege))
+     GROUP BY p.oid, g.grantee, g.privilege
+    HAVING count(DISTINCT c.oid) = (SELECT count(*) FROM pg_inherits WHERE inhparent = p.oid)
+        ON CONFLICT DO NOTHING;
 
     -- Waiting to change an owner blocks inserts, so those partitions come last, and the first that is in use ends this
     -- call. The random order keeps it from ending every call.

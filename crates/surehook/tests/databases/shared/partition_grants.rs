@@ -72,6 +72,32 @@ async fn a_table_with_row_security_shares_no_grant_with_its_partitions() {
 }
 
 #[tokio::test]
+async fn a_role_that_is_exempt_from_row_security_can_read_every_partition() {
+    let world = world_before("m0186_partition_grants").await;
+    let backup = create_role(&world, "backup", GRANT_EVENTS).await;
+    execute(&world, &format!("ALTER ROLE {backup} BYPASSRLS; {LIMIT_TO_ACME}; {SWEEP}")).await;
+    let before = readable(&world, &backup, "outbox_events").await.len();
+
+    run(&world, 0, &["migrate"]);
+    execute(&world, "SELECT outbox_ensure_partitions(9)").await;
+    assert_eq!(readable(&world, &backup, "outbox_events").await.len(), before + 1);
+
+    execute(&world, &format!("ALTER ROLE {backup} NOBYPASSRLS; {SWEEP}")).await;
+    assert_eq!(readable(&world, &backup, "outbox_events").await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn a_table_that_is_revoked_right_after_a_grant_on_all_tables_loses_its_partitions() {
+    let world = new_world().await;
+    let grants = "GRANT SELECT ON ALL TABLES IN SCHEMA public TO ROLE; REVOKE SELECT ON outbox_events FROM ROLE";
+    let analyst = create_role(&world, "analyst", grants).await;
+
+    execute(&world, SWEEP).await;
+    assert_eq!(readable(&world, &analyst, "outbox_events").await, Vec::<String>::new());
+    assert_ne!(readable(&world, &analyst, "outbox_attempts").await, Vec::<String>::new());
+}
+
+#[tokio::test]
 async fn a_grant_on_one_partition_stays() {
     let world = new_world().await;
     let partition = add_events(&world).await;
