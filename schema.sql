@@ -1338,9 +1338,10 @@ BEGIN
 
     FOR item IN
         WITH wanted AS (
-            -- The table's policies do not apply to a query that names the partition.
+            -- The table's policies do not apply to a query that names the partition. A role for backups is exempt from them.
             SELECT DISTINCT g.grantee, g.privilege, true AS is_wanted FROM pg_class AS c, outbox_list_grants(c.relacl) AS g
-             WHERE c.oid = parent AND NOT c.relrowsecurity AND g.grantee <> owner::text
+             WHERE c.oid = parent AND g.grantee <> owner::text
+               AND (NOT c.relrowsecurity OR g.grantee IN (SELECT r.oid::regrole::text FROM pg_roles AS r WHERE r.rolbypassrls))
         ), held AS (
             SELECT g.grantee, g.privilege, true AS is_held FROM pg_class AS c, outbox_list_grants(c.relacl) AS g
              WHERE c.oid = child AND g.grantor = owner
@@ -1399,6 +1400,18 @@ BEGIN
         RETURN;
     END IF;
     DELETE FROM outbox_partition_grants WHERE partition NOT IN (SELECT p.partition FROM outbox_partitions AS p);
+
+    -- A new grant on every partition comes from GRANT ON ALL TABLES, even if the table's own is revoked by now.
+    INSERT INTO outbox_partition_grants (partition, grantee, privilege, is_copy)
+    SELECT unnest(array_agg(DISTINCT c.oid::regclass::text)), g.grantee, g.privilege, true
+      FROM pg_class AS p JOIN pg_inherits AS i ON i.inhparent = p.oid JOIN pg_class AS c ON c.oid = i.inhrelid,
+           outbox_list_grants(c.relacl) AS g
+     WHERE p.oid = ANY (parents::oid[]) AND NOT p.relrowsecurity
+       AND NOT EXISTS (SELECT FROM outbox_partition_grants AS r
+                        WHERE (r.partition, r.grantee, r.privilege) = (c.oid::regclass::text, g.grantee, g.privilege))
+     GROUP BY p.oid, g.grantee, g.privilege
+    HAVING count(DISTINCT c.oid) = (SELECT count(*) FROM pg_inherits WHERE inhparent = p.oid)
+        ON CONFLICT DO NOTHING;
 
     -- Waiting to change an owner blocks inserts, so those partitions come last, and the first that is in use ends this
     -- call. The random order keeps it from ending every call.
@@ -3030,7 +3043,9 @@ BEGIN
     RETURN QUERY
     SELECT s.endpoint_id, s.format, s.ordered, s.routed, s.event_types
       FROM (SELECT * FROM outbox_find_by_scope($2, $3, false) UNION ALL SELECT * FROM outbox_unscoped_endpoints($1)) AS s
-     WHERE (SELECT e.owner IS NULL FROM endpoints AS e WHERE e.endpoint_id = s.endpoint_id);
+     WHERE (SELECT e.owner IS NULL FROM endpoints AS e WHERE e.endpoint_id = s.endpoint_id)
+       -- An update that arrives after its resolve would open the incident again.
+       AND (s.ordered OR s.format <> 'pagerduty' OR $1 <> 'surehook.alert.update');
     -- A later owner with the same name gets no notices about an erased endpoint.
     IF subject IS NOT NULL THEN
         PERFORM FROM endpoints AS e JOIN outbox_purges AS j ON j.owner = e.owner
@@ -4895,7 +4910,7 @@ CREATE TABLE pull_request_changes (
     is_retargeted boolean NOT NULL DEFAULT false,
     -- The files of an overdue head from a fork, as the forge lists them. NULL: unknown.
     listed_paths text[],
-    -- For an overdue head, the ids of the workflows whose triggers exclude it.
+    -- For an overdue head, the ids of the workflows that it need not start.
     excluded_workflows text[] NOT NULL DEFAULT '{}'::text[],
     CONSTRAINT pull_request_changes_pkey PRIMARY KEY (event_id),
     CONSTRAINT pull_request_changes_change_check CHECK (change = ANY (ARRAY['updated'::text, 'resumed'::text,

@@ -134,8 +134,7 @@ pub async fn vitals(database: &Database) -> Result<Vitals, DatabaseError> {
     Ok(Vitals { now, pending, oldest_pending_age_s, is_work_without_workers })
 }
 
-/// The number of missed pages comes together with a resolve, which it could overtake at an unordered pager. So only
-/// chats get it, unless a pager has missed them. That pager is ordered.
+/// Only chats get the number of missed pages, unless a pager has missed them.
 async fn is_for_pagers(transaction: &Transaction<'_>, update: &PageUpdate) -> Result<bool, DatabaseError> {
     let UpdateTopic::MissedPages(_) = update.topic else { return Ok(true) };
     let Some(endpoint_id) = subject_id(&update.page.alert.subject) else { return Ok(false) };

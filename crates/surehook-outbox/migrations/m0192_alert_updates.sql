@@ -21,3 +21,34 @@ AS $function$
 $function$;
 
 COMMENT ON FUNCTION outbox_subscribes_to IS 'Whether an endpoint''s event types include this one. push and the ref events of the forge formats are aliases of RepositoryPushed. NAME selects surehook.relay.FORMAT.NAME, in that format only. surehook.alert also selects surehook.endpoint.* events in the native format, surehook.alert.follow_up in the slack format, and surehook.alert.update in the slack and pagerduty formats. No glob selects surehook.* events, and only * selects RepositoryPushed.';
+
+CREATE OR REPLACE FUNCTION outbox_reserved_event_endpoints(event_type text, aggregate_id text, aggregate_name text)
+ RETURNS TABLE (endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
+ LANGUAGE plpgsql
+ STABLE ROWS 1
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET jit TO 'off'
+AS $$
+#variable_conflict use_column
+DECLARE
+    subject uuid := substring($2 FROM '^surehook\.alerts/endpoint/([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})$');
+BEGIN
+    RETURN QUERY
+    SELECT s.endpoint_id, s.format, s.ordered, s.routed, s.event_types
+      FROM (SELECT * FROM outbox_find_by_scope($2, $3, false) UNION ALL SELECT * FROM outbox_unscoped_endpoints($1)) AS s
+     WHERE (SELECT e.owner IS NULL FROM endpoints AS e WHERE e.endpoint_id = s.endpoint_id)
+       -- An update that arrives after its resolve would open the incident again.
+       AND (s.ordered OR s.format <> 'pagerduty' OR $1 <> 'surehook.alert.update');
+    -- A later owner with the same name gets no notices about an erased endpoint.
+    IF subject IS NOT NULL THEN
+        PERFORM FROM endpoints AS e JOIN outbox_purges AS j ON j.owner = e.owner
+          WHERE e.endpoint_id = subject AND subject = ANY (j.owner_endpoint_ids);
+        IF FOUND THEN
+            RETURN;
+        END IF;
+    END IF;
+    RETURN QUERY
+    SELECT e.endpoint_id, e.format, e.ordered, e.routing IS NOT NULL, e.event_types FROM endpoints AS e
+     WHERE starts_with($1, 'surehook.endpoint.') AND e.owner = (SELECT owner FROM endpoints WHERE endpoint_id = subject)
+       AND e.state <> 'removed' AND $1 = ANY (e.event_types);
+END $$;

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use surehook_core::model::alerts::problem::page::{NamedMember, ReportedLetters};
-use surehook_core::model::alerts::problem::scopes::is_outbound_fault;
+use surehook_core::model::alerts::problem::scopes::{Scopes, is_outbound_fault};
 use surehook_core::model::alerts::problem::{Cause, Kind, Listing, Member, OpenProblem};
 
 use super::Facts;
@@ -15,6 +15,7 @@ pub(super) struct FailingMember<'a> {
     pub(super) member: Member,
     pub(super) scope: String,
     pub(super) is_muted: bool,
+    scopes: &'a Scopes,
 }
 
 /// The members of all problems that can alert.
@@ -31,7 +32,7 @@ pub(super) fn list(facts: Facts<'_>) -> Vec<FailingMember<'_>> {
             } else {
                 scope.clone()
             };
-            failing.push(FailingMember { open, kind, subject, member, scope, is_muted });
+            failing.push(FailingMember { open, kind, subject, member, scope, is_muted, scopes: facts.scopes });
         }
     }
     failing
@@ -88,6 +89,11 @@ impl FailingMember<'_> {
             None => true,
         };
         is_same_member && named.subject == self.subject && self.has_kind_or_stage(named.kind)
+    }
+
+    /// Whether `named` has the same host. The scope of an outbound fault does not show that.
+    pub(super) fn has_host_of(&self, named: &NamedMember) -> bool {
+        self.scopes.scope(self.kind, self.subject) == self.scopes.scope(self.kind, &named.subject)
     }
 
     pub(super) fn has_refs_of(&self, named: &NamedMember) -> bool {

@@ -109,7 +109,7 @@ impl Ledger {
 
     fn is_similar(&self, failing: &FailingMember<'_>, page: usize, named: &NamedMember) -> bool {
         // Two hosts can have such a fault for separate reasons, such as a wrong name each.
-        if is_outbound_fault(failing.kind, failing.member.cause) && named.subject != failing.subject {
+        if is_outbound_fault(failing.kind, failing.member.cause) && !failing.has_host_of(named) {
             return false;
         }
         named.id() == failing.member.id

@@ -37,7 +37,7 @@ pub(super) fn due_at(
     // All hosts share the scope of such a fault, although each can have it for its own reason.
     let is_outbound = is_outbound_fault(lead.kind, lead.member.cause);
     let names_group =
-        |page: &Page| page.named.iter().any(|named| group.iter().any(|failing| failing.subject == named.subject));
+        |page: &Page| page.named.iter().any(|named| group.iter().any(|failing| failing.has_host_of(named)));
     let is_similar = |page: &&Page| {
         let is_same_fault = page.kind == lead.kind && page.message.cause.class() == lead.member.cause.class();
         is_same_fault && page.scope == lead.scope && (!is_outbound || names_group(page))

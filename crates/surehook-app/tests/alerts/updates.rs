@@ -55,6 +55,9 @@ impl Site {
 async fn the_dead_letter_of_a_failing_push_updates_its_page() {
     let site = Site::new().await;
     let test = &site.test;
+    let unordered = Pager::start().await;
+    let options = json!({ "alerts": true, "format": "pagerduty", "secret": ROUTING_KEY, "ordered": false });
+    test.add_endpoint("unordered", &unordered.url(), options).await;
     let ci = Receiver::start(|_| MockResponse::status(500)).await;
     test.create_repository("app").await;
     test.add_endpoint("ci", &ci.url("/"), json!({ "repository": "app", "max_attempts": 1000 })).await;
@@ -87,6 +90,7 @@ async fn the_dead_letter_of_a_failing_push_updates_its_page() {
     assert_eq!(first["dedup_key"], second["dedup_key"]);
     assert_eq!(second["payload"]["class"], "dead_letters");
     assert_eq!(site.native.requests().len(), 1);
+    assert_eq!(unordered.incident("surehook:").triggers.len(), 1);
 }
 
 #[tokio::test]

@@ -128,3 +128,19 @@ fn a_muted_kind_or_a_page_of_an_earlier_release_sends_no_update_for_the_same_let
     world.store.mute.clear();
     assert_eq!(world.check(3 * HOUR).len(), 1);
 }
+
+#[test]
+fn the_endpoints_of_one_host_share_a_page_whatever_the_cause() {
+    for cause in [Cause::Http(500), Cause::Proxy, Cause::Dns] {
+        let mut world = World::default();
+        let mut pages = 0;
+        for (number, endpoint) in (0_u32..).zip(["build", "test", "lint", "deploy"]) {
+            let second = i64::from(number) * 20;
+            world.store.put_on_host(endpoint, "jenkins");
+            let failing = Push::failing(number.into(), "api", second);
+            world.pushes.push(Push { endpoint, cause, dead_s: Some(second), ..failing });
+            pages += world.check(second).iter().filter(|sent| sent.native["event_type"] == "surehook.alert").count();
+        }
+        assert_eq!(pages, 1, "{cause}");
+    }
+}
