@@ -53,7 +53,9 @@ class TwoDirectories(WithServer):
 
     def notify(self, event: str, fields: dict) -> None:
         body = fields | scenario_3.subject(self.site, REPOSITORY)
-        self.assertEqual(scenario_3.send_hook(self.site, self.address, "acme", event, str(next(self.numbers)), body), 202)
+        self.assertEqual(
+            scenario_3.send_hook(self.site, self.address, "acme", event, str(next(self.numbers)), body), 202
+        )
 
     def push(self, directory: str) -> str:
         before = self.git("rev-parse", "HEAD")

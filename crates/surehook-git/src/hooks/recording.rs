@@ -59,7 +59,7 @@ fn may_run_ours(directory: &Path, own: &Path, is_elsewhere: bool) -> bool {
     let runs_ours = |name: &str, ours: &str| {
         let code = code_of(&directory.join(name));
         let in_directory = own.join(format!("{name}.d/{ours}"));
-        if is_elsewhere && !code.contains("hooks") {
+        if is_elsewhere && !code.contains("hooks/") {
             return false;
         }
         (names_a_directory(&code) && can_record(&in_directory)) || (is_elsewhere && can_record(&own.join(name)))
@@ -115,6 +115,7 @@ mod tests {
             (Some("/dev/null"), &[], Impossible(HooksPath)),
             (Some(""), &[], Impossible(HooksPath)),
             (Some("central"), &[(CENTRAL, each)], Impossible(HooksPath)),
+            (Some("central"), &[(CENTRAL, "cat >>/var/log/hooks.log")], Impossible(HooksPath)),
             (Some("central"), &[(CENTRAL, r#"exec "hooks/${0##*/}" "$@""#)], Possible),
             (Some("central"), &[("central/post-receive", forgejo)], Possible),
         ] {

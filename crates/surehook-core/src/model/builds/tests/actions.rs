@@ -141,6 +141,17 @@ fn a_late_build_awaits_only_the_workflows_that_must_start() {
 }
 
 #[test]
+fn a_late_build_awaits_a_workflow_whose_runs_have_their_own_names() {
+    let workflows = BTreeMap::from([("workflow 7".to_owned(), "Test of a1b2c3".to_owned())]);
+    let mut record = BuildRecord::default();
+    record.add(&main(), [RecordedUpdate { workflows, ..recorded(&[], 1) }]);
+
+    let mut judged = judged("Test:starts");
+    judged.files[0].has_run_name = true;
+    assert_eq!(record.actions_history(&main(), &[]).unwrap().excluded(&judged), [""; 0]);
+}
+
+#[test]
 fn a_workflow_has_stopped_at_its_first_certain_miss_or_its_second_in_pull_requests() {
     let tag = UpdateClass::Tag("v".into());
     for (class, verdicts, runs, expected) in [

@@ -141,8 +141,11 @@ impl ActionsHistory {
 
     /// The ids of the workflows that the update need not start. No build waits for them.
     pub fn excluded(&self, judged: &JudgedFiles) -> Vec<String> {
-        let optional = self.all.iter().filter(|(id, run)| !judged.must_start(id, &run.name));
-        optional.map(|(id, _)| id).chain(&self.retired).cloned().collect()
+        let is_optional = |(id, run): &(&String, &LastRun)| {
+            let files = judged.possible_files(id, &run.name);
+            files.is_empty() || files.iter().any(|file| file.verdict != TriggerVerdict::Starts)
+        };
+        self.all.iter().filter(is_optional).map(|(id, _)| id).chain(&self.retired).cloned().collect()
     }
 
     /// The workflows that the update must start, and of which its commit has no status. Empty unless it has started
