@@ -50,4 +50,5 @@ SELECT e.event_id, e.created_at AS event_created_at,
          FROM outbox_deliveries AS d
         CROSS JOIN LATERAL (SELECT endpoint_id, done_seq FROM outbox_lanes WHERE lane_id = d.lane_id LIMIT 1) AS l
          JOIN endpoints AS p ON p.endpoint_id = l.endpoint_id
-        WHERE d.event_id = e.event_id) AS sent
+        -- An application can use an id twice.
+        WHERE d.event_id = e.event_id AND d.event_created_at = e.created_at) AS sent

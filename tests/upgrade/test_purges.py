@@ -1,0 +1,22 @@
+"""The binary in SUREHOOK_BINARY erases a customer, although another one awaits an event with the same id."""
+
+import uuid
+
+from scenario_1 import add_endpoint
+from test_regressions import WithServer
+
+
+class ReusedEventIds(WithServer):
+    def test_a_purge_does_not_wait_for_the_event_of_another_customer(self) -> None:
+        site = self.site
+        event_id = uuid.uuid4()
+        for count, owner in enumerate(("leaver", "other"), start=1):
+            add_endpoint(site, owner, f"--owner {owner}")
+            site.cli(f"endpoint pause {owner}")
+            site.sql(f"SELECT outbox_publish('OrderPaid', '{owner}/1', '{{}}', event_id => '{event_id}')")
+            site.wait_for_rows(count, "outbox_deliveries")
+
+        site.cli("endpoint remove --owner leaver --purge")
+        site.wait_for_rows(1, "outbox_purges WHERE state = 'done' OR awaited_by IS NOT NULL")
+        self.assertEqual(site.sql("SELECT state FROM outbox_purges"), "done")
+        self.assertEqual(site.sql("SELECT aggregate_id FROM outbox_events WHERE NOT is_erased"), "other/1")
