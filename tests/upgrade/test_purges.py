@@ -13,8 +13,10 @@ class ReusedEventIds(WithServer):
         for count, owner in enumerate(("leaver", "other"), start=1):
             add_endpoint(site, owner, f"--owner {owner}")
             site.cli(f"endpoint pause {owner}")
-            site.sql(f"SELECT outbox_publish('OrderPaid', '{owner}/1', '{{}}', event_id => '{event_id}')")
-            site.wait_for_rows(count, "outbox_deliveries")
+            # One batch gives its events the same time, so the other's event has both an id and a time of the leaver's.
+            publish = f"outbox_publish('OrderPaid', '{owner}/1', '{{}}', event_id => '{event_id}')"
+            site.sql(f"SELECT {publish}, outbox_publish('OrderPaid', 'leaver/2', '{{}}')")
+            site.wait_for_rows(2 * count, "outbox_deliveries")
 
         site.cli("endpoint remove --owner leaver --purge")
         site.wait_for_rows(1, "outbox_purges WHERE state = 'done' OR awaited_by IS NOT NULL")

@@ -65,14 +65,17 @@ pub(super) async fn erase(
     }
 
     let (ids, times) = keys(&erasable);
-    // Erases the events `$1` at the times `$2`, with their renderings.
+    // Erases the events `$1` at the times `$2`, with their renderings. The two lists find the rows, and the pairs
+    // spare an event that has the id of one and the time of another.
     statement!(
         ERASE_PAYLOADS = "
         WITH renderings AS (
             DELETE FROM outbox_bodies WHERE event_id = ANY ($1::uuid[]) AND created_at = ANY ($2::timestamptz[])
+               AND ((event_id, created_at) IN (SELECT * FROM unnest($1::uuid[], $2::timestamptz[]))) IS TRUE
         )
         UPDATE outbox_events SET payload = '', routes = NULL, is_erased = true
-         WHERE event_id = ANY ($1) AND created_at = ANY ($2)"
+         WHERE event_id = ANY ($1) AND created_at = ANY ($2)
+           AND ((event_id, created_at) IN (SELECT * FROM unnest($1::uuid[], $2::timestamptz[]))) IS TRUE"
     );
     counts.erased = transaction.run(&ERASE_PAYLOADS, &[&ids, &times]).await?.cast_signed();
     match subject {
