@@ -1,4 +1,4 @@
-"""The binary in SUREHOOK_BINARY erases a customer, although another one awaits an event with the same id."""
+"""The binary in SUREHOOK_BINARY erases a customer, although another one has an event with the same id."""
 
 import uuid
 
@@ -22,3 +22,21 @@ class ReusedEventIds(WithServer):
         site.wait_for_rows(1, "outbox_purges WHERE state = 'done' OR awaited_by IS NOT NULL")
         self.assertEqual(site.sql("SELECT state FROM outbox_purges"), "done")
         self.assertEqual(site.sql("SELECT aggregate_id FROM outbox_events WHERE NOT is_erased"), "other/1")
+
+    def test_a_purge_keeps_the_responses_to_the_event_of_another_customer(self) -> None:
+        site = self.site
+        event_id = uuid.uuid4()
+        for count, owner in enumerate(("leaver", "other"), start=1):
+            add_endpoint(site, f"operator-{count}", f"--aggregate {owner}/1")
+            site.sql(f"SELECT outbox_publish('OrderPaid', '{owner}/1', '{{}}', event_id => '{event_id}')")
+            site.wait_for_rows(count, "outbox_attempts")
+        site.sql("UPDATE outbox_attempts SET response_body = 'a quotation'")
+
+        add_endpoint(site, "leaver", "--owner leaver")
+        site.cli("endpoint remove --owner leaver --purge")
+        site.wait_for_rows(1, "outbox_purges WHERE state = 'done'")
+        kept = """
+            SELECT e.aggregate_id FROM outbox_attempts AS a JOIN outbox_deliveries AS d USING (lane_id, seq)
+              JOIN outbox_events AS e ON e.event_id = d.event_id AND e.created_at = d.event_created_at
+             WHERE a.response_body IS NOT NULL"""
+        self.assertEqual(site.sql(kept), "other/1")

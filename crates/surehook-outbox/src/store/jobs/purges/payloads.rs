@@ -8,6 +8,12 @@ use crate::store::endpoints::purge_conditions::IS_PURGED;
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Transaction, column, read_row};
 
+/// The row belongs to one of the events `$1` at the times `$2`. An application can use an id twice. The two lists find
+/// the rows, and the pairs spare an event that has the id of one and the time of another.
+const IS_CHOSEN: &str = "
+    event_id = ANY ($1::uuid[]) AND {CREATED_AT} = ANY ($2::timestamptz[])
+    AND ((event_id, {CREATED_AT}) IN (SELECT id, at FROM unnest($1::uuid[], $2::timestamptz[]) AS u (id, at))) IS TRUE";
+
 /// What a purge erases.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PurgeSubject {
@@ -65,45 +71,42 @@ pub(super) async fn erase(
     }
 
     let (ids, times) = keys(&erasable);
-    // Erases the events `$1` at the times `$2`, with their renderings. The two lists find the rows, and the pairs
-    // spare an event that has the id of one and the time of another.
     statement!(
         ERASE_PAYLOADS = "
-        WITH renderings AS (
-            DELETE FROM outbox_bodies WHERE event_id = ANY ($1::uuid[]) AND created_at = ANY ($2::timestamptz[])
-               AND ((event_id, created_at) IN (SELECT * FROM unnest($1::uuid[], $2::timestamptz[]))) IS TRUE
-        )
-        UPDATE outbox_events SET payload = '', routes = NULL, is_erased = true
-         WHERE event_id = ANY ($1) AND created_at = ANY ($2)
-           AND ((event_id, created_at) IN (SELECT * FROM unnest($1::uuid[], $2::timestamptz[]))) IS TRUE"
+        WITH renderings AS (DELETE FROM outbox_bodies WHERE {IS_CHOSEN})
+        UPDATE outbox_events SET payload = '', routes = NULL, is_erased = true WHERE {IS_CHOSEN}",
+        IS_CHOSEN,
+        CREATED_AT = "created_at"
     );
     counts.erased = transaction.run(&ERASE_PAYLOADS, &[&ids, &times]).await?.cast_signed();
     match subject {
         PurgeSubject::Endpoint(endpoint_id) => {
-            // Erases the copies of the events `$2` at the times `$3` in the settled dead letters of the other endpoints
-            // of the owner of `$1`.
+            // Erases the events' copies in the settled dead letters of the other endpoints of the owner of `$3`.
             statement!(
                 ERASE_SIBLING_LETTERS = "
                 UPDATE outbox_dlq AS q SET body = NULL, headers = '{}', is_erased = true
                   FROM endpoints AS p
-                 WHERE p.owner = (SELECT owner FROM endpoints WHERE endpoint_id = $1) AND p.endpoint_id <> $1
-                   AND q.endpoint_id = p.endpoint_id AND q.event_id = ANY ($2) AND q.event_created_at = ANY ($3)
-                   AND NOT q.is_erased
-                   AND (p.state = 'removed' OR q.state NOT IN ('dead', 'replaying'))"
+                 WHERE p.owner = (SELECT owner FROM endpoints WHERE endpoint_id = $3) AND p.endpoint_id <> $3
+                   AND q.endpoint_id = p.endpoint_id AND {IS_CHOSEN} AND NOT q.is_erased
+                   AND (p.state = 'removed' OR q.state NOT IN ('dead', 'replaying'))",
+                IS_CHOSEN,
+                CREATED_AT = "event_created_at"
             );
-            transaction.run(&ERASE_SIBLING_LETTERS, &[&endpoint_id, &ids, &times]).await?;
+            transaction.run(&ERASE_SIBLING_LETTERS, &[&ids, &times, &endpoint_id]).await?;
         }
         // A response can quote the payload. Those of other owners are their own data.
         PurgeSubject::Owner => {
-            // The deliveries of the events `$1` to endpoints without an owner.
+            // The events' deliveries to endpoints without an owner.
             statement!(
                 LIST_OPERATOR_DELIVERIES = "
                 SELECT d.lane_id, d.seq FROM outbox_deliveries AS d
-                 WHERE d.event_id = ANY ($1)
+                 WHERE {IS_CHOSEN}
                    AND (SELECT p.owner IS NULL FROM outbox_lanes AS l JOIN endpoints AS p USING (endpoint_id)
-                         WHERE l.lane_id = d.lane_id LIMIT 1)"
+                         WHERE l.lane_id = d.lane_id LIMIT 1)",
+                IS_CHOSEN,
+                CREATED_AT = "event_created_at"
             );
-            let deliveries = transaction.fetch_all(&LIST_OPERATOR_DELIVERIES, &[&ids]).await?;
+            let deliveries = transaction.fetch_all(&LIST_OPERATOR_DELIVERIES, &[&ids, &times]).await?;
             erase_responses(transaction, &deliveries).await?;
         }
     }
