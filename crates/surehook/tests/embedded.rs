@@ -42,6 +42,19 @@ fn shell(script: &str, argument: impl AsRef<OsStr>) {
     output_of(Command::new("sh").args(["-ec", script, "sh"]).arg(argument));
 }
 
+/// Creates a cluster with Debian's PostgreSQL 15, also if `PATH` has a newer one. Otherwise the calling test is skipped.
+fn create_cluster_of_version_15(data: &Path) -> bool {
+    if !prerequisite::programs(&["/usr/lib/postgresql/15/bin/postgres"]) {
+        return false;
+    }
+    output_of(surehook(data, &["migrate"]).env("PATH", "/usr/bin:/bin"));
+    let is_created = fs::read_to_string(data.join("postgres/PG_VERSION")).unwrap().trim() == "15";
+    if !is_created {
+        prerequisite::skip("PostgreSQL 15 as the newest packaged version");
+    }
+    is_created
+}
+
 /// A running `serve`. Dropping it kills the process, but not its PostgreSQL.
 struct Service(Child);
 
@@ -66,7 +79,8 @@ impl Drop for Service {
 
 #[tokio::test]
 async fn a_package_update_breaks_no_connection_and_doctor_asks_for_a_restart() {
-    if !prerequisite::programs(&["/usr/lib/postgresql/15/bin/postgres"]) {
+    let (package, data) = data_directory();
+    if !create_cluster_of_version_15(&data) {
         return;
     }
     // Debian's `postgres` finds its libraries in `../lib`, so these copies act as an installed package.
@@ -74,14 +88,9 @@ async fn a_package_update_breaks_no_connection_and_doctor_asks_for_a_restart() {
                      cp $from/bin/postgres $from/bin/initdb bin
                      cp $from/lib/plpgsql.so $from/lib/auto_explain.so lib"#;
     let update = r#"cd "$1"; cp bin/postgres new; mv new bin/postgres; echo incompatible > new; mv new lib/plpgsql.so"#;
-    let (package, data) = data_directory();
     shell(install, package.path());
     let path = format!("{}/bin:{}", package.path().display(), std::env::var("PATH").unwrap());
 
-    output_of(&mut surehook(&data, &["migrate"]));
-    if fs::read_to_string(data.join("postgres/PG_VERSION")).unwrap().trim() != "15" {
-        return prerequisite::skip("PostgreSQL 15 as the newest installed version");
-    }
     shell(r#"echo "shared_preload_libraries = auto_explain" >> "$1/postgres/postgresql.conf""#, &data);
     let service = Service::start(surehook(&data, Service::ARGUMENTS).env("PATH", path));
     let joined = postgres::open(&data, Role::Surehook).await.unwrap();
@@ -103,10 +112,13 @@ async fn a_package_update_breaks_no_connection_and_doctor_asks_for_a_restart() {
     joined.stop().await.unwrap();
 }
 
+/// PostgreSQL 18 itself finds no PL/pgSQL with this setting.
 #[test]
 fn the_server_starts_with_another_library_path() {
     let (_directory, data) = data_directory();
-    output_of(&mut surehook(&data, &["migrate"]));
+    if !create_cluster_of_version_15(&data) {
+        return;
+    }
     shell(r#"echo "dynamic_library_path = '/opt/extensions'" >> "$1/postgres/postgresql.conf""#, &data);
 
     assert_eq!(output_of(&mut surehook(&data, &["endpoint", "list", "--json"])).trim(), "[]");
