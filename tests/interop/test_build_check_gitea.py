@@ -10,7 +10,7 @@ import pytest
 from harness import gitea
 from harness.directories import migrated_data_directory
 from harness.history import Clone
-from harness.processes import run, wait_for
+from harness.processes import run
 from harness.team import TOKEN_SCOPES, Account
 from test_organization_readme import documented_command
 
@@ -130,7 +130,7 @@ def create_old_losses(forge: gitea.Gitea, clone: Clone) -> None:
 
 def push_and_wait(forge: gitea.Gitea, clone: Clone, name: str, sha: str, branch: str) -> None:
     push(forge, clone, name, f"{sha}:refs/heads/{branch}")
-    wait_for("Gitea to list the push", lambda: sha in str(forge.request("GET", f"repos/{name}/activities/feeds")))
+    forge.wait_for_push(name, sha)
 
 
 def test_the_findings_come_first_and_include_old_losses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

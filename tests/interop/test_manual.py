@@ -143,8 +143,7 @@ def try_the_quick_start(trial: Trial, acme: Organization) -> None:
     commit = acme.push("Retry failed payments")
     trial.replacements["https://git.example.com"] = acme.url
     # The push must be older than the deadline, or it would have its own alert.
-    feed = "repos/acme/app/activities/feeds"
-    wait_for("Gitea to list the push", lambda: commit in str(acme.forge.request("GET", feed)))
+    acme.forge.wait_for_push("acme/app", commit)
     with closing(sqlite3.connect(acme.forge.repositories.with_name("gitea.db"), timeout=30)) as database, database:
         database.execute("UPDATE action SET created_unix = created_unix - 3600")
     shorten = "surehook endpoint set acme-builds --expect-within 1s"

@@ -59,12 +59,6 @@ def create(forge, watcher, name, directory):
     return api, clone, event["after"]
 
 
-def wait_until_processed(forge, name, commit):
-    """Gitea queues a push under the repository's name. After a rename it retries that push forever, and no later one."""
-    feed = f"repos/{name}/activities/feeds"
-    wait_for("Gitea to process the push", lambda: any(commit in item["content"] for item in forge.request("GET", feed)))
-
-
 def run_task(forge, name):
     forge.request("POST", f"admin/cron/{name}")
 
@@ -123,7 +117,8 @@ def test_rename_transfer_resync_and_deletion(forge, watcher, tmp_path):
             theirs = forge.request("GET", f"repos/{name}")
             for field in ("id", "name", "full_name", "html_url", "clone_url"):
                 assert ours[field] == theirs[field]
-            wait_until_processed(forge, name, event["after"])
+            # A push that is still queued at a rename blocks Gitea's queue forever.
+            forge.wait_for_push(name, event["after"])
     assert watcher.problems() == ""
     forge.request("DELETE", "repos/Acme/Renamed")
     wait_for("the deletion", lambda: "acme/renamed" not in watcher.repositories())

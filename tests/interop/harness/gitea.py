@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from .processes import environment, free_port, installed, run, server
+from .processes import environment, free_port, installed, run, server, wait_for
 from .web import call
 
 USER = "team"
@@ -57,6 +57,11 @@ class Gitea:
         hook = {"type": "gitea", "active": True, "events": ["push", "create", "delete"], "config": config}
         self.post(f"repos/{USER}/{name}/hooks", hook)
         return repository
+
+    def wait_for_push(self, full_name: str, commit: str) -> None:
+        """Waits until Gitea has processed the push of a commit, and lists it as an activity."""
+        feed = f"repos/{full_name}/activities/feeds"
+        wait_for("Gitea to list the push", lambda: commit in str(self.request("GET", feed)))
 
     def remote(self, name: str) -> str:
         return f"http://{USER}:{self.token}@127.0.0.1:{self.port}/{USER}/{name}.git"
