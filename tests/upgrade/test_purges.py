@@ -40,3 +40,17 @@ class ReusedEventIds(WithServer):
               JOIN outbox_events AS e ON e.event_id = d.event_id AND e.created_at = d.event_created_at
              WHERE a.response_body IS NOT NULL"""
         self.assertEqual(site.sql(kept), "other/1")
+
+    def test_a_purge_erases_an_unsent_event_although_the_event_of_another_customer_was_sent(self) -> None:
+        site = self.site
+        event_id = uuid.uuid4()
+        add_endpoint(site, "other", "--owner other")
+        for owner in ("leaver", "other"):
+            site.sql(f"SELECT outbox_publish('OrderPaid', '{owner}/1', '{{}}', event_id => '{event_id}')")
+            site.wait_for_rows(1, f"outbox_events WHERE aggregate_id = '{owner}/1'")
+        site.wait_for_rows(1, "outbox_attempts")
+
+        add_endpoint(site, "leaver", "--owner leaver")
+        site.cli("endpoint remove leaver --purge")
+        site.wait_for_rows(1, "outbox_purges WHERE state = 'done'")
+        self.assertEqual(site.sql("SELECT aggregate_id FROM outbox_events WHERE NOT is_erased"), "other/1")

@@ -5,7 +5,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::ERASED_URL;
-use super::payloads::{self, PayloadCounts, PurgeSubject};
+use super::payloads::{self, IS_CHOSEN, PayloadCounts, PurgeSubject};
 use crate::store::endpoints::purge_conditions::{IS_OF_ENDPOINT, IS_PURGED};
 use crate::store::endpoints::scoped_events::{IN_SCOPES, WAS_PUBLISHED_BEFORE};
 use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
@@ -123,7 +123,8 @@ pub(super) async fn unsent_payloads(
            AND (SELECT true FROM outbox_deliveries AS d
                  CROSS JOIN LATERAL (SELECT endpoint_id FROM outbox_lanes WHERE lane_id = d.lane_id LIMIT 1) AS l
                   JOIN endpoints AS p ON p.endpoint_id = l.endpoint_id
-                 WHERE d.event_id = e.event_id AND (p.endpoint_id = $1 OR NOT {IS_PURGED}) LIMIT 1) IS NULL",
+                 WHERE d.event_id = e.event_id AND d.event_created_at = e.created_at
+                   AND (p.endpoint_id = $1 OR NOT {IS_PURGED}) LIMIT 1) IS NULL",
         IN_SCOPES,
         RANGE = "e.created_at > coalesce($2::timestamptz, '-infinity') AND e.created_at <= $3",
         IS_OF_ENDPOINT,
@@ -153,12 +154,11 @@ async fn erase_own_renderings(
     let (ids, times) = payloads::keys(&events);
     // A rendering that is named after the endpoint is used by no other. It goes even if the payload stays.
     statement!(
-        ERASE_OWN_RENDERINGS = "
-        DELETE FROM outbox_bodies
-         WHERE event_id = ANY ($2::uuid[]) AND created_at = ANY ($3::timestamptz[])
-           AND webhook_name LIKE '%:' || $1::uuid"
+        ERASE_OWN_RENDERINGS = "DELETE FROM outbox_bodies WHERE {IS_CHOSEN} AND webhook_name LIKE '%:' || $3::uuid",
+        IS_CHOSEN,
+        CREATED_AT = "created_at"
     );
-    transaction.run(&ERASE_OWN_RENDERINGS, &[&endpoint_id, &ids, &times]).await?;
+    transaction.run(&ERASE_OWN_RENDERINGS, &[&ids, &times, &endpoint_id]).await?;
     Ok((events, next))
 }
 

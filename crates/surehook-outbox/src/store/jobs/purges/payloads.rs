@@ -10,7 +10,7 @@ use crate::store::{DatabaseError, Transaction, column, read_row};
 
 /// The row belongs to one of the events `$1` at the times `$2`. An application can use an id twice. The two lists find
 /// the rows, and the pairs spare an event that has the id of one and the time of another.
-const IS_CHOSEN: &str = "
+pub(super) const IS_CHOSEN: &str = "
     event_id = ANY ($1::uuid[]) AND {CREATED_AT} = ANY ($2::timestamptz[])
     AND ((event_id, {CREATED_AT}) IN (SELECT id, at FROM unnest($1::uuid[], $2::timestamptz[]) AS u (id, at))) IS TRUE";
 
