@@ -42,7 +42,7 @@ fn shell(script: &str, argument: impl AsRef<OsStr>) {
     output_of(Command::new("sh").args(["-ec", script, "sh"]).arg(argument));
 }
 
-/// Creates a cluster with Debian's PostgreSQL 15, also if `PATH` has a newer one. Otherwise the calling test is skipped.
+/// Creates a cluster with Debian's PostgreSQL 15, even if `PATH` has a newer one. Without it, the caller is skipped.
 fn create_cluster_of_version_15(data: &Path) -> bool {
     if !prerequisite::programs(&["/usr/lib/postgresql/15/bin/postgres"]) {
         return false;
