@@ -3677,6 +3677,7 @@ END $function$;
 --  77. crates/surehook-store/migrations/m0191_other_services.sql
 --  78. crates/surehook-store/migrations/m0194_unbuilt_heads.sql
 --  79. crates/surehook-store/migrations/m0195_workflow_triggers.sql
+--  80. crates/surehook-store/migrations/m0196_published_releases.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -4105,6 +4106,8 @@ CREATE TABLE expected_builds (
     is_untriggered boolean NOT NULL DEFAULT false,
     -- Whether its deadline was postponed because the forge did not yet know of a conflict.
     has_awaited_merge boolean NOT NULL DEFAULT false,
+    -- Whether the forge had published a release of its tag at the read after its deadline. A prerelease does not count.
+    has_release boolean NOT NULL DEFAULT false,
     -- default_branch, tags or other. Set by a trigger when the build becomes missing.
     ref_class text,
     -- For a missing build: when the last build of its repository and endpoint began that has worked, and has expired

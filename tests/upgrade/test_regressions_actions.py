@@ -1,4 +1,4 @@
-"""The binary in SUREHOOK_BINARY reports a lost build of main, although a path filter of Actions excludes its push."""
+"""The binary in SUREHOOK_BINARY expects the same runs of GitHub Actions as the previous release."""
 
 import itertools
 import zlib
@@ -17,10 +17,10 @@ def workflow(name: str, triggers: str) -> str:
     return f"name: {name}\non: {triggers}\njobs: {{test: {{runs-on: linux, steps: [{{run: make}}]}}}}\n"
 
 
-class TwoDirectories(WithServer):
-    """The workflow Web builds web/. Something else builds api/, and then loses a push."""
+class WithActions(WithServer):
+    """A repository on GitHub, whose workflow Web builds web/."""
 
-    def start(self, files: dict[str, str]) -> None:
+    def start(self, files: dict[str, str], refs: str = "--branch main") -> None:
         site = self.site
         self.numbers = itertools.count(1)
         self.work = site.root / "work"
@@ -36,7 +36,7 @@ class TwoDirectories(WithServer):
         site.wait_for_rows(1, "repository_refs")
 
         expectation = "--expect-status * --expect-builds usual --expect-within 1h"
-        add_endpoint(site, "ci", f"--repo {REPOSITORY} --format github --branch main {expectation}")
+        add_endpoint(site, "ci", f"--repo {REPOSITORY} --format github {refs} {expectation}")
         site.wait_for_rows(1, "build_checks WHERE cardinality(endpoint_ids) = 1")
 
     def git(self, *arguments: str) -> str:
@@ -64,14 +64,14 @@ class TwoDirectories(WithServer):
         self.site.wait_for_rows(1, f"expected_builds WHERE commit_sha = '{commit}'")
         return commit
 
-    def report_run(self, commit: str, name: str, event: str = "push") -> None:
+    def report_run(self, commit: str, name: str, event: str = "push", **fields: str) -> None:
         number = next(self.numbers)
         passed = {"id": number, "head_sha": commit, "status": "completed", "conclusion": "success", "name": name}
         job = passed | {"app": {"slug": "github-actions"}, "check_suite": {"id": number}}
         origin = {"check_suite_id": number, "workflow_id": zlib.crc32(name.encode()), "head_branch": "main"}
         with self.site.receiver.forge.edit() as state:
             state.setdefault("check_runs", {})[commit] = [job]
-            state.setdefault("workflow_runs", {})[commit] = [passed | origin | {"event": event}]
+            state.setdefault("workflow_runs", {})[commit] = [passed | origin | {"event": event} | fields]
         self.notify("check_run", {"action": "completed", "check_run": job})
 
     def report_status(self, commit: str, context: str) -> None:
@@ -89,15 +89,22 @@ class TwoDirectories(WithServer):
 
         wait_for(f"no build with {condition}", is_done)
 
+    def shorten_deadline(self) -> None:
+        self.site.cli("endpoint set ci --expect-within 1s")
+        self.site.sql("UPDATE expected_builds SET survey_due_at = now() WHERE survey_due_at > now()")
+        self.wait_until_none("survey_due_at IS NOT NULL")
+
+
+class TwoDirectories(WithActions):
+    """Something else builds api/, and then loses a push that the path filter of Web excludes."""
+
     def build_both_directories(self, build_api) -> None:
         for _ in range(2):
             build_api(self.push("api"))
             self.wait_until_none("state <> 'finished'")
             self.report_run(self.push("web"), "Web")
             self.wait_until_none("state <> 'finished'")
-        self.site.cli("endpoint set ci --expect-within 1s")
-        self.site.sql("UPDATE expected_builds SET survey_due_at = now() WHERE survey_due_at > now()")
-        self.wait_until_none("survey_due_at IS NOT NULL")
+        self.shorten_deadline()
 
     def assert_a_lost_build_is_missing(self) -> None:
         lost = self.push("api")
@@ -122,3 +129,24 @@ class TwoDirectories(WithServer):
         self.assert_a_lost_build_is_missing()
         self.wait_until_none("survey_due_at IS NOT NULL")
         self.assert_a_lost_build_is_missing()
+
+
+class TagsWithoutReleases(WithActions):
+    def tag(self, name: str) -> str:
+        commit = self.commit({"version": name})
+        self.git("push", str(self.site.root / f"{REPOSITORY}.git"), f"HEAD:refs/tags/{name}")
+        self.notify("push", {"ref": f"refs/tags/{name}", "before": "0" * 40, "after": commit})
+        self.site.wait_for_rows(1, f"expected_builds WHERE commit_sha = '{commit}'")
+        return commit
+
+    def test_one_needs_no_build_although_the_release_of_an_earlier_tag_had_one(self) -> None:
+        self.start({BUILD_FILE: workflow("Publish", "release")}, refs="--tag v*")
+        published_at = self.site.receiver.forge.timestamp()
+        self.report_run(self.tag("v1"), "Publish", "release", head_branch="v1", run_started_at=published_at)
+        self.wait_until_none("state <> 'finished'")
+        self.shorten_deadline()
+
+        unreleased = self.tag("v2")
+        self.wait_until_none("state = 'expected'")
+        state = self.site.sql(f"SELECT state FROM expected_builds WHERE commit_sha = '{unreleased}'")
+        self.assertEqual(state, "dismissed")

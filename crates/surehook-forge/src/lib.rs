@@ -250,6 +250,12 @@ impl Client {
         self.dialect().latest_runs(self, full_name).await
     }
 
+    /// Whether a tag has a published release. A prerelease does not count, because a workflow can exclude those.
+    /// Costs one request on a forge that names a release as the cause of a run, and is false on the others.
+    pub async fn has_release(&self, full_name: &str, tag: &str) -> Result<bool, ForgeError> {
+        self.dialect().has_release(self, full_name, tag).await
+    }
+
     /// The workflows that are defined in a repository. Costs one request on a forge that can disable them, and is
     /// empty on the others.
     pub async fn workflows(&self, full_name: &str) -> Result<Vec<ListedWorkflow>, ForgeError> {

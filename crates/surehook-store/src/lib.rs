@@ -105,6 +105,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0191_other_services",
     "m0194_unbuilt_heads",
     "m0195_workflow_triggers",
+    "m0196_published_releases",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -159,7 +159,7 @@ async fn read_connection(
 }
 
 /// Reads a build's commit. If the build would become missing, it also reads the repository's latest runs, its pull
-/// request, the commits of combined and later pushes, and those that can speak against its rescue.
+/// request or release, the commits of combined and later pushes, and those that can speak against its rescue.
 async fn read_build(
     database: &Database,
     reader: &mut Reader<'_>,
@@ -180,6 +180,9 @@ async fn read_build(
     let is_running = labeled.coverage(push).own.is_some_and(|own| !own.has_result());
     let is_overdue = is_missing(&labeled) && !Box::pin(reader.end_pull_request(read, &labeled)).await?;
     if read.is_deciding && is_overdue {
+        if labeled.policy.expects_only_usual && !is_running {
+            reader.read_release(read).await?;
+        }
         for sha in labeled.inner_heads_to_read(push) {
             reader.read_commit(&read.source, sha).await?;
         }

@@ -11,10 +11,9 @@ use surehook_core::model::forges::{ForgeError, ForgeStatus};
 use surehook_forge::{ChangeSet, Client, ForkBuild, LatestRuns, PullDetails};
 use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::builds::forge_statuses::{self, DueRead, ReadStatus};
-use surehook_store::builds::missing;
-use surehook_store::builds::pull_request_changes;
 use surehook_store::builds::status_reads::{self, ForgeSource, ReadPermit};
 use surehook_store::builds::statuses::{CONTEXTS_MAX, NewStatus};
+use surehook_store::builds::{expected, missing, pull_request_changes};
 use surehook_store::forges;
 use uuid::Uuid;
 
@@ -251,6 +250,16 @@ impl<'a> Reader<'a> {
         let change = if state.is_open { PullRequestChange::Draft } else { PullRequestChange::Closed };
         pull_request_changes::insert_ending(&session, build.event_id, change, state.updated_at).await?;
         Ok(true)
+    }
+
+    /// Records whether an overdue tag has a release, without which no run of a release is expected.
+    pub(super) async fn read_release(&self, read: &DueRead) -> Result<(), ReadError> {
+        if let Some(tag) = read.build.push.ref_name.strip_prefix("refs/tags/")
+            && self.client.has_release(&read.source.name, tag).await?
+        {
+            expected::record_release(self.database, &read.build).await?;
+        }
+        Ok(())
     }
 
     /// Where only Actions are usual, a conflict or a path filter spares the page. So it waits for the forge to find a

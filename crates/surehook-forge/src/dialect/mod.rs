@@ -76,6 +76,11 @@ pub(crate) trait Dialect: HookDialect + PullDialect + Sync {
         Box::pin(std::future::ready(Ok(LatestRuns::default())))
     }
 
+    /// See [`Client::has_release`].
+    fn has_release<'a>(&self, _client: &'a Client, _full_name: &'a str, _tag: &'a str) -> ReadFuture<'a, bool> {
+        Box::pin(std::future::ready(Ok(false)))
+    }
+
     /// See [`Client::workflows`].
     fn workflows<'a>(&self, _client: &'a Client, _full_name: &'a str) -> ReadFuture<'a, Vec<ListedWorkflow>> {
         Box::pin(std::future::ready(Ok(Vec::new())))

@@ -52,6 +52,8 @@ pub struct ExpectedBuild {
     pub is_built_in_fork: bool,
     /// Whether its pull request had a conflict when it was last read.
     pub has_conflict: bool,
+    /// See [`StoredBuild::has_release`].
+    pub has_release: bool,
     /// See [`Decision::is_untriggered`].
     pub is_untriggered: bool,
     pub push: BuildTarget,
@@ -71,6 +73,7 @@ impl ExpectedBuild {
             is_rescued: self.rescued_at.is_some(),
             is_built_in_fork: self.is_built_in_fork,
             has_conflict: self.has_conflict,
+            has_release: self.has_release,
             known_until,
             now,
         }
@@ -185,6 +188,14 @@ pub async fn save(database: &Database, build: &ExpectedBuild, decision: &Decisio
         &decision.is_untriggered,
     ];
     database.session().await?.run(&SAVE_BUILD, params).await.map(drop)
+}
+
+/// Records that the build's tag has a release. Idempotent.
+pub async fn record_release(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
+    statement!(
+        RECORD_RELEASE = "UPDATE expected_builds SET has_release = true WHERE event_id = $1 AND endpoint_id = $2"
+    );
+    database.session().await?.run(&RECORD_RELEASE, &[&build.push.event_id, &build.endpoint_id]).await.map(drop)
 }
 
 /// Records that the fork of the build's pull request has a pipeline. Idempotent.
@@ -309,7 +320,7 @@ pub(super) const BUILD_COLUMNS: &str = "
     b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha, b.sequence,
     b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions, b.forge_read_at,
     b.forge_error, b.is_sent, b.rescued_at, b.rescue_obstacle, b.is_built_in_fork, b.has_conflict,
-    b.is_untriggered";
+    b.has_release, b.is_untriggered";
 
 pub(crate) fn from_row(row: &Row) -> Result<ExpectedBuild, DatabaseError> {
     let ref_name = String::from_utf8_lossy(row.try_get("ref")?).into_owned();
@@ -320,7 +331,7 @@ pub(crate) fn from_row(row: &Row) -> Result<ExpectedBuild, DatabaseError> {
     let rescue_obstacle = row.try_get::<_, Option<&str>>("rescue_obstacle")?.and_then(|name| name.parse().ok());
     Ok(read_row!(row => ExpectedBuild {
         endpoint_id, delivery_id, delivered_at, is_sent, rescued_at, repository, interruptions, is_on_forge,
-        forge_read_at, forge_error, is_built_in_fork, has_conflict, is_untriggered;
+        forge_read_at, forge_error, is_built_in_fork, has_conflict, has_release, is_untriggered;
         push, expectation, rescue_obstacle
     }))
 }

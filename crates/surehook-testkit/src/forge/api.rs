@@ -221,6 +221,9 @@ pub(super) fn dispatch(shared: &Arc<Mutex<State>>, state: &State, call: &Call<'_
         (Github, "GET", &["repos", owner, name, "actions", "workflows"]) => {
             Reply::ok(runs::workflows(by_name(owner, name)?))
         }
+        (Github, "GET", &["repos", owner, name, "releases", "tags", tag]) => {
+            Reply::ok(json!({ "prerelease": by_name(owner, name)?.releases.get(&tag.replace("%2F", "/"))? }))
+        }
         (Github, "GET", &["repos", owner, name, "activity"])
         | (Gitea, "GET", &["repos", owner, name, "activities", "feeds"]) => pushes(state, call, by_name(owner, name)?),
         (Gitlab, "GET", &["projects", id, "events"]) => pushes(state, call, by_id(id)?),

@@ -55,6 +55,8 @@ pub struct Repository {
     pub runs: Vec<Value>,
     /// The state of each workflow on GitHub, by its name.
     pub workflows: BTreeMap<String, String>,
+    /// Whether each published release on GitHub is a prerelease, by its tag.
+    pub releases: BTreeMap<String, bool>,
     /// The branch and the time of each push that its list of activity shows, oldest first.
     pub pushes: Vec<(String, Timestamp)>,
     pub(super) path: PathBuf,
@@ -105,6 +107,7 @@ impl State {
             clone_url: None,
             runs: Vec::new(),
             workflows: BTreeMap::new(),
+            releases: BTreeMap::new(),
             pushes: Vec::new(),
             path,
             reports: Vec::new(),

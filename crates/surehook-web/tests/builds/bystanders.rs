@@ -324,7 +324,7 @@ async fn a_run_that_executed_nothing_beside_a_working_one_warns_at_once() {
 }
 
 #[tokio::test]
-async fn a_tag_without_the_usual_run_of_its_release_pages_and_is_not_rescued() {
+async fn a_tag_pages_without_a_rescue_only_if_its_release_lacks_the_usual_run() {
     let receiver = Receiver::accepting().await;
     let site = watch(Dialect::Github, &receiver, "if-missing", 1, |site, sha| {
         site.mock.add_run(APP, sha, TESTS, RunOutcome::Passed);
@@ -339,10 +339,14 @@ async fn a_tag_without_the_usual_run_of_its_release_pages_and_is_not_rescued() {
     deliver(&site).await;
     assert_eq!(settle(&site, &mut check).await, "finished");
 
-    site.mock.git(APP, ["tag", "v2", "main~"]);
-    deliver(&site).await;
-    settle(&site, &mut check).await;
-    assert_eq!(settle(&site, &mut check).await, "missing");
+    let releases = [("v2".to_owned(), true), ("v4/final".to_owned(), false)];
+    site.mock.update(APP, |repository| repository.releases.extend(releases));
+    for (tag, expected) in [("v2", "dismissed"), ("v3", "dismissed"), ("v4/final", "missing")] {
+        site.mock.git(APP, ["tag", tag, "main~"]);
+        deliver(&site).await;
+        settle(&site, &mut check).await;
+        assert_eq!(settle(&site, &mut check).await, expected, "{tag}");
+    }
     assert!(receiver.requests().is_empty());
 
     // The previous release would learn from a trigger that it does not know.

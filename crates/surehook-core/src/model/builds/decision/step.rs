@@ -35,6 +35,8 @@ pub struct StoredBuild<'a> {
     pub is_built_in_fork: bool,
     /// See [`Ending::Conflict`].
     pub has_conflict: bool,
+    /// Whether the forge had published a release of its tag at the deadline.
+    pub has_release: bool,
     /// The time up to which its statuses are known. A later deadline cannot have been missed yet.
     pub known_until: Timestamp,
     pub now: Timestamp,
@@ -192,8 +194,9 @@ impl Overdue<'_> {
             excuses.to_mut().record_build(built, self.build.push.pushed_at);
         }
 
-        let is_commit_built = self.labeled.is_commit_built(self.build.push);
-        match Precedent::of_update(precedents, &self.update, is_commit_built, &excuses, &usual.keys.head) {
+        let StoredBuild { push, has_release, .. } = self.build;
+        let is_commit_built = self.labeled.is_commit_built(push);
+        match Precedent::of_update(precedents, &self.update, is_commit_built, has_release, &excuses, &usual.keys.head) {
             Precedent::Absent if usual.is_survey_pending => Precedent::Unknown,
             Precedent::Absent if usual.is_partly_unreadable && precedents.0.is_empty() => Precedent::Unreadable,
             known => known,
@@ -255,6 +258,7 @@ impl<'a> StoredBuild<'a> {
             is_rescued: false,
             is_built_in_fork: false,
             has_conflict: false,
+            has_release: false,
             known_until: now,
             now,
         }

@@ -148,16 +148,18 @@ impl Precedent {
         }
     }
 
-    /// Like [`Self::of`], also with the precedents that do not show that a webhook starts the build: those of a release,
-    /// and of a pull request with its branch. Any build of its commit satisfies such a pair.
+    /// Like [`Self::of`], also with the precedents that do not show that a webhook starts the build. That of a release
+    /// applies only to a tag that has one. That of a pull request with its branch is satisfied by any build of the commit.
     pub(crate) fn of_update(
         precedents: &Precedents,
         update: &Update,
         is_commit_built: bool,
+        has_release: bool,
         excuses: &Excuses,
         keys: &UpdateKeys,
     ) -> Self {
-        let is_probable = precedents.has_release_for(update) || (precedents.has_pair_for(update) && !is_commit_built);
+        let is_probable = (has_release && precedents.has_release_for(update))
+            || (!is_commit_built && precedents.has_pair_for(update));
         match Self::of(precedents, &update.precedent_class(), excuses, keys) {
             Self::Absent if !is_probable => Self::Absent,
             Self::Absent if excuses.cover(keys) => Self::Excused,

@@ -118,7 +118,7 @@ fn the_precedent_of_a_pair_pages_only_for_a_pull_request_without_any_build() {
     ] {
         let precedents = Precedents(built.iter().map(|name| (class(name), "ci".into())).collect());
         let keys = UpdateKeys::unknown(update.class.clone());
-        let found = Precedent::of_update(&precedents, &update, is_commit_built, &Excuses::default(), &keys);
+        let found = Precedent::of_update(&precedents, &update, is_commit_built, false, &Excuses::default(), &keys);
         assert_eq!(found, expected, "{name}");
     }
 }
@@ -221,7 +221,9 @@ fn a_release_within_its_tags_deadline_is_enough_for_a_page_but_not_for_a_rescue(
         precedents.learn(&run.labeled().facts.statuses["a"], &[cause]);
 
         let keys = UpdateKeys::unknown(tag.class.clone());
-        assert_eq!(Precedent::of_update(&precedents, &tag, true, &Excuses::default(), &keys), expected, "{name}");
+        let found =
+            |has_release| Precedent::of_update(&precedents, &tag, true, has_release, &Excuses::default(), &keys);
+        assert_eq!([found(true), found(false)], [expected, Precedent::Absent], "{name}");
     }
 }
 

@@ -97,8 +97,8 @@ impl Precedents {
         is_pair && self.has(&needed) && !self.has(&branch)
     }
 
-    /// Whether the update is a tag whose release always starts a build at once. Where one has been published later, a
-    /// tag's deadline could pass before each.
+    /// Whether the releases of such tags have always started a build within the tag's deadline. Where one came later,
+    /// the deadline can fall between a release and the start of its run.
     pub(crate) fn has_release_for(&self, update: &Update) -> bool {
         let has_release = |is_late: bool| update.class.release(is_late).is_some_and(|class| self.has(&class));
         has_release(false) && !has_release(true)
