@@ -95,7 +95,7 @@ class WritableRepositoriesWithoutHooks(unittest.TestCase):
     def test_one_whose_central_hooks_run_its_own_gets_no_reflogs_that_could_reject_a_push(self) -> None:
         hook = self.site.root / "central/reference-transaction"
         hook.parent.mkdir()
-        hook.write_text('#!/bin/sh\nexec "hooks/${0##*/}" "$@"\n')
+        hook.write_text('#!/bin/sh\ndir="$GIT_DIR/hooks"\nexec "$dir/${0##*/}" "$@"\n')
         hook.chmod(0o755)
         paths = {command: self.create(command) for command in COMMANDS}
         for command, path in paths.items():

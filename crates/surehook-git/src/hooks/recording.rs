@@ -59,10 +59,10 @@ fn may_run_ours(directory: &Path, own: &Path, is_elsewhere: bool) -> bool {
     let runs_ours = |name: &str, ours: &str| {
         let code = code_of(&directory.join(name));
         let in_directory = own.join(format!("{name}.d/{ours}"));
-        if is_elsewhere && !code.contains("hooks/") {
+        if is_elsewhere && !names_a_directory(&code, "hooks") {
             return false;
         }
-        (names_a_directory(&code) && can_record(&in_directory)) || (is_elsewhere && can_record(&own.join(name)))
+        (names_a_directory(&code, ".d") && can_record(&in_directory)) || (is_elsewhere && can_record(&own.join(name)))
     };
     runs_ours(REFERENCE_TRANSACTION, "surehook") || runs_ours(POST_RECEIVE, "surehook-record")
 }
@@ -73,9 +73,9 @@ fn code_of(hook: &Path) -> String {
     Vec::from_iter(text.lines().filter(|line| !line.trim_start().starts_with('#'))).join("\n")
 }
 
-/// Whether the code has a word that ends in `.d`.
-fn names_a_directory(code: &str) -> bool {
-    code.split(".d").skip(1).any(|rest| !rest.starts_with(char::is_alphanumeric))
+/// Whether the code has a name with this ending, which no extension follows.
+fn names_a_directory(code: &str, ending: &str) -> bool {
+    code.split(ending).skip(1).any(|rest| !rest.starts_with(|next: char| next.is_alphanumeric() || next == '.'))
 }
 
 fn can_record(hook: &Path) -> bool {
@@ -117,6 +117,7 @@ mod tests {
             (Some("central"), &[(CENTRAL, each)], Impossible(HooksPath)),
             (Some("central"), &[(CENTRAL, "cat >>/var/log/hooks.log")], Impossible(HooksPath)),
             (Some("central"), &[(CENTRAL, r#"exec "hooks/${0##*/}" "$@""#)], Possible),
+            (Some("central"), &[(CENTRAL, r#"dir="$GIT_DIR/hooks"; exec "$dir/${0##*/}" "$@""#)], Possible),
             (Some("central"), &[("central/post-receive", forgejo)], Possible),
         ] {
             let directory = tempfile::tempdir().unwrap();
