@@ -96,6 +96,8 @@ class Forge:
                 commit = re.search(r"head_sha=(\w+)|$", path)[1]
                 runs = [run | {"updated_at": self.timestamp()} for run in state["workflow_runs"].get(commit, [])]
                 return {"total_count": len(runs), "workflow_runs": runs}
+            case "GET", ["repos", _, _, "releases", "tags", tag]:
+                return state.get("releases", {}).get(tag)
             case "GET", ["orgs", _, "installation"]:
                 return {"id": 1, "repository_selection": "all", "permissions": APP_PERMISSIONS, "events": []}
             case "POST", ["app", "installations", _, "access_tokens"]:

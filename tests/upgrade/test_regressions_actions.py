@@ -131,22 +131,36 @@ class TwoDirectories(WithActions):
         self.assert_a_lost_build_is_missing()
 
 
-class TagsWithoutReleases(WithActions):
-    def tag(self, name: str) -> str:
-        commit = self.commit({"version": name})
-        self.git("push", str(self.site.root / f"{REPOSITORY}.git"), f"HEAD:refs/tags/{name}")
-        self.notify("push", {"ref": f"refs/tags/{name}", "before": "0" * 40, "after": commit})
+class TagsThatStartNoRun(WithActions):
+    """The release of v1 has started a run. A later tag rightly starts none."""
+
+    def tag(self, name: str, before: str = "0" * 40) -> str:
+        commit = self.commit({"version": str(next(self.numbers))})
+        self.git("push", "--force", str(self.site.root / f"{REPOSITORY}.git"), f"HEAD:refs/tags/{name}")
+        self.notify("push", {"ref": f"refs/tags/{name}", "before": before, "after": commit})
         self.site.wait_for_rows(1, f"expected_builds WHERE commit_sha = '{commit}'")
         return commit
 
-    def test_one_needs_no_build_although_the_release_of_an_earlier_tag_had_one(self) -> None:
+    def build_first_release(self, is_prerelease: bool) -> str:
         self.start({BUILD_FILE: workflow("Publish", "release")}, refs="--tag v*")
+        with self.site.receiver.forge.edit() as state:
+            state["releases"] = {"v1": {"prerelease": is_prerelease}, "v2": {"prerelease": False}}
         published_at = self.site.receiver.forge.timestamp()
-        self.report_run(self.tag("v1"), "Publish", "release", head_branch="v1", run_started_at=published_at)
+        commit = self.tag("v1")
+        self.report_run(commit, "Publish", "release", head_branch="v1", run_started_at=published_at)
         self.wait_until_none("state <> 'finished'")
         self.shorten_deadline()
+        return commit
 
-        unreleased = self.tag("v2")
+    def assert_dismissed(self, commit: str) -> None:
         self.wait_until_none("state = 'expected'")
-        state = self.site.sql(f"SELECT state FROM expected_builds WHERE commit_sha = '{unreleased}'")
-        self.assertEqual(state, "dismissed")
+        self.assertEqual(self.site.sql(f"SELECT state FROM expected_builds WHERE commit_sha = '{commit}'"), "dismissed")
+
+    def test_it_is_moved_or_has_no_release(self) -> None:
+        released = self.build_first_release(is_prerelease=False)
+        self.assert_dismissed(self.tag("v1", before=released))
+        self.assert_dismissed(self.tag("v3"))
+
+    def test_only_prereleases_start_runs(self) -> None:
+        self.build_first_release(is_prerelease=True)
+        self.assert_dismissed(self.tag("v2"))

@@ -59,6 +59,7 @@ pub use self::profile::{HookProfile, Profile};
 pub use self::pull_requests::{LatestPulls, ListedPull};
 
 /// The most failed runs of one commit for which a read asks whether they executed anything.
+/// The same limit applies to its releases.
 const EXAMINED_RUNS_MAX: usize = 30;
 
 /// The client of each connection that this process has used.
@@ -250,7 +251,7 @@ impl Client {
         self.dialect().latest_runs(self, full_name).await
     }
 
-    /// Whether a tag has a published release. A prerelease does not count, because a workflow can exclude those.
+    /// Whether a tag is known to have a published release. A prerelease can start other workflows, and does not count.
     /// Costs one request on a forge that names a release as the cause of a run, and is false on the others.
     pub async fn has_release(&self, full_name: &str, tag: &str) -> Result<bool, ForgeError> {
         self.dialect().has_release(self, full_name, tag).await

@@ -181,7 +181,7 @@ async fn read_build(
     let is_overdue = is_missing(&labeled) && !Box::pin(reader.end_pull_request(read, &labeled)).await?;
     if read.is_deciding && is_overdue {
         if labeled.policy.expects_only_usual && !is_running {
-            reader.read_release(read).await?;
+            reader.read_release(read, &labeled.facts.update(push)).await?;
         }
         for sha in labeled.inner_heads_to_read(push) {
             reader.read_commit(&read.source, sha).await?;

@@ -252,9 +252,10 @@ impl<'a> Reader<'a> {
         Ok(true)
     }
 
-    /// Records whether an overdue tag has a release, without which no run of a release is expected.
-    pub(super) async fn read_release(&self, read: &DueRead) -> Result<(), ReadError> {
-        if let Some(tag) = read.build.push.ref_name.strip_prefix("refs/tags/")
+    /// Records whether an overdue tag has a release, without which no run of a release is expected. A tag that is moved
+    /// keeps its release, which starts nothing again.
+    pub(super) async fn read_release(&self, read: &DueRead, update: &Update) -> Result<(), ReadError> {
+        if let Some(tag) = update.target.ref_name.strip_prefix("refs/tags/").filter(|_| update.is_created)
             && self.client.has_release(&read.source.name, tag).await?
         {
             expected::record_release(self.database, &read.build).await?;

@@ -16,7 +16,7 @@ use surehook_core::model::forges::{
     DeliveryPage, ForgeError, ForgeRepository, ForgeStatus, ForgeUrl, Hook, HookDelivery,
 };
 
-use super::api::{Paging, VersionHeader, escaped, if_visible};
+use super::api::{Paging, VersionHeader, escaped};
 use super::dialect::{ForgeCommit, ReadFuture, ResultsFuture};
 use super::{ChangeSet, Client, CommitResults, Dialect, LatestRuns, Profile, line, text, time};
 
@@ -119,12 +119,7 @@ impl Dialect for Github {
     }
 
     fn has_release<'a>(&self, client: &'a Client, full_name: &'a str, tag: &'a str) -> ReadFuture<'a, bool> {
-        Box::pin(async move {
-            // This route omits drafts.
-            let route = format!("/repos/{full_name}/releases/tags/{}", escaped(tag));
-            let release: Option<Value> = if_visible(client.api.get_once(&route).await)?;
-            Ok(release.is_some_and(|release| release["prerelease"] == false))
-        })
+        Box::pin(runs::has_release(client, full_name, tag))
     }
 
     fn workflows<'a>(&self, client: &'a Client, full_name: &'a str) -> ReadFuture<'a, Vec<ListedWorkflow>> {

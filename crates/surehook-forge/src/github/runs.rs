@@ -3,6 +3,8 @@
 //! A job of GitHub Actions is a check run. Only its workflow run says what triggered it, and a workflow run can have no
 //! jobs, as when its file is broken or it awaits approval.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use surehook_core::model::builds::INCIDENTAL_EVENTS;
 use surehook_core::model::builds::status::{AWAITS_APPROVAL, StartFailure, StatusOrigin, StatusState, Trigger};
@@ -10,7 +12,7 @@ use surehook_core::model::forges::{ForgeError, ForgeStatus};
 
 use super::PAGING;
 use super::start_failures::FailedRun;
-use crate::api::{Newest, if_visible, visibility};
+use crate::api::{Newest, escaped, if_visible, visibility};
 use crate::dialect::ForgeCommit;
 use crate::dialect::runs::{LatestRun, LatestRuns};
 use crate::{Client, CommitResults, EXAMINED_RUNS_MAX, line, text, time};
@@ -75,6 +77,7 @@ pub(super) async fn add(
         }
     }
 
+    let released_tags = Box::pin(released_tags(client, full_name, &runs)).await?;
     let mut examined = 0;
     for run in runs {
         let mut start_failure = None;
@@ -82,9 +85,33 @@ pub(super) async fn add(
             examined += 1;
             start_failure = Box::pin(failed.start_failure(client, full_name)).await?;
         }
-        run.add_to(&mut statuses, start_failure);
+        run.add_to(&mut statuses, start_failure, &released_tags);
     }
     Ok(CommitResults { statuses, unreadable, is_partial })
+}
+
+/// The tags of the runs that a release has started, and not a prerelease.
+async fn released_tags(client: &Client, full_name: &str, runs: &[WorkflowRun]) -> Result<Vec<String>, ForgeError> {
+    let of_releases = runs.iter().filter(|run| trigger(&run.event) == Some(Trigger::Release));
+    let tags = BTreeSet::from_iter(of_releases.filter_map(|run| run.branch.clone()));
+
+    let mut released = Vec::new();
+    for tag in tags.into_iter().take(EXAMINED_RUNS_MAX) {
+        if has_release(client, full_name, &tag).await? {
+            released.push(tag);
+        }
+    }
+    Ok(released)
+}
+
+/// See [`Client::has_release`]. This route omits drafts.
+pub(super) async fn has_release(client: &Client, full_name: &str, tag: &str) -> Result<bool, ForgeError> {
+    match client.api.get_once(&format!("/repos/{full_name}/releases/tags/{}", escaped(tag))).await {
+        Ok(release) => Ok(release["prerelease"] == false),
+        Err(error @ ForgeError::RateLimited(_)) => Err(error),
+        // A fault of this route must not hold back the builds that no release starts.
+        Err(_) => Ok(false),
+    }
 }
 
 /// GitHub takes a list with a filter from an index that can lag, and this list from its database.
@@ -114,8 +141,13 @@ impl WorkflowRun {
     }
 
     /// Completes the origins of its jobs, and adds its own status.
-    fn add_to(self, statuses: &mut Vec<ForgeStatus>, start_failure: Option<StartFailure>) {
-        let trigger = trigger(&self.event);
+    fn add_to(self, statuses: &mut Vec<ForgeStatus>, start_failure: Option<StartFailure>, released_tags: &[String]) {
+        let is_released = self.branch.as_ref().is_some_and(|tag| released_tags.contains(tag));
+        let trigger = match trigger(&self.event) {
+            // The run of a prerelease does not show that a release starts one.
+            Some(Trigger::Release) if !is_released => Some(Trigger::Manual),
+            other => other,
+        };
         let subject = match trigger {
             Some(Trigger::PullRequest) => "pull request",
             Some(Trigger::Unrelated) => "different event",

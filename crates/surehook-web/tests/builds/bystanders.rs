@@ -333,24 +333,28 @@ async fn a_tag_pages_without_a_rescue_only_if_its_release_lacks_the_usual_run() 
     let _worker = site.test.start_worker();
     let mut check = site.test.start_deadline_check().await;
 
-    let sha = site.mock.git(APP, ["rev-parse", "main"]);
-    site.mock.git(APP, ["tag", "v1", &sha]);
-    site.mock.add_run(APP, &sha, Run { workflow: "Publish", event: "release", branch: "v1" }, RunOutcome::Passed);
-    deliver(&site).await;
-    assert_eq!(settle(&site, &mut check).await, "finished");
+    let (release, prerelease) = (Some(false), Some(true));
+    for (name, tag, commit, published, has_run, expected) in [
+        ("a prerelease with a run", "v1-rc", "main", prerelease, true, "finished"),
+        ("a release after only prereleases", "v1", "main~", release, false, "dismissed"),
+        ("a release with a run", "v2", "main", release, true, "finished"),
+        ("a moved tag", "v2", "main~", release, false, "dismissed"),
+        ("a prerelease", "v3-rc", "main~", prerelease, false, "dismissed"),
+        ("no release", "v3", "main~", None, false, "dismissed"),
+        ("a lost run", "v4/final", "main~", release, false, "missing"),
+    ] {
+        site.mock.git(APP, ["tag", "--force", tag, commit]);
+        site.mock.update(APP, |repository| repository.releases.extend(published.map(|kind| (tag.to_owned(), kind))));
+        if has_run {
+            let run = Run { workflow: "Publish", event: "release", branch: tag };
+            site.mock.add_run(APP, &site.mock.git(APP, ["rev-parse", commit]), run, RunOutcome::Passed);
+        }
 
-    let releases = [("v2".to_owned(), true), ("v4/final".to_owned(), false)];
-    site.mock.update(APP, |repository| repository.releases.extend(releases));
-    for (tag, expected) in [("v2", "dismissed"), ("v3", "dismissed"), ("v4/final", "missing")] {
-        site.mock.git(APP, ["tag", tag, "main~"]);
         deliver(&site).await;
         settle(&site, &mut check).await;
-        assert_eq!(settle(&site, &mut check).await, expected, "{tag}");
+        assert_eq!(settle(&site, &mut check).await, expected, "{name}");
     }
     assert!(receiver.requests().is_empty());
-
-    // The previous release would learn from a trigger that it does not know.
-    assert_eq!(site.test.count("SELECT count(*) FROM status_origins WHERE trigger = 'release'").await, 0);
 }
 
 #[tokio::test]

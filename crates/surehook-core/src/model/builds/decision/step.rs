@@ -35,7 +35,7 @@ pub struct StoredBuild<'a> {
     pub is_built_in_fork: bool,
     /// See [`Ending::Conflict`].
     pub has_conflict: bool,
-    /// Whether the forge had published a release of its tag at the deadline.
+    /// Whether the forge had published a release of its new tag at the deadline.
     pub has_release: bool,
     /// The time up to which its statuses are known. A later deadline cannot have been missed yet.
     pub known_until: Timestamp,

@@ -68,6 +68,8 @@ pub struct Update {
     pub target: BuildTarget,
     pub kind: UpdateKind,
     pub class: UpdateClass,
+    /// It is known to be a push that creates its ref.
+    pub is_created: bool,
     /// It discards commits, as a rollback does.
     pub is_forced: bool,
     /// A tag has none, because many CI servers build the tag of a marked commit.
@@ -147,6 +149,7 @@ impl Update {
         Some(Self {
             kind,
             class,
+            is_created: push.created,
             is_forced,
             skip,
             branch,
@@ -169,6 +172,7 @@ impl Update {
         Self {
             kind: UpdateKind::Tag,
             class: UpdateClass::of(&target.ref_name, None),
+            is_created: false,
             is_forced: false,
             skip: SkipRequest::None,
             branch: short_ref_name(&target.ref_name).to_owned(),
