@@ -59,10 +59,10 @@ fn may_run_ours(directory: &Path, own: &Path, is_elsewhere: bool) -> bool {
     let runs_ours = |name: &str, ours: &str| {
         let code = code_of(&directory.join(name));
         let in_directory = own.join(format!("{name}.d/{ours}"));
-        if is_elsewhere && !names_a_directory(&code, "hooks") {
+        if is_elsewhere && !may_name_hooks(&code) {
             return false;
         }
-        (names_a_directory(&code, ".d") && can_record(&in_directory)) || (is_elsewhere && can_record(&own.join(name)))
+        (names_a_directory(&code) && can_record(&in_directory)) || (is_elsewhere && can_record(&own.join(name)))
     };
     runs_ours(REFERENCE_TRANSACTION, "surehook") || runs_ours(POST_RECEIVE, "surehook-record")
 }
@@ -73,9 +73,15 @@ fn code_of(hook: &Path) -> String {
     Vec::from_iter(text.lines().filter(|line| !line.trim_start().starts_with('#'))).join("\n")
 }
 
-/// Whether the code has a name with this ending, which no extension follows.
-fn names_a_directory(code: &str, ending: &str) -> bool {
-    code.split(ending).skip(1).any(|rest| !rest.starts_with(|next: char| next.is_alphanumeric() || next == '.'))
+/// Whether the code can lead to a repository's `hooks`. A doubt counts as yes, because reflogs can reject a push.
+fn may_name_hooks(code: &str) -> bool {
+    let is_separator = |character: char| !character.is_alphanumeric() && !"._-".contains(character);
+    code.contains("hooks/") || code.split(is_separator).any(|name| name == "hooks")
+}
+
+/// Whether the code has a word that ends in `.d`.
+fn names_a_directory(code: &str) -> bool {
+    code.split(".d").skip(1).any(|rest| !rest.starts_with(char::is_alphanumeric))
 }
 
 fn can_record(hook: &Path) -> bool {
@@ -115,7 +121,7 @@ mod tests {
             (Some("/dev/null"), &[], Impossible(HooksPath)),
             (Some(""), &[], Impossible(HooksPath)),
             (Some("central"), &[(CENTRAL, each)], Impossible(HooksPath)),
-            (Some("central"), &[(CENTRAL, "cat >>/var/log/hooks.log")], Impossible(HooksPath)),
+            (Some("central"), &[(CENTRAL, "git-hooks --webhooks >>/var/log/hooks.log")], Impossible(HooksPath)),
             (Some("central"), &[(CENTRAL, r#"exec "hooks/${0##*/}" "$@""#)], Possible),
             (Some("central"), &[(CENTRAL, r#"dir="$GIT_DIR/hooks"; exec "$dir/${0##*/}" "$@""#)], Possible),
             (Some("central"), &[("central/post-receive", forgejo)], Possible),
