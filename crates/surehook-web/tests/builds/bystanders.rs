@@ -333,8 +333,9 @@ async fn a_tag_pages_without_a_rescue_only_if_its_release_lacks_the_usual_run() 
     let _worker = site.test.start_worker();
     let mut check = site.test.start_deadline_check().await;
 
-    let (release, prerelease) = (Some(false), Some(true));
-    for (name, tag, commit, published, has_run, expected) in [
+    let release = Some(false);
+    let prerelease = Some(true);
+    for (name, tag, commit, is_prerelease, has_run, expected) in [
         ("a prerelease with a run", "v1-rc", "main", prerelease, true, "finished"),
         ("a release after only prereleases", "v1", "main~", release, false, "dismissed"),
         ("a release with a run", "v2", "main", release, true, "finished"),
@@ -344,7 +345,9 @@ async fn a_tag_pages_without_a_rescue_only_if_its_release_lacks_the_usual_run() 
         ("a lost run", "v4/final", "main~", release, false, "missing"),
     ] {
         site.mock.git(APP, ["tag", "--force", tag, commit]);
-        site.mock.update(APP, |repository| repository.releases.extend(published.map(|kind| (tag.to_owned(), kind))));
+        if let Some(is_prerelease) = is_prerelease {
+            site.mock.update(APP, |repository| _ = repository.releases.insert(tag.to_owned(), is_prerelease));
+        }
         if has_run {
             let run = Run { workflow: "Publish", event: "release", branch: tag };
             site.mock.add_run(APP, &site.mock.git(APP, ["rev-parse", commit]), run, RunOutcome::Passed);
@@ -355,6 +358,9 @@ async fn a_tag_pages_without_a_rescue_only_if_its_release_lacks_the_usual_run() 
         assert_eq!(settle(&site, &mut check).await, expected, "{name}");
     }
     assert!(receiver.requests().is_empty());
+
+    // The previous release would learn from a trigger that it does not know.
+    assert_eq!(site.test.count("SELECT count(*) FROM status_origins WHERE trigger = 'release'").await, 0);
 }
 
 #[tokio::test]
