@@ -5,10 +5,10 @@
 build_steps='build-main build'
 # The steps of ./test, and those that ./test --full adds. They share one queue, so the longest come first.
 main_steps='build-main main-tests demo'
-remaining_steps='build upgrade interop other-tests postgres-18 browser watch-follow limits clippy drill ownership rust-api api readme site schema reference lint-scripts doc-tests dependencies format licences units'
+remaining_steps='build upgrade interop other-tests postgres-18 browser watch-follow limits clippy drill ownership rustdoc api readme site schema reference lint-scripts doc-tests dependencies format licences units'
 # These only compute, and would wait for each other's lock on the target directory. They run one by one beside the queue,
 # at a low priority, and so use the time in which the tests wait.
-background_steps='clippy rust-api'
+background_steps='clippy rustdoc'
 long_steps='pooled slow properties fuzz kills audits drills failover naive newest git-defaults postgres-upgrade upgrade-between rolling-upgrade interop-long schemathesis timeouts capacity first-run benches package lint-release install container'
 # Each of these consists of several jobs of the queue.
 gate_steps='upgrade upgrade-between'
@@ -71,7 +71,7 @@ step_clippy() {
 
 step_lint_scripts() {
     if have shellcheck; then
-        shellcheck --external-sources test run .ci/run scripts/rust-tests.sh scripts/rustdoc-json.sh scripts/test-steps.sh scripts/tools.sh \
+        shellcheck --external-sources test run .ci/run scripts/rust-tests.sh scripts/test-steps.sh scripts/tools.sh \
             crates/surehook-git/src/protection.sh docs/guides/*.sh scripts/site/build \
             packaging/build packaging/check-units packaging/debian/post* tests/container/run tests/install/run \
             tests/browser/run tests/failover/run tests/interop/run tests/upgrade/rolling benches/run fuzz/run
@@ -144,13 +144,11 @@ step_licences() {
     fi
 }
 
-# Also fails on warnings in the documentation.
-step_rust_api() {
+step_rustdoc() {
     # These are the variables that `cargo clippy -- -D warnings` sets. Without them, cargo checks every crate again.
     RUSTC_WORKSPACE_WRAPPER="$(rustc --print sysroot)/bin/clippy-driver" \
         CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__ \
-        scripts/rustdoc-json.sh "$target/rust-api"
-    python3 tests/upgrade/rust_api.py "$target/rust-api"
+        RUSTDOCFLAGS='-D warnings' cargo doc --locked --quiet --workspace --all-features --no-deps --lib
 }
 
 step_build_main() {

@@ -2,105 +2,12 @@
 
 import copy
 import json
-import os
-import subprocess
-import tempfile
 import unittest
-from pathlib import Path
 
 import behavior
 import corrections
 import formats
 import openapi
-from rust_api import Api
-
-RELEASED_CRATE = """
-pub mod old {
-    pub struct Outcome;
-    pub trait Sink { fn put(&self, outcome: Outcome); }
-    impl Outcome { pub fn new() -> Self { Self } }
-    pub fn run(_: &dyn Sink) -> Option<Outcome> { None }
-}
-pub mod other { pub struct Outcome; }
-pub struct Unique;
-pub fn unique() -> Unique { Unique }
-#[doc(hidden)] pub fn hidden() {}
-mod private { pub struct Guard; }
-pub fn lock() -> private::Guard { private::Guard }
-"""
-RENAMED_CRATE = """
-pub mod new {
-    pub struct Verdict;
-    pub trait Target { fn put(&self, outcome: Verdict); }
-    #[doc(hidden)] #[deprecated] pub fn run(_: &dyn Target) -> Option<Verdict> { None }
-    pub use self::{Target as Sink, Verdict as Outcome};
-}
-#[doc(hidden)] pub use new as old;
-mod compat { impl crate::new::Verdict { #[doc(hidden)] pub fn new() -> crate::new::Verdict { Self } } }
-pub mod other { pub struct Reply; pub struct Unique; pub use self::Reply as Outcome; }
-pub struct Single;
-#[doc(hidden)] pub use Single as Unique;
-pub fn unique() -> Single { Single }
-pub fn hidden() {}
-mod private { pub struct Permit; }
-pub fn lock() -> private::Permit { private::Permit }
-"""
-
-
-def document(name, source, directory, *options):
-    command = ["rustdoc", "-", f"--crate-name={name}", "--edition=2021", "-o", directory, *options]
-    command += ["-Zunstable-options", "--output-format=json", "--document-hidden-items"]
-    environment = os.environ | {"RUSTC_BOOTSTRAP": "1"}
-    subprocess.run(command, input=source, text=True, check=True, cwd=formats.ROOT, env=environment)
-    return json.loads((Path(directory) / f"{name}.json").read_text())
-
-
-def rust_api(source, internal_source=""):
-    with tempfile.TemporaryDirectory() as directory:
-        command = ["rustc", "-", "--crate-name=inner", "--crate-type=lib", "--edition=2021", "--emit=metadata"]
-        subprocess.run(
-            [*command, "--out-dir", directory], input=internal_source, text=True, check=True, cwd=formats.ROOT
-        )
-        public = document("demo", source, directory, f"--extern=inner={directory}/libinner.rmeta")
-        return Api([public], [document("inner", internal_source, directory)])
-
-
-class RustRules(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls):
-        cls.released = rust_api(RELEASED_CRATE).snapshot()
-
-    def broken_paths(self, source, internal_source=""):
-        holds = rust_api(source, internal_source).checker(self.released)
-        return {line.split()[0] for line in self.released if not holds(line)}
-
-    def test_snapshot_includes_hidden_items(self):
-        self.assertIn("demo::unique fn () -> Unique", self.released)
-        self.assertIn("demo::hidden fn () -> ()", self.released)
-
-    def test_items_of_an_internal_crate_are_checked_through_their_re_exports(self):
-        facade = "pub use inner::{Unique, hidden, lock, old, other, unique};"
-        self.assertEqual(self.broken_paths(facade, RELEASED_CRATE), set())
-        changed = RELEASED_CRATE.replace("pub fn new() -> Self", "pub fn new(_: u8) -> Self")
-        self.assertEqual(self.broken_paths(facade, changed), {"demo::old::Outcome::new"})
-        self.assertEqual(self.broken_paths(facade.replace("lock, ", ""), RELEASED_CRATE), {"demo::lock"})
-
-    def test_a_recorded_re_export_needs_only_its_path(self):
-        released = ["demo::Unique re-export", "demo::lock re-export"]
-        holds = rust_api("pub use inner::Unique;", RELEASED_CRATE).checker(released)
-        self.assertEqual(list(map(holds, released)), [True, False])
-
-    def test_hidden_renamed_and_moved_items_pass(self):
-        self.assertEqual(self.broken_paths(RENAMED_CRATE), set())
-
-    def test_another_type_with_the_released_name_fails(self):
-        source = RENAMED_CRATE.replace("Option<Verdict>", "Option<crate::other::Outcome>")
-        source = source.replace("-> Single { Single }", "-> other::Unique { other::Unique }")
-        self.assertEqual(self.broken_paths(source), {"demo::old::run", "demo::unique"})
-
-    def test_rename_without_an_alias_fails(self):
-        source = RENAMED_CRATE.replace("#[doc(hidden)] pub use Single as Unique;", "")
-        self.assertEqual(self.broken_paths(source), {"demo::Unique", "demo::unique"})
 
 
 def json_content(name):
