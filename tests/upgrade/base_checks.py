@@ -9,11 +9,13 @@ from collections.abc import Callable
 from functools import partial
 
 import behavior
+import rows
 import scenario_1
 from comparison import differences
-from corrections import corrected
+from conversions import CONVERSIONS
+from corrections import corrected, corrected_listings
 from fixture import Fixture
-from installation import DATABASES, Installation, concurrently, http, wait_for
+from installation import Installation, concurrently, http, wait_for
 from scenario_1 import git_url
 
 # Text for people, and values that depend on the current time.
@@ -51,6 +53,7 @@ class SinceFormat1:
         self.site = self.enterContext(Installation(os.environ["SUREHOOK_BINARY"]))
         self.fixture = Fixture(self.number, self.site)
         self.expected = self.fixture.expected
+        self.listings = corrected_listings(self.number, self.expected["listings"])
 
     def drain(self, **statuses):
         self.fixture.start_receiver()
@@ -66,8 +69,8 @@ class SinceFormat1:
         self.assertEqual(list(differences(expected, actual, path, is_unstable)), [])
 
     def assert_pending_work_arrived(self):
-        rows = self.site.sql("SELECT delivery_id, aggregate_id FROM outbox_status").splitlines()
-        aggregates = dict(row.split("|") for row in rows)
+        lines = self.site.sql("SELECT delivery_id, aggregate_id FROM outbox_status").splitlines()
+        aggregates = dict(line.split("|") for line in lines)
 
         def lanes(requests):
             found = {}
@@ -153,32 +156,19 @@ class SinceFormat1:
         self.assert_rows_survive(self.assert_listings_are_the_same)
 
     def assert_listings_are_the_same(self) -> None:
-        for line, expected in self.expected["listings"].items():
+        for line, expected in self.listings.items():
             with self.subTest(line):
                 self.assert_contains(self.site.cli(line), expected, line)
 
     def assert_rows_survive(self, upgrade: Callable[[], None]) -> None:
         """`upgrade` opens both databases with the binary, which migrates them."""
         self.fixture.load()
-        # A migration may add retained settings, so each stored one is compared by itself.
-        selects = """
-            SELECT format('SELECT %L, row(%s)::text FROM %I;', relname, string_agg(quote_ident(attname), ','), relname)
-              FROM pg_class c JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped
-             WHERE relnamespace = 'public'::regnamespace AND relkind = 'r' AND attname <> 'retained_settings'
-             GROUP BY relname
-            UNION ALL
-            SELECT format('SELECT %L, name, jsonb_each(retained_settings) FROM %I;', relname, relname)
-              FROM pg_class c JOIN pg_attribute ON attrelid = c.oid AND attname = 'retained_settings'
-             WHERE relnamespace = 'public'::regnamespace AND relkind = 'r'
-        """
-        queries = {database: self.site.sql(selects, database) for database in DATABASES}
-
-        def rows():
-            return {row for database, query in queries.items() for row in self.site.sql(query, database).splitlines()}
-
-        before = rows()
+        before = rows.read(self.site)
         upgrade()
-        self.assertEqual(before - rows(), set())
+        comparison = rows.Comparison(before, rows.read(self.site), CONVERSIONS)
+        for conversion, count in comparison.checked.items():
+            print(f"{rows.describe(conversion)}: {count} rows")
+        self.assertEqual(len(comparison.losses), 0, "see conversions.py\n" + "\n".join(comparison.losses))
         self.assert_history_is_searchable()
         self.assert_receiver_remembers_its_builds()
 
@@ -244,6 +234,7 @@ class SinceFormat1:
         self.fixture.restore("backup")
         # The listings were recorded after encryption had hidden the paths of URLs.
         for line in ("event list", "delivery list", "dlq list"):
-            rows = self.expected["listings"][line]
-            expected = [{field: row[field] for field in row if not field.endswith("url")} for row in rows]
+            expected = [
+                {field: row[field] for field in row if not field.endswith("url")} for row in self.listings[line]
+            ]
             self.assert_contains(self.site.cli(line), expected, line)

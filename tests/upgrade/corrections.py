@@ -1,10 +1,13 @@
 """The deliberate changes of released values. CHANGELOG.md lists each one.
 
 A correction writes the new value into the release's results. The gate then requires that value, and no other.
+CORRECTIONS change the requests that receivers get, and LISTING_CORRECTIONS what commands print for stored data.
 """
 
 import copy
 import re
+from collections.abc import Callable, Iterator
+from typing import Any
 
 from scenario_4 import PUSHER
 
@@ -106,3 +109,27 @@ def corrected(number, released):
         if number in numbers:
             correction(results)
     return results
+
+
+def objects_with(field: str, value: Any) -> Iterator[dict[str, Any]]:
+    """Finds the objects that have this field, at any depth of a JSON value."""
+    if isinstance(value, dict):
+        if field in value:
+            yield value
+        value = list(value.values())
+    if isinstance(value, list):
+        for item in value:
+            yield from objects_with(field, item)
+
+
+# Each takes the output of the commands by command line, and usually edits `objects_with(FIELD, listings)`.
+LISTING_CORRECTIONS: dict[Callable[[dict[str, Any]], None], range] = {}
+
+
+def corrected_listings(number: int, released: dict[str, Any]) -> dict[str, Any]:
+    """What the current build must print for the stored data of a format."""
+    listings = copy.deepcopy(released)
+    for correction, numbers in LISTING_CORRECTIONS.items():
+        if number in numbers:
+            correction(listings)
+    return listings

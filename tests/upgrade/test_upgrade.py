@@ -88,7 +88,7 @@ class SinceFormat2(SinceFormat1):
     def test_encrypted_backup_restores(self):
         self.fixture.restore("encrypted-backup")
         for line in ("key status", "endpoint show template", f"repo remotes {scenario_2.FOLLOWED}"):
-            self.assert_contains(self.site.cli(line), self.expected["listings"][line], line)
+            self.assert_contains(self.site.cli(line), self.listings[line], line)
 
 
 class SinceFormat3(SinceFormat2):
@@ -240,7 +240,7 @@ class SinceFormat3(SinceFormat2):
         changed = {change["name"] for change in site.cli("apply -f exported.toml")["changes"]}
         self.assertEqual(changed, {"scoped", "acme"})
         self.assertEqual(site.cli("apply -f exported.toml --prune")["changes"], [])
-        released = self.expected["listings"]["endpoint show scoped"]
+        released = self.listings["endpoint show scoped"]
         for field in ("repositories", "timeout_ms"):
             self.assertEqual(site.cli("endpoint show scoped")[field], released[field])
 
