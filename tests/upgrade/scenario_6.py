@@ -44,7 +44,6 @@ def pause_polls(site, is_paused):
 
 def serve(site, address):
     concurrently(partial(add_withheld_builds, site, address), partial(add_owners, site))
-    site.cli("forge set installed --push-body-from mirror")
     add_reports(site, address)
 
 

@@ -223,8 +223,9 @@ pub mod endpoints {
     };
     pub use crate::store::monitoring::endpoint_checks::{
         BuildDeadline, BuildFilter, BuildFilterBatch, FailingEndpoint, build_deadlines, build_filter_batches,
-        build_filters, expecting_builds, expecting_usual_builds, failing, has_alert_endpoint, has_application_events,
-        named_event_types, recent_aggregates, retained_settings, url_receives_any, with_deliveries_of, with_filters,
+        build_filters, expecting_builds, expecting_usual_builds, failing, forget_retained_settings, has_alert_endpoint,
+        has_application_events, named_event_types, recent_aggregates, retained_settings, url_receives_any,
+        with_deliveries_of, with_filters,
     };
 }
 

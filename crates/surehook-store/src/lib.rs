@@ -106,6 +106,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0194_unbuilt_heads",
     "m0195_workflow_triggers",
     "m0196_published_releases",
+    "m0216_forge_push_bodies",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

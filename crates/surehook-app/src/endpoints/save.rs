@@ -170,8 +170,7 @@ async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> R
             || settings.clear_templates
             || settings.url.is_some()
             || settings.body_template.is_some()
-            || settings.content_type.is_some()
-            || settings.template_safe.is_some());
+            || settings.content_type.is_some());
     if changes_template {
         warnings.extend(render_undelivered(app, &endpoint).await?);
     }

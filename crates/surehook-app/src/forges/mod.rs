@@ -383,7 +383,7 @@ fn audit_details(settings: &ForgeSettings, app_id: Option<i64>) -> serde_json::V
     json!({
         "kind": kind, "url": url.as_str(), "org": org, "interval_s": interval_s, "excludes": excludes,
         "allow_private": allow_private, "clone_url_from": clone_url_from, "paused": paused, "app_id": app_id,
-        "push_body_from": settings.push_body_from, "includes": settings.includes,
+        "includes": settings.includes,
     })
 }
 

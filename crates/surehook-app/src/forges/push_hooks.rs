@@ -1,6 +1,5 @@
 //! Stores a forge's webhook about a ref update, and what it shows about its repository and its subscriptions.
 
-use surehook_core::model::forges::PushBodyFrom;
 use surehook_forge::hooks::{PushedBranch, ReceivedHook};
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::forges::reports::{self, NewReport, UpstreamKey};
@@ -33,10 +32,7 @@ pub(super) async fn store(
     is_identified: bool,
 ) -> Result<(), DatabaseError> {
     let Some(push) = &request.push else { return Ok(()) };
-    let body = match forge.settings.push_body_from {
-        PushBodyFrom::Forge => request.claims(body).map(|claims| (body, claims)),
-        PushBodyFrom::Mirror => None,
-    };
+    let body = request.claims(body).map(|claims| (body, claims));
     if let Some(repository_id) = target.repository_id {
         identities::save_facts(client, repository_id, &request.repository_facts()).await?;
     }

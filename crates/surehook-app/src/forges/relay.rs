@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 use surehook_capture::payload::relayed::Relayed;
 use surehook_capture::routing::EventRouter;
 use surehook_core::model::forges::comparison::{HookVerdict, PullSource, judge_hook};
-use surehook_core::model::forges::{ForgeKind, PushBodyFrom, name_in};
+use surehook_core::model::forges::{ForgeKind, name_in};
 use surehook_forge::Profile;
 use surehook_forge::hooks::{Change, HookError, PullHook, ReceivedHook, Subject};
 use surehook_outbox::store::publishing::enqueue::NewEvent;
@@ -178,9 +178,8 @@ impl Target {
     ) -> Result<bool, DatabaseError> {
         let RelayedEvent { name, relayed, body, outline } = event;
         let connection_id = forge.connection_id;
-        let shares_lane_of_pushes = forge.settings.push_body_from == PushBodyFrom::Forge;
-        let key = format!("{connection_id}/{}", self.upstream_id);
-        let aggregate_id = self.repository_id.map_or_else(|| key.clone(), |id| id.to_string());
+        let aggregate_id =
+            self.repository_id.map_or_else(|| format!("{connection_id}/{}", self.upstream_id), |id| id.to_string());
         let event_type = relayed.event_type();
         let event = NewEvent {
             event_type: &event_type,
@@ -188,7 +187,7 @@ impl Target {
             payload: body,
             event_id: Some(Uuid::new_v5(&connection_id, name.as_bytes())),
             aggregate_name: Some(&self.name),
-            ordering_key: Some(if shares_lane_of_pushes { &aggregate_id } else { &key }),
+            ordering_key: Some(&aggregate_id),
             idempotency_key: None,
         };
         // The webhooks that report on builds are rarely selected, and count even if they are not stored.
@@ -197,7 +196,7 @@ impl Target {
             return Ok(false);
         }
         // A waiting event is routed to all endpoints, and a reconstructed one must not be.
-        let can_wait = shares_lane_of_pushes && !forge.settings.paused && !relayed.is_reconstructed();
+        let can_wait = !forge.settings.paused && !relayed.is_reconstructed();
         if !can_wait {
             Box::pin(waiting_events::release_all(transaction, &EventRouter, connection_id, Some(self.upstream_id)))
                 .await?;

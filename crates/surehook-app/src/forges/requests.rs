@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use surehook_core::message;
 use surehook_core::model::endpoints::filter::Pattern;
 use surehook_core::model::forges::remote::Transport;
-use surehook_core::model::forges::{CloneUrlFrom, ForgeKind, ForgeSettings, ForgeUrl, PushBodyFrom};
+use surehook_core::model::forges::{CloneUrlFrom, ForgeKind, ForgeSettings, ForgeUrl};
 use surehook_core::model::message::{Part, Setting};
 use surehook_forge::{Credential, Profile, parse_org};
 use utoipa::ToSchema;
@@ -54,9 +54,6 @@ pub struct AddForge {
     // An older server rejects a field that it does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clone_url_from: Option<CloneUrlFrom>,
-    /// The source of the body of a push in the forge's own format; `forge` by default.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub push_body_from: Option<PushBodyFrom>,
     /// Adds it without polling.
     #[serde(default)]
     pub paused: bool,
@@ -92,9 +89,6 @@ pub struct UpdateForge {
     // An older server rejects a field that it does not know.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clone_url_from: Option<CloneUrlFrom>,
-    /// The source of the body of a push in the forge's own format.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub push_body_from: Option<PushBodyFrom>,
     /// Suspends or resumes listings and polls.
     pub paused: Option<bool>,
     /// Replaces the secret of the inbound hook, and returns the new one.
@@ -146,7 +140,6 @@ impl AddForge {
             allow_private: matches!(app.actor().channel, Channel::Cli),
             ca_certificates: None,
             clone_url_from: self.clone_url_from.unwrap_or_default(),
-            push_body_from: self.push_body_from.unwrap_or_default(),
             paused: self.paused,
         };
         let Self { org, token, app_id, app_key, interval_s, excludes, allow_private, ca_certificates, .. } =
@@ -192,7 +185,6 @@ impl UpdateForge {
             allow_private: self.allow_private.unwrap_or(current.allow_private),
             ca_certificates: merged_certificates(self.ca_certificates.as_deref(), current.ca_certificates.clone()),
             clone_url_from: self.clone_url_from.unwrap_or(current.clone_url_from),
-            push_body_from: self.push_body_from.unwrap_or(current.push_body_from),
             paused: self.paused.unwrap_or(current.paused),
             ..current
         })

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::forges::remote::{PollError, RemoteProblem};
 use surehook_core::model::forges::schedule::Work;
-use surehook_core::model::forges::{CloneUrlFrom, ForgeKind, PushBodyFrom};
+use surehook_core::model::forges::{CloneUrlFrom, ForgeKind};
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::forges::access::{self, InvisibleRepository};
 use surehook_store::forges::members::{self, Member, Stopped};
@@ -72,9 +72,6 @@ pub struct ForgeView {
     /// The source of `clone_url` in payloads.
     #[serde(default)]
     pub clone_url_from: CloneUrlFrom,
-    /// The source of the body of a push in the forge's own format.
-    #[serde(default = "PushBodyFrom::of_older_server")]
-    pub push_body_from: PushBodyFrom,
     /// The number of followed repositories.
     pub repositories: usize,
     /// How many of them await their first fetch.
@@ -233,7 +230,6 @@ impl ForgeView {
             paused: settings.paused,
             allow_private: settings.allow_private,
             clone_url_from: settings.clone_url_from,
-            push_body_from: settings.push_body_from,
             repositories: members.iter().filter(|member| member.stopped.is_none()).count(),
             pending: members.iter().filter(|member| member.is_pending).count(),
             pending_names: pending_names.take(PENDING_NAMES_MAX).collect(),

@@ -256,6 +256,9 @@ fn unknown_key(key: &str, value: &DeValue<'_>, known: &Values) -> String {
     let hint = match closest(key, known.keys().map(String::as_str)) {
         _ if key == "name" => "The name belongs in the table's header.".into(),
         _ if key == "paused" => "Pausing is not a setting: apply neither pauses nor resumes anything.".into(),
+        _ if matches!(key, "template_safe" | "push_body_from") => {
+            "Release 0.12.0 removed this setting. Delete the line, and see the upgrade steps in the changelog.".into()
+        }
         Some(known) if key.ends_with("file") => format!("Write {known} = {{ file = \"PATH\" }}."),
         Some(known) => format!("Did you mean {known}?"),
         None if value.is_table() => "Quote a name that has a dot, as in [endpoints.\"ci.eu\"].".into(),

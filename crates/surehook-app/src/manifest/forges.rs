@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use secrecy::ExposeSecret as _;
 use serde_json::{Value, json};
-use surehook_core::model::forges::{CloneUrlFrom, ForgeSettings, PushBodyFrom};
+use surehook_core::model::forges::{CloneUrlFrom, ForgeSettings};
 use surehook_core::model::message::{Setting, Warning, WarningCode};
 use surehook_forge::Credential;
 use surehook_store::forges::{self as rows, budgets, credentials};
@@ -24,7 +24,6 @@ pub(super) fn defaults() -> Values {
         "kind": null, "url": null, "org": null, "token": null, "app_id": null, "app_key": null,
         "interval_s": AUTOMATIC_INTERVAL, "includes": [], "excludes": [], "allow_private": false, "ca_certificates": "",
         "clone_url_from": CloneUrlFrom::default(),
-        "push_body_from": PushBodyFrom::default(),
     }))
 }
 
@@ -39,7 +38,6 @@ fn describe(settings: &ForgeSettings, credential: Option<&Credential>, is_interv
         allow_private,
         ca_certificates,
         clone_url_from,
-        push_body_from,
         paused: _,
     } = settings;
     let interval_s = if is_interval_chosen { *interval_s } else { AUTOMATIC_INTERVAL };
@@ -51,7 +49,6 @@ fn describe(settings: &ForgeSettings, credential: Option<&Credential>, is_interv
         "interval_s": interval_s, "excludes": excludes, "allow_private": allow_private, "ca_certificates": ca_certificates,
         "includes": includes,
         "clone_url_from": clone_url_from,
-        "push_body_from": push_body_from,
     }))
 }
 

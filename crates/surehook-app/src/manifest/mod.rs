@@ -244,7 +244,6 @@ impl Kind {
             let mut values = self.without_defaults(values.clone());
             values.remove("interval_s");
             values.remove("clone_url_from");
-            values.remove("push_body_from");
             values.remove(forges::NAME);
             values
         };

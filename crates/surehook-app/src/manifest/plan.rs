@@ -24,7 +24,7 @@ pub(super) struct Plan {
     pub(super) is_offline: bool,
     pub(super) steps: Vec<Step>,
     pub(super) former_names: FormerNames,
-    retained: RetainedSettings,
+    pub(super) retained: RetainedSettings,
     /// The repository that each name in a scope had during the validation.
     pub(super) repository_ids: BTreeMap<String, Uuid>,
     /// The repositories that the steps so far will create.
@@ -111,7 +111,7 @@ impl Plan {
             if !references::keep_omitted(&mut entry, stored, &mut problems) {
                 continue;
             }
-            self.retained.keep_omitted(&mut entry, stored);
+            self.retained.require_keys(&entry, stored, &mut problems);
             let checked = if unvalidated.is_whole_table() {
                 self.add_unlisted_org(&entry.values);
                 Ok(entry.kind.without_defaults(entry.values.clone()))

@@ -1,18 +1,23 @@
-//! Keeps the values that an upgrade has set to preserve the behavior of an earlier release.
+//! Refuses a manifest that would reset a value which an upgrade has chosen.
 //!
-//! A manifest of that release cannot have their keys. Omitting one therefore does not restore its default.
+//! An omitted key always means its default. The author of an older manifest cannot know of such a value, so the
+//! resource's table must name its key once. That apply deletes the record of the value.
 
 use surehook_outbox::internal::endpoints;
 use surehook_store::forges as connections;
 
 use super::document::Entry;
-use super::values::{Values, members};
-use super::{Installation, Kind, forges};
+use super::values::{Values, members, value_text};
+use super::{Installation, Kind, Problems, forges};
 use crate::{App, AppError};
 
-/// The values that an upgrade has set, for each resource that has any.
+/// The values that an upgrade has chosen, and that no applied manifest has named since.
 #[derive(Default)]
-pub(super) struct RetainedSettings(Installation);
+pub(super) struct RetainedSettings {
+    values: Installation,
+    /// The resources that have such values, under their names in the manifest.
+    declared: Vec<(Kind, String)>,
+}
 
 impl RetainedSettings {
     pub(super) async fn read(app: &App) -> Result<Self, AppError> {
@@ -21,23 +26,47 @@ impl RetainedSettings {
             (Kind::Endpoint, endpoints::retained_settings(&session).await?),
             (Kind::Forge, connections::retained_settings(&session).await?),
         ];
-        let mut retained = Installation::new();
+        let mut values = Installation::new();
         for (kind, resources) in kinds {
             for (name, json) in resources {
-                retained.insert((kind, name), members(serde_json::from_str(&json).unwrap_or_default()));
+                values.insert((kind, name), members(serde_json::from_str(&json).unwrap_or_default()));
             }
         }
-        Ok(Self(retained))
+        Ok(Self { values, declared: Vec::new() })
     }
 
-    /// Fills in each such value that is still stored, if the table omits its key.
-    pub(super) fn keep_omitted(&self, entry: &mut Entry, stored: Option<&Values>) {
+    /// Adds a problem for each such value that is still stored, if the table omits its key.
+    pub(super) fn require_keys(&mut self, entry: &Entry, stored: Option<&Values>, problems: &mut Problems) {
         let name = forges::old_name(stored).unwrap_or(&entry.name).to_owned();
-        let Some((retained, stored)) = self.0.get(&(entry.kind, name)).zip(stored) else { return };
+        let Some((retained, stored)) = self.values.get(&(entry.kind, name)).zip(stored) else { return };
+        self.declared.push((entry.kind, entry.name.clone()));
+        let defaults = entry.kind.defaults_for(stored);
         for (key, value) in retained {
-            if stored.get(key) == Some(value) {
-                entry.values.entry(key.clone()).or_insert_with(|| value.clone());
+            let is_named = entry.values.contains_key(key) || entry.references.contains_key(key);
+            if is_named || stored.get(key) != Some(value) {
+                continue;
+            }
+            let Some(default) = defaults.get(key) else { continue };
+            let problem = format!(
+                "Omitting {key} would reset the value that an upgrade has set. To keep it, add {key} = {}, or export \
+                 the manifest again. For the default, add {key} = {}.",
+                value_text(value),
+                value_text(default),
+            );
+            problems.add(entry.line, format!("{}: {problem}", entry.subject()));
+        }
+    }
+
+    /// Deletes the records of the declared resources, once the manifest is applied.
+    pub(super) async fn forget_declared(&self, app: &App) -> Result<(), AppError> {
+        for (kind, name) in &self.declared {
+            let session = app.database.session().await?;
+            if *kind == Kind::Forge {
+                connections::forget_retained_settings(&session, name).await?;
+            } else {
+                endpoints::forget_retained_settings(&session, name).await?;
             }
         }
+        Ok(())
     }
 }

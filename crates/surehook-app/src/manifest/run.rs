@@ -161,7 +161,7 @@ impl Run<'_> {
             self.add_warnings(*kind, name, &warnings);
             self.applied.changes.extend(change);
         }
-        Ok(())
+        validated.plan.retained.forget_declared(self.app).await.map_err(|error| error.to_string())
     }
 
     /// Makes one change, unless the apply is to stop or has lost its lock.

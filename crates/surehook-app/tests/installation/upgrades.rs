@@ -100,26 +100,21 @@ impl Installation {
     }
 }
 
-fn templates_with(safe: &str) -> Value {
-    let setting = json!({ "template_safe": safe });
-    json!({ "body": setting, "block": setting, "url": setting, "encrypted": setting })
-}
-
 fn settings_of_0_3_0() -> Value {
-    let mut settings = templates_with("none");
-    settings["builds"] = json!({ "expect_pull_requests": "none", "expect_build_per": "commit" });
-    settings["acme"] = json!({ "clone_url_from": "connection", "push_body_from": "mirror" });
-    settings
+    json!({
+        "builds": { "expect_pull_requests": "none", "expect_build_per": "commit" },
+        "acme": { "clone_url_from": "connection" },
+    })
 }
 
 #[tokio::test]
-async fn templates_of_0_2_0_keep_their_behavior() {
+async fn templates_of_0_2_0_escape_event_data_in_the_previous_release_too() {
     let installation = Installation::empty().await;
     installation.migrate(RELEASE_0_2_0, ALL_SETS).await;
     installation.execute(TEMPLATES).await;
     installation.migrate(THIS_RELEASE, ALL_SETS).await;
     installation.execute(BUILDS_AND_FORGE).await;
-    assert_eq!(installation.settings().await, templates_with("all"));
+    assert_eq!(installation.settings().await, json!({}));
 }
 
 #[tokio::test]
@@ -149,7 +144,7 @@ async fn data_that_0_4_0_has_upgraded_keeps_the_behavior_of_that_release() {
     let installation = Installation::of(RELEASE_0_3_0).await;
     installation.migrate(RELEASE_0_4_0, ALL_SETS).await;
     installation.migrate(THIS_RELEASE, ALL_SETS).await;
-    let expected = json!({ "builds": { "expect_build_per": "commit" }, "acme": { "push_body_from": "mirror" } });
+    let expected = json!({ "builds": { "expect_build_per": "commit" } });
     assert_eq!(installation.settings().await, expected);
 }
 

@@ -1,4 +1,4 @@
-//! Manifests and other changes keep the behavior that an upgrade has retained, until one names its setting.
+//! A manifest cannot reset a value that an upgrade has chosen without naming its key, and has no removed keys.
 
 use serde_json::{Value, json};
 use surehook_app::forges;
@@ -7,11 +7,10 @@ use surehook_test_app::view;
 use surehook_testkit::forge::{MockForge, TOKEN};
 
 use super::{Site, changes, forge_with};
-use crate::operations::{set_endpoint, show_endpoint};
+use crate::operations::show_endpoint;
 
-const RETAINED: [&str; 3] = ["none", "none", "connection"];
-const DEFAULTS: [&str; 3] = ["all", "own-text", "forge"];
-const TEMPLATE: &str = "{{ '[1]' | safe }}";
+const RETAINED: [&str; 2] = ["none", "connection"];
+const DEFAULTS: [&str; 2] = ["all", "forge"];
 
 /// Returns the tables to the state in which the migrations find those of 0.3.0.
 const DOWNGRADE: &str = "
@@ -26,7 +25,6 @@ fn manifest(forge: &MockForge, endpoint_keys: &str, forge_keys: &str) -> String 
         [endpoints.ci]
         url = "https://ci.example.invalid/"
         repositories = ["acme/*"]
-        body_template = "{TEMPLATE}"
         expect_status = "ci"
         {endpoint_keys}
 
@@ -61,53 +59,61 @@ async fn upgraded_site(forge: &MockForge) -> Site {
     site
 }
 
-async fn settings(site: &Site) -> [Value; 3] {
+async fn settings(site: &Site) -> [Value; 2] {
     let endpoint = show_endpoint(&site.app, "ci").await;
     let forge = view(forges::list(&site.app.app).await.unwrap());
-    [&endpoint["expect_pull_requests"], &endpoint["template_safe"], &forge[0]["clone_url_from"]].map(Value::clone)
+    [&endpoint["expect_pull_requests"], &forge[0]["clone_url_from"]].map(Value::clone)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_that_do_not_name_a_retained_setting_keep_it() {
+async fn a_manifest_that_omits_a_retained_value_is_refused_with_the_line_to_add() {
     let forge = forge_with(&[]).await;
     let site = upgraded_site(&forge).await;
-    for unchanged in [manifest(&forge, "", ""), site.export().await] {
-        for options in [json!({ "offline": true }), json!({})] {
-            assert_eq!(changes(&site.apply(&unchanged, options).await), Vec::<String>::new(), "{unchanged}");
+    let edited = manifest(&forge, "max_attempts = 7", "").replace("forges.acme", "forges.renamed");
+    for options in [json!({ "prune": true, "offline": true }), json!({ "prune": true })] {
+        let error = site.failure(&edited, options).await;
+        for remedy in [
+            r#"To keep it, add expect_pull_requests = "none""#,
+            r#"For the default, add expect_pull_requests = "all""#,
+            r#"To keep it, add clone_url_from = "connection""#,
+        ] {
+            assert!(error.contains(remedy), "{error}");
         }
     }
-
-    let edited = manifest(&forge, "max_attempts = 7", "interval_s = 600").replace("forges.acme", "forges.renamed");
-    let applied = site.apply(&edited, json!({ "prune": true })).await;
-    assert_eq!(changes(&applied), ["update forge renamed", "update endpoint ci"]);
-    set_endpoint(&site.app, "ci", json!({ "body_template": TEMPLATE, "expect_status": "ci/*" })).await;
-    site.app.update_forge("renamed", json!({ "excludes": ["old"] })).await.unwrap();
     assert_eq!(settings(&site).await, RETAINED);
-
-    let tables = site.exported_tables().await;
-    let endpoint = &tables["endpoints"]["ci"];
-    let connection = &tables["forges"]["renamed"];
-    let exported = [&endpoint["expect_pull_requests"], &endpoint["template_safe"], &connection["clone_url_from"]];
-    assert_eq!(exported, RETAINED);
+    assert_eq!(show_endpoint(&site.app, "ci").await["max_attempts"], 5);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_manifest_opts_in_by_naming_the_defaults() {
+async fn once_an_applied_manifest_has_named_a_retained_value_omitting_it_restores_the_default() {
     let forge = forge_with(&[]).await;
     let site = upgraded_site(&forge).await;
-    let endpoint_keys = "expect_pull_requests = 'all'\ntemplate_safe = 'own-text'";
-    site.apply(&manifest(&forge, endpoint_keys, "clone_url_from = 'forge'"), json!({})).await;
-    assert_eq!(settings(&site).await, DEFAULTS);
-    site.apply(&manifest(&forge, "", ""), json!({})).await;
+    let exported = site.export().await;
+    let without_keys = manifest(&forge, "", "");
+    site.apply(&exported, json!({ "dry_run": true })).await;
+    assert!(site.try_apply(&without_keys, json!({})).await.is_err());
+
+    assert_eq!(changes(&site.apply(&exported, json!({})).await), Vec::<String>::new());
+    assert_eq!(settings(&site).await, RETAINED);
+    site.apply(&without_keys, json!({})).await;
     assert_eq!(settings(&site).await, DEFAULTS);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_an_upgrade_a_removed_key_returns_to_its_default() {
+async fn a_manifest_can_name_the_defaults_instead() {
     let forge = forge_with(&[]).await;
-    let endpoint_keys = "expect_pull_requests = 'none'\ntemplate_safe = 'none'";
-    let site = site_with(&manifest(&forge, endpoint_keys, "clone_url_from = 'connection'")).await;
-    assert_eq!(settings(&site).await, RETAINED);
-    site.apply(&manifest(&forge, "", ""), json!({})).await;
+    let site = upgraded_site(&forge).await;
+    site.apply(&manifest(&forge, "expect_pull_requests = 'all'", "clone_url_from = 'forge'"), json!({})).await;
     assert_eq!(settings(&site).await, DEFAULTS);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_key_is_refused_with_its_remedy() {
+    let forge = forge_with(&[]).await;
+    let site = Site::new().await;
+    let old = manifest(&forge, "template_safe = 'all'", "push_body_from = 'mirror'");
+    let error = site.failure(&old, json!({})).await;
+    for key in ["template_safe", "push_body_from"] {
+        assert!(error.contains(&format!("{key}. Release 0.12.0 removed this setting. Delete the line")), "{error}");
+    }
 }

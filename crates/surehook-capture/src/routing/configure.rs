@@ -19,7 +19,7 @@ use super::Routing;
 use super::rule::Rule;
 use super::source::{Identities, Source};
 use super::warnings::relay_warnings;
-use crate::payload::formats::template::{Context, SafeText, Template};
+use crate::payload::formats::template::{Context, Template};
 use crate::payload::formats::{ForgeEvent, ForgeFormat as _, Format, sample};
 use crate::payload::native::EVENT_TYPE;
 use crate::payload::relayed;
@@ -102,9 +102,9 @@ pub async fn save(
             let is_for_repositories =
                 routes::is_repository_scope(transaction, endpoint.settings.aggregate_id.as_deref()).await?;
             let samples = if is_for_repositories { samples(endpoint, &settings.filter) } else { Vec::new() };
-            let safe = SafeText::of(&endpoint.settings.template_safe);
-            let validated = settings.template.validate(&samples, safe).map_err(|problem| {
-                ConfigureError::InvalidTemplate { setting: invalid_part(&settings.template, &samples, safe), problem }
+            let validated = settings.template.validate(&samples).map_err(|problem| ConfigureError::InvalidTemplate {
+                setting: invalid_part(&settings.template, &samples),
+                problem,
             });
             Vec::from_iter(validated?.into_iter().map(Warning::from))
         }
@@ -120,11 +120,11 @@ pub async fn save(
 }
 
 /// The setting that makes an invalid template fail.
-fn invalid_part(template: &Template, samples: &[(&str, Context)], safe: SafeText) -> Setting {
+fn invalid_part(template: &Template, samples: &[(&str, Context)]) -> Setting {
     let url_only = Template { path: template.path.clone(), ..Template::default() };
     if template.check_content_type().is_err() {
         Setting::ContentType
-    } else if template.path.is_some() && url_only.validate(samples, safe).is_err() {
+    } else if template.path.is_some() && url_only.validate(samples).is_err() {
         Setting::Url
     } else {
         Setting::BodyTemplate

@@ -7,7 +7,6 @@ use surehook_outbox::{Database, DatabaseError};
 
 use super::Routing;
 use super::source::{Identities, Source};
-use crate::payload::formats::template::SafeText;
 
 /// surehook's `PathRenderer`. It ignores the endpoint's filter and body template, because the delivery already exists.
 pub fn render_path<'a>(database: &'a Database, subscription: &'a Subscription, event: EventKey) -> PathRendering<'a> {
@@ -31,6 +30,5 @@ async fn render(
     let event = Event::new(&stored.event_type, &stored.aggregate_id, &payload, stored.created_at);
     let source = Source::load(&database.session().await?, event, &[], &mut Identities::new()).await?;
 
-    let safe = SafeText::of(&subscription.template_safe);
-    Ok(source.template_context().and_then(|context| template.render_path(&context, safe)))
+    Ok(source.template_context().and_then(|context| template.render_path(&context)))
 }

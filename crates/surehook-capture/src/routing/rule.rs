@@ -8,7 +8,7 @@ use surehook_outbox::model::routing::{Decision, Subscription, Webhook};
 use super::Routing;
 use super::configure::ALL_TYPES;
 use super::source::Source;
-use crate::payload::formats::template::{Context, SafeText};
+use crate::payload::formats::template::Context;
 use crate::payload::formats::{ForgeEvent, Format, slack};
 use crate::payload::native::EVENT_TYPE;
 use crate::payload::relayed::Relayed;
@@ -52,8 +52,7 @@ impl<'a> Rule<'a> {
         if let Some(error) = &self.routing.error {
             return Webhook::failed(name, error);
         }
-        let safe = SafeText::of(&self.subscription.template_safe);
-        match context.and_then(|context| self.routing.template.render(&name, &context, safe)) {
+        match context.and_then(|context| self.routing.template.render(&name, &context)) {
             Ok(webhook) => bind_to_url(self.subscription, webhook),
             Err(error) => Webhook::failed(&name, &format!("the template failed: {error}")),
         }

@@ -11,7 +11,7 @@ use jiff::SignedDuration;
 use serde_json::json;
 use surehook_core::model::builds::status::StatusState;
 use surehook_core::model::forges::comparison::PullAction;
-use surehook_core::model::forges::{CloneUrlFrom, ForgeError, ForgeKind, ForgeSettings, ForgeUrl, PushBodyFrom};
+use surehook_core::model::forges::{CloneUrlFrom, ForgeError, ForgeKind, ForgeSettings, ForgeUrl};
 use surehook_testkit::forge::{Dialect, Fault, MockForge, TOKEN};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_testkit::{DEADLINE, eventually};
@@ -32,7 +32,6 @@ fn settings(forge: &MockForge, dialect: Dialect, org: &str) -> ForgeSettings {
         allow_private: true,
         ca_certificates: None,
         clone_url_from: CloneUrlFrom::Forge,
-        push_body_from: PushBodyFrom::Forge,
         paused: false,
     }
 }
@@ -53,7 +52,6 @@ fn gitea_at(server: &Receiver) -> Client {
         allow_private: true,
         ca_certificates: None,
         clone_url_from: CloneUrlFrom::Forge,
-        push_body_from: PushBodyFrom::Forge,
         paused: false,
     };
     Client::new(&settings, &TOKEN.into())

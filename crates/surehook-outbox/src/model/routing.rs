@@ -53,9 +53,6 @@ pub struct Subscription {
     pub event_types: Option<Vec<String>>,
     /// Its routing settings, a JSON object; `None` if it is not routed.
     pub routing: Option<String>,
-    /// The column of the same name, for surehook's own router. Not part of the API.
-    #[doc(hidden)]
-    pub template_safe: String,
     pub(crate) path_keys: PathKeys,
     pub(crate) version: SettingsVersion,
 }

@@ -91,10 +91,6 @@ macro_rules! __endpoint_options {
             /// When webhooks are sent: `always`, `if-missing` (for a build that has not started by its deadline) or `never`.
             /// The last two need `expect_status`. A new endpoint without a URL gets `never`.
             send(String) -> String { default: "always".into(), parse: one_of(SendMode::WORDS), retries: true }
-            /// The text that a template's `| safe` exempts from escaping: `own-text`, `none`, or `all`, which includes event data.
-            template_safe(String) -> String {
-                default: "own-text".into(), parse: one_of(&["own-text", "none", "all"]), retries: false
-            }
         }
     };
 }

@@ -178,8 +178,8 @@ pub async fn insert(
     statement!(
         INSERT_FORGE = "
         INSERT INTO forges (connection_id, name, kind, url, org, interval_s, excludes, allow_private, ca_certificates,
-                            paused, listed_at, first_listed_at, unfollowed, clone_url_from, push_body_from, includes)
-        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $11, $12::text::jsonb, $13, $14, $15)
+                            paused, listed_at, first_listed_at, unfollowed, clone_url_from, includes)
+        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $11, $12::text::jsonb, $13, $14)
             ON CONFLICT DO NOTHING"
     );
     let ForgeSettings {
@@ -192,11 +192,9 @@ pub async fn insert(
         allow_private,
         ca_certificates,
         clone_url_from,
-        push_body_from,
         paused,
     } = settings;
     let clone_url_from = clone_url_from.as_str();
-    let push_body_from = push_body_from.as_str();
     let kind = kind.as_str();
     let url = url.as_str();
     let existing = serde_json::json!(existing).to_string();
@@ -217,7 +215,6 @@ pub async fn insert(
                 &listed_at,
                 &existing,
                 &clone_url_from,
-                &push_body_from,
                 includes,
             ],
         )
@@ -231,14 +228,13 @@ pub async fn update(transaction: &Transaction<'_>, id: Uuid, settings: &ForgeSet
         UPDATE_FORGE = "
         UPDATE forges
            SET org = $2, interval_s = $3, excludes = $4, allow_private = $5, ca_certificates = $6, paused = $7,
-               clone_url_from = $8, push_body_from = $9, includes = $10,
+               clone_url_from = $8, includes = $9,
                next_listing_at = now(), signals = signals + 1, hooks_rejected = 0, last_hook_error = NULL,
                failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL
          WHERE connection_id = $1"
     );
     let ForgeSettings { org, interval_s, includes, allow_private, ca_certificates, paused, .. } = settings;
     let clone_url_from = settings.clone_url_from.as_str();
-    let push_body_from = settings.push_body_from.as_str();
     transaction
         .run(
             &UPDATE_FORGE,
@@ -251,7 +247,6 @@ pub async fn update(transaction: &Transaction<'_>, id: Uuid, settings: &ForgeSet
                 ca_certificates,
                 paused,
                 &clone_url_from,
-                &push_body_from,
                 includes,
             ],
         )
@@ -269,6 +264,13 @@ pub async fn retained_settings(client: &impl Sql) -> Result<Vec<(String, String)
     );
     let rows = client.fetch_all(&LIST_RETAINED_SETTINGS, &[]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
+/// Empties the `retained_settings` of a connection. The settings themselves stay.
+pub async fn forget_retained_settings(client: &impl Sql, name: &str) -> Result<(), DatabaseError> {
+    statement!(FORGET_RETAINED_SETTINGS = "UPDATE forges SET retained_settings = '{}' WHERE name = $1");
+    client.run(&FORGET_RETAINED_SETTINGS, &[&name]).await?;
+    Ok(())
 }
 
 /// Only commands and messages use the name; everything else refers to the id.
@@ -394,7 +396,6 @@ fn from_row(row: &Row) -> Result<Forge, DatabaseError> {
             kind: row.try_get::<_, &str>("kind")?.parse().map_err(|_| invalid("kind"))?,
             url: ForgeUrl::parse(row.try_get("url")?).map_err(|_| invalid("url"))?,
             clone_url_from: row.try_get::<_, &str>("clone_url_from")?.parse().map_err(|_| invalid("clone_url_from"))?,
-            push_body_from: row.try_get::<_, &str>("push_body_from")?.parse().map_err(|_| invalid("push_body_from"))?,
         }),
         public_url: row.try_get::<_, Option<&str>>("public_url")?.unwrap_or(DEFAULT_PUBLIC_URL).to_owned(),
         unfollowed: serde_json::from_str(row.try_get("unfollowed_json")?).map_err(|_| invalid("unfollowed"))?,

@@ -426,9 +426,8 @@ async fn recovery_reports_what_it_cannot_recover() {
 }
 
 #[tokio::test]
-async fn a_backlog_of_relayed_events_delays_neither_rendered_pushes_nor_other_repositories() {
+async fn a_backlog_of_relayed_events_delays_no_other_repository() {
     let site = RelaySite::new(Dialect::Github).await;
-    site.test.update_forge("acme", json!({ "push_body_from": "mirror" })).await.unwrap();
     let RelaySite { test, forge, receiver, .. } = &site;
     site.set_hook(&site.secret);
     site.add("ci", "acme/*", json!({ "format": "github", "event_types": ["pull_request", "push"] })).await;
@@ -443,8 +442,8 @@ async fn a_backlog_of_relayed_events_delays_neither_rendered_pushes_nor_other_re
         assert_eq!(forge.send_hook("pull_request", body).await.status, 202);
     }
     assert_eq!(forge.send_hook("pull_request", site.body("acme/lib", 100)).await.status, 202);
-    let commit = forge.commit("acme/app", "main");
-    assert_eq!(forge.send_hook("push", site.body("acme/app", 101)).await.status, 202);
+    let commit = forge.commit("acme/lib", "main");
+    assert_eq!(forge.send_hook("push", site.body("acme/lib", 101)).await.status, 202);
     test.run_triggered_polls().await;
     test.end_report_waits().await;
     assert_eq!(test.count("SELECT count(*) FROM outbox_staged_events").await, 0, "they do not share the fan-out");

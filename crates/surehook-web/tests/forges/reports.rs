@@ -23,12 +23,12 @@ struct ReportSite {
 }
 
 impl ReportSite {
-    async fn new(settings: Value, tags: &[&str]) -> Self {
+    async fn new(tags: &[&str]) -> Self {
         let site = new_site(Dialect::Gitea).await;
         site.create(APP, tags);
         site.mock.update(APP, |repository| repository.is_private = false);
         let listener = site.test.listen().await;
-        site.set_hook(&listener, &site.connect(settings).await);
+        site.set_hook(&listener, &site.connect(json!({})).await);
         site.mock.send_hook("ping", "{}").await;
         let receiver = Receiver::accepting().await;
         let types = ["push", "create", "delete", "release"];
@@ -105,7 +105,7 @@ fn body(request: &Request) -> Value {
 
 #[tokio::test]
 async fn the_forges_webhooks_arrive_unchanged_and_in_order_also_without_the_mirror() {
-    let reports = ReportSite::new(json!({}), &["v1"]).await;
+    let reports = ReportSite::new(&["v1"]).await;
     let test = &reports.site.test;
     let first = reports.site.mock.git(APP, ["rev-parse", "main"]);
     let mut hooks = [
@@ -134,7 +134,7 @@ async fn the_forges_webhooks_arrive_unchanged_and_in_order_also_without_the_mirr
 
 #[tokio::test]
 async fn a_webhook_that_precedes_its_ref_is_sent_when_the_ref_appears() {
-    let reports = ReportSite::new(json!({}), &[]).await;
+    let reports = ReportSite::new(&[]).await;
     let ForgeSite { test, mock, .. } = &reports.site;
     let hooks = reports.push("early");
     let [before, after] = ["before", "after"].map(|field| hooks[0].1[field].as_str().unwrap());
@@ -157,7 +157,7 @@ async fn a_webhook_that_precedes_its_ref_is_sent_when_the_ref_appears() {
 
 #[tokio::test]
 async fn two_webhooks_send_each_event_as_often_as_it_happened() {
-    let reports = ReportSite::new(json!({}), &["v1"]).await;
+    let reports = ReportSite::new(&["v1"]).await;
     let [first, second] = ["first", "second"].map(|message| reports.commit("main", message));
     let moves = [&first, &second, &first].map(|commit| reports.update(TAG, commit)).concat();
     let mut hooks = [moves, reports.release()].concat();
@@ -175,7 +175,7 @@ async fn two_webhooks_send_each_event_as_often_as_it_happened() {
 #[tokio::test]
 async fn reported_creations_and_deletions_are_not_held() {
     let tags = Vec::from_iter((0..20).map(|number| format!("t{number}")));
-    let reports = ReportSite::new(json!({}), &Vec::from_iter(tags.iter().map(String::as_str))).await;
+    let reports = ReportSite::new(&Vec::from_iter(tags.iter().map(String::as_str))).await;
     reports.push_history_to_new_repository().await;
     assert_eq!(reports.site.events().await, ["acme/new created main", "acme/new created t0", "acme/new created t1"]);
 
@@ -188,7 +188,7 @@ async fn reported_creations_and_deletions_are_not_held() {
 
 #[tokio::test]
 async fn lost_pushes_are_reconstructed_once_with_the_forges_facts() {
-    let reports = ReportSite::new(json!({}), &[]).await;
+    let reports = ReportSite::new(&[]).await;
     let late = [reports.push("Code"), reports.push("Notes [skip ci]")].concat();
     reports.site.test.run_scheduled_polls().await;
     reports.send(&late).await;
@@ -202,7 +202,7 @@ async fn lost_pushes_are_reconstructed_once_with_the_forges_facts() {
 
 #[tokio::test]
 async fn a_moved_tag_has_giteas_events_whichever_of_them_are_lost() {
-    let reports = ReportSite::new(json!({}), &["v1"]).await;
+    let reports = ReportSite::new(&["v1"]).await;
     let mut expected = Vec::new();
     for arriving in ["push", "create", "neither"] {
         let mut hooks = reports.update(TAG, &reports.commit("main", arriving));
@@ -218,7 +218,7 @@ async fn a_moved_tag_has_giteas_events_whichever_of_them_are_lost() {
 
 #[tokio::test]
 async fn a_body_with_another_address_or_commit_is_rendered_instead() {
-    let reports = ReportSite::new(json!({}), &[]).await;
+    let reports = ReportSite::new(&[]).await;
     let test = &reports.site.test;
     let wrong = "f".repeat(40);
     for (pointer, reason) in [("/repository/clone_url", wrong.as_str()), ("/head_commit/id", "a commit")] {
@@ -241,7 +241,7 @@ async fn a_body_with_another_address_or_commit_is_rendered_instead() {
 
 #[tokio::test]
 async fn an_overridden_clone_url_replaces_the_one_that_surehook_fetches() {
-    let reports = ReportSite::new(json!({}), &[]).await;
+    let reports = ReportSite::new(&[]).await;
     let test = &reports.site.test;
     let url = "https://cache.example.com/app.git";
     repositories::update(&test.app, APP, request(json!({ "clone_url": url }))).await.unwrap();
@@ -251,30 +251,8 @@ async fn an_overridden_clone_url_replaces_the_one_that_surehook_fetches() {
 }
 
 #[tokio::test]
-async fn the_retained_setting_keeps_rendered_bodies_and_names_each_pusher() {
-    let reports = ReportSite::new(json!({ "push_body_from": "mirror" }), &[]).await;
-    for hooks in [reports.push("one"), reports.push("two")] {
-        reports.send(&hooks).await;
-        reports.site.test.run_triggered_polls().await;
-    }
-    let describe = |request: &Request| {
-        json!([is_marked(request), body(request)["repository"]["private"], body(request)["pusher"]["login"]])
-    };
-    assert_eq!(Vec::from_iter(reports.received().await.iter().map(describe)), vec![json!([true, true, "ada"]); 2]);
-}
-
-#[tokio::test]
-async fn the_retained_setting_holds_the_reported_history_of_a_new_repository() {
-    let tags = Vec::from_iter((0..20).map(|number| format!("t{number}")));
-    let tags = Vec::from_iter(tags.iter().map(String::as_str));
-    let reports = ReportSite::new(json!({ "push_body_from": "mirror" }), &tags).await;
-    reports.push_history_to_new_repository().await;
-    assert_eq!(reports.site.events().await, ["acme/new created main"]);
-}
-
-#[tokio::test]
 async fn a_relayed_event_is_sent_although_its_push_is_never_fetched() {
-    let reports = ReportSite::new(json!({}), &[]).await;
+    let reports = ReportSite::new(&[]).await;
     let test = &reports.site.test;
     let relayed = async || test.count("SELECT count(*) FROM outbox_events WHERE event_type LIKE '%.release'").await;
     reports.send(&[reports.push("one"), reports.release()].concat()).await;
@@ -290,7 +268,7 @@ async fn a_relayed_event_is_sent_although_its_push_is_never_fetched() {
 
 #[tokio::test]
 async fn a_pusher_that_an_old_release_stored_counts_only_if_its_ref_was_not_captured_since() {
-    let reports = ReportSite::new(json!({}), &[]).await;
+    let reports = ReportSite::new(&[]).await;
     let site = &reports.site;
     let store_pusher = async |name: &str, commit: &str| {
         let sql = format!(
@@ -322,7 +300,7 @@ async fn a_pusher_that_an_old_release_stored_counts_only_if_its_ref_was_not_capt
 
 #[tokio::test]
 async fn pushes_beyond_the_limits_on_reports_are_rendered() {
-    let reports = ReportSite::new(json!({}), &[]).await;
+    let reports = ReportSite::new(&[]).await;
     let test = &reports.site.test;
     let fill = async |rows: usize, body: &str| {
         let sql = format!(
@@ -348,7 +326,7 @@ async fn pushes_beyond_the_limits_on_reports_are_rendered() {
 
 #[tokio::test]
 async fn updates_that_the_database_rejected_for_a_while_are_sent_once() {
-    let reports = ReportSite::new(json!({}), &["old-1", "old-2", "old-3"]).await;
+    let reports = ReportSite::new(&["old-1", "old-2", "old-3"]).await;
     let test = &reports.site.test;
     // The branch then has an event that is too old for `forge_captured_updates`.
     let earlier = reports.push("earlier");

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_alerting::members::{self, FAILING_MAX_S};
-use surehook_capture::payload::formats::template::SafeText;
 use surehook_capture::routing::Routing;
 use surehook_capture::routing::configure::{is_for_alerts, relayed_events};
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
@@ -147,19 +146,7 @@ async fn settings(database: &Database, all: &[StoredEndpoint]) -> Result<Vec<Fin
         (!is_reported).then(|| Finding::problem(problem).with_advice(advice))
     };
     let notices = Vec::from_iter(found.into_iter().filter_map(notice));
-    let unescaped = all.iter().zip(&routings).filter_map(|(endpoint, routing)| unescaped_data(endpoint, routing));
-    Ok(reported.into_iter().map(Finding::problem).chain(notices).chain(unescaped).collect())
-}
-
-/// An upgrade from 0.2.0 keeps this behavior, with which a commit message can add fields to a body.
-fn unescaped_data(endpoint: &StoredEndpoint, routing: &Routing) -> Option<Finding> {
-    if SafeText::of(&endpoint.settings.template_safe) != SafeText::All || !routing.template.may_mark_safe() {
-        return None;
-    }
-    let name = &endpoint.name;
-    let found = format!("endpoint {name} does not escape the event data that its template marks as safe, as in 0.2.0");
-    let advice = format!("Unless you trust that data, run: surehook endpoint set {name} --template-safe own-text");
-    Some(Finding::warn("endpoint", found, advice))
+    Ok(reported.into_iter().map(Finding::problem).chain(notices).collect())
 }
 
 fn former_name(FormerName { endpoint, former, current, .. }: FormerName<'_>) -> Finding {

@@ -1,7 +1,6 @@
 //! URL and body templates, and Slack messages.
 
 use serde_json::json;
-use surehook_app::alerts::doctor;
 use surehook_app::endpoints;
 use surehook_testkit::receiver::MockResponse;
 use surehook_testkit::{DEADLINE, eventually};
@@ -210,21 +209,12 @@ async fn a_commit_time_that_overflows_is_null() {
 }
 
 #[tokio::test]
-async fn each_endpoint_chooses_what_safe_exempts_and_doctor_names_one_that_exempts_data() {
+async fn safe_exempts_no_event_data_whatever_an_earlier_release_has_stored() {
     let site = Site::new().await;
     let template = "[{{ '[1]' | safe }}, {{ head_commit.message | trim | safe if head_commit else none }}]";
-    for safe in ["own-text", "none", "all"] {
-        site.add(safe, json!({ "body_template": template, "template_safe": safe })).await;
-    }
-    site.add("unused", json!({ "body_template": "{}", "template_safe": "all" })).await;
+    site.add("ci", json!({ "body_template": template })).await;
+    site.app.execute("UPDATE endpoints SET template_safe = 'all'").await;
     site.push_message(&site.checkout().await, "[2]").await;
     site.settled(1).await;
-    assert_eq!(site.bodies("own-text"), [json!([[1], "[2]"])]);
-    assert_eq!(site.bodies("none"), [json!(["[1]", "[2]"])]);
-    assert_eq!(site.bodies("all"), [json!([[1], [2]])]);
-
-    let mut findings = Box::pin(doctor::check(&site.app.app)).await.findings;
-    findings.retain(|finding| finding.found.contains("marks as safe"));
-    let [finding] = &findings[..] else { panic!("{findings:?}") };
-    assert!(finding.found.starts_with("endpoint all ") && finding.result == doctor::Level::Warn, "{finding:?}");
+    assert_eq!(site.bodies("ci"), [json!([[1], "[2]"])]);
 }

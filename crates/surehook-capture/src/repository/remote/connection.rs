@@ -167,16 +167,10 @@ impl Poller {
         let token = self.credential(remote).await?;
         let parent = parent_refs(remote, first, git, token.as_ref()).await?;
         let id = remote.repository.repository_id;
-        let mut first = first.clone();
+        let first = first.clone();
         let session = self.storage.database.session().await.map_err(PollError::local)?;
-        let mut evidence = audit::evidence(&session, &remote.repository).await.map_err(PollError::local)?;
-        let reporter = audit::reporter(&session, id).await.map_err(PollError::local)?;
+        let evidence = audit::evidence(&session, &remote.repository).await.map_err(PollError::local)?;
         drop(session);
-        // With the retained setting, a report shows that a ref was pushed, but old history is still held.
-        if reporter.is_some_and(|reporter| !reporter.passes_bodies) {
-            let reported = std::mem::take(&mut evidence).into_keys();
-            first.add_pushed(&Vec::from_iter(reported.filter_map(|name| String::from_utf8(name).ok())));
-        }
         let now = remote.as_of;
         in_directory(path, move |path| {
             let verdicts = judge(path, id, &first, &all, parent.as_ref(), &evidence, now)?;

@@ -1,8 +1,7 @@
 //! Decides which ref changes make a mirror match its upstream. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use surehook_core::model::forges::reports::ReplayStep;
 use surehook_git::remote::{RefValues, is_mirrored};
 use surehook_store::forges::silence::HookTopic;
 use surehook_store::repositories::cursors::REF_NAME_BYTES_MAX;
@@ -88,27 +87,6 @@ impl Plan {
     pub(super) fn is_empty(&self) -> bool {
         self.updates.is_empty() && self.deletions.is_empty()
     }
-}
-
-/// Groups steps into captures. A capture has its own order, and holds many deletions, so most steps are alone.
-/// Unless `keeps_order` is set, adjacent updates of different refs are captured like one push.
-pub(super) fn rounds(steps: &[ReplayStep], keeps_order: bool) -> Vec<Vec<&ReplayStep>> {
-    let mut rounds: Vec<Vec<&ReplayStep>> = Vec::new();
-    let mut names = BTreeSet::new();
-    for step in steps {
-        let can_share = |step: &ReplayStep| !keeps_order && !step.after.is_null();
-        match rounds.last_mut() {
-            Some(round) if can_share(round[0]) && can_share(step) && !names.contains(&step.ref_name) => {
-                round.push(step);
-            }
-            _ => {
-                names.clear();
-                rounds.push(vec![step]);
-            }
-        }
-        names.insert(&step.ref_name);
-    }
-    rounds
 }
 
 /// Summarizes the refs that are set aside, if there are any.

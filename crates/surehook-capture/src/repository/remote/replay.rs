@@ -25,7 +25,7 @@ use surehook_store::repositories::cursors;
 
 use super::mirror::{Mirror, Synced, in_directory};
 use super::objects::{self, OpenObjects};
-use super::plan::{self, Plan, Prune};
+use super::plan::{Plan, Prune};
 use super::poll::{PollMode, Poller};
 use crate::capture::directory;
 use crate::payload::formats::ForgeFormat as _;
@@ -66,9 +66,7 @@ impl Replay<'_> {
         let repository = &self.remote.repository;
         let id = repository.repository_id;
         self.mirror.set_head(listing.head).await?;
-        if self.reporter.passes_bodies {
-            self.end_reported_holds().await?;
-        }
+        self.end_reported_holds().await?;
         let evidence = audit::evidence(&self.session().await?, repository).await.map_err(PollError::local)?;
         let known = evidence.keys().cloned().collect();
         self.request_overwritten(upstream, &evidence).await?;
@@ -210,9 +208,6 @@ impl Replay<'_> {
 
     /// The kinds of reports whose bodies are worth a wait.
     async fn wanted_kinds(&self, evidence: &EvidenceByRef) -> Result<Vec<ReportKind>, DatabaseError> {
-        if !self.reporter.passes_bodies {
-            return Ok(Vec::new());
-        }
         let mut kinds = vec![ReportKind::Push];
         let reports = evidence.values().flat_map(|evidence| &evidence.reports);
         let has_creation_or_deletion =
@@ -229,48 +224,43 @@ impl Replay<'_> {
     async fn apply_steps(&self, plan: &mut ReplayPlan) -> Result<Synced, PollError> {
         let mut replayed = Synced::default();
         let mut rejected: BTreeSet<Vec<u8>> = BTreeSet::new();
-        for mut round in plan::rounds(&plan.steps, self.reporter.passes_bodies) {
-            round.retain(|step| !rejected.contains(&step.ref_name));
+        // A capture has its own order, and holds many deletions, so each step gets one.
+        for step in &plan.steps {
+            if rejected.contains(&step.ref_name) {
+                continue;
+            }
             self.release_events().await?;
-            self.assign(&round).await.map_err(PollError::local)?;
-            let values = round.iter().map(|step| (step.ref_name.clone(), step.after)).collect();
+            self.assign(step).await.map_err(PollError::local)?;
+            let values = [(step.ref_name.clone(), step.after)].into();
             let synced = self.mirror.apply(self.git, &Plan::setting(values), None).await?;
             let captured = self.poller.capturer.capture_push(self.remote.repository.repository_id).await;
             if captured.map_err(PollError::local)?.set_aside > 0 {
-                let uncaptured = self.uncaptured(round.iter().map(|step| step.ref_name.clone()).collect()).await?;
+                let uncaptured = self.uncaptured(vec![step.ref_name.clone()]).await?;
                 rejected.extend(uncaptured.keys().cloned());
                 plan.deferred.extend(uncaptured);
             }
             replayed.updated += synced.updated;
             replayed.deleted += synced.deleted;
-            if synced.set_aside.is_none() {
+            if synced.set_aside.is_none() || self.mirror.refs().await?.get(&step.ref_name) == Some(&step.after) {
                 continue;
             }
-            let mirrored = self.mirror.refs().await?;
-            round.retain(|step| mirrored.get(&step.ref_name) != Some(&step.after));
-            for step in round {
-                rejected.insert(step.ref_name.clone());
-                // The report that deletes a conflicting ref may still arrive.
-                if plan.due_at.is_some() {
-                    plan.deferred.insert(step.ref_name.clone(), step.before);
-                } else {
-                    audit::discard(&self.session().await?, &step.report_ids).await.map_err(PollError::local)?;
-                }
+            rejected.insert(step.ref_name.clone());
+            // The report that deletes a conflicting ref may still arrive.
+            if plan.due_at.is_some() {
+                plan.deferred.insert(step.ref_name.clone(), step.before);
+            } else {
+                audit::discard(&self.session().await?, &step.report_ids).await.map_err(PollError::local)?;
             }
         }
         Ok(replayed)
     }
 
-    async fn assign(&self, round: &[&ReplayStep]) -> Result<(), DatabaseError> {
+    async fn assign(&self, step: &ReplayStep) -> Result<(), DatabaseError> {
         let id = self.remote.repository.repository_id;
         let session = self.poller.storage.database.session().await?;
-        let names = Vec::from_iter(round.iter().map(|step| step.ref_name.clone()));
-        let rows = cursors::read_named_refs(&session, id, &names).await?;
-        for step in round {
-            let seq = rows.get(&step.ref_name).map_or(0, |row| row.cursor.seq) + 1;
-            audit::assign(&session, step, event_id(id, &step.ref_name, seq, step.before, step.after)).await?;
-        }
-        Ok(())
+        let rows = cursors::read_named_refs(&session, id, std::slice::from_ref(&step.ref_name)).await?;
+        let seq = rows.get(&step.ref_name).map_or(0, |row| row.cursor.seq) + 1;
+        audit::assign(&session, step, event_id(id, &step.ref_name, seq, step.before, step.after)).await
     }
 
     /// Sends the relayed events that have waited for the updates so far.

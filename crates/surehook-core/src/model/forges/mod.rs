@@ -148,29 +148,6 @@ impl CloneUrlFrom {
     }
 }
 
-/// The source of the body of a push, for the endpoints in the forge's own format.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, EnumString, IntoStaticStr, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
-pub enum PushBodyFrom {
-    /// The forge's webhook, if it has arrived.
-    #[default]
-    Forge,
-    /// surehook renders every body from its mirror, and marks it as reconstructed.
-    Mirror,
-}
-
-impl PushBodyFrom {
-    pub fn as_str(self) -> &'static str {
-        self.into()
-    }
-
-    /// The behavior of a server that does not have the setting.
-    pub fn of_older_server() -> Self {
-        Self::Mirror
-    }
-}
-
 /// What the forge last said about a repository, for rendered bodies. It is stored, so names must not change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepositoryFacts {
@@ -195,7 +172,6 @@ pub struct ForgeSettings {
     pub allow_private: bool,
     pub ca_certificates: Option<String>,
     pub clone_url_from: CloneUrlFrom,
-    pub push_body_from: PushBodyFrom,
     pub paused: bool,
 }
 

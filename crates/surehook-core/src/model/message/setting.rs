@@ -61,7 +61,6 @@ settings! {
     SkipDeletions: "--skip-deletions", Some("Ignore deleted branches and tags");
     BodyTemplate: "--template", Some("Body template");
     ContentType: "--content-type", Some("Content type");
-    TemplateSafe: "--template-safe", Some("Text that the filter safe exempts");
     Ordered: "--ordered", None;
     OnDead: "--on-dead", Some("After a dead letter");
     Conflict: "--conflict", Some("HTTP 409 means");
@@ -98,7 +97,6 @@ settings! {
     Includes: "--include", None;
     Excludes: "--exclude", None;
     CloneUrlFrom: "--clone-url-from", None;
-    PushBodyFrom: "--push-body-from", None;
 
     // Repositories.
     ObjectFormat: "--object-format", None;

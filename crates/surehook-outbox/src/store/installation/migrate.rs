@@ -108,6 +108,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0185_short_fan_out",
     "m0186_partition_grants",
     "m0192_alert_updates",
+    "m0215_escaped_templates",
 ];
 
 /// From this migration on, `functions.sql` applies.

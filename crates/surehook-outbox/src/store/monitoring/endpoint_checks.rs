@@ -140,6 +140,16 @@ pub async fn retained_settings(client: &impl Sql) -> Result<Vec<(String, String)
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
+/// Empties the `retained_settings` of an endpoint. The settings themselves stay.
+pub async fn forget_retained_settings(client: &impl Sql, name: &str) -> Result<(), DatabaseError> {
+    statement!(
+        FORGET_RETAINED_SETTINGS =
+            "UPDATE endpoints SET retained_settings = '{}' WHERE name = $1 AND state <> 'removed'"
+    );
+    client.run(&FORGET_RETAINED_SETTINGS, &[&name]).await?;
+    Ok(())
+}
+
 /// An endpoint that expects a commit status for each push.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the other fields are the columns of the same name")]

@@ -17,7 +17,7 @@ use crate::store::{DatabaseError, Sql, Transaction, read_row};
 
 /// The columns of endpoint `e` that [`read_subscription`] reads.
 pub(crate) const COLUMNS: &str = "
-    e.endpoint_id, e.format, e.event_types, e.routing::text, e.key_id, e.template_secrets, e.template_safe,
+    e.endpoint_id, e.format, e.event_types, e.routing::text, e.key_id, e.template_secrets,
     e.updated_at, e.url_changed_at";
 
 /// Decides which webhooks each event becomes for each routed endpoint.
@@ -123,7 +123,7 @@ pub async fn enqueue_routed(
 pub(super) fn read_subscription(client: &impl Sql, row: &Row) -> Result<Subscription, DatabaseError> {
     let secrets = TemplateSecrets::from_row(client, row)?;
     Ok(read_row!(row => Subscription {
-        endpoint_id, format, event_types, template_safe;
+        endpoint_id, format, event_types;
         routing: secrets.reveal(row.try_get("routing")?)?,
         path_keys: secrets.into_active_keys(),
         version: read_version(row)?,

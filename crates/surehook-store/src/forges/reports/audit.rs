@@ -38,8 +38,6 @@ pub type EvidenceByRef = BTreeMap<Vec<u8>, RefEvidence>;
 pub struct Reporter {
     pub key: UpstreamKey,
     pub kind: ForgeKind,
-    /// Its `push_body_from` is `forge`.
-    pub passes_bodies: bool,
     /// A webhook has arrived, and they are neither rejected nor silent.
     pub is_working: bool,
     /// The mirror has a pending report or an awaited value.
@@ -52,7 +50,7 @@ pub async fn reporter(client: &impl Sql, repository_id: Uuid) -> Result<Option<R
     let Some(row) = client.fetch_optional(&FIND_REPORTER, &[&repository_id]).await? else { return Ok(None) };
     let kind = row.try_get::<_, &str>("kind")?.parse();
     Ok(Some(read_row!(row => Reporter {
-        passes_bodies, is_working, has_evidence;
+        is_working, has_evidence;
         key: read_row!(row => UpstreamKey { connection_id, upstream_id }),
         kind: kind.map_err(|_| DatabaseError::Unsuitable("invalid kind in the table forges".into()))?,
     })))

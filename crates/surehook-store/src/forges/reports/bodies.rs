@@ -64,7 +64,7 @@ pub async fn source(client: &impl Sql, repository_id: Uuid) -> Result<Option<Bod
           JOIN repositories AS r USING (repository_id)
           JOIN forges AS f USING (connection_id)
           LEFT JOIN forge_identities AS i USING (repository_id)
-         WHERE m.repository_id = $1 AND f.push_body_from = 'forge'"
+         WHERE m.repository_id = $1"
     );
     let Some(row) = client.fetch_optional(&FIND_BODY_SOURCE, &[&repository_id]).await? else { return Ok(None) };
     let facts = serde_json::from_str(row.try_get("facts")?).unwrap_or_default();

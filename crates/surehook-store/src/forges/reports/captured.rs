@@ -22,9 +22,8 @@ pub async fn details(client: &impl Sql, event_ids: &[Uuid]) -> Result<HashMap<Uu
     // Only GitHub's push has the email address.
     statement!(
         READ_DETAILS = "
-        SELECT DISTINCT ON (p.event_id) p.event_id, p.pusher_name, p.pusher_id, p.pusher_email,
-               p.is_verified AND f.push_body_from = 'forge' AS is_exact
-          FROM forge_reports AS p JOIN forges AS f USING (connection_id)
+        SELECT DISTINCT ON (p.event_id) p.event_id, p.pusher_name, p.pusher_id, p.pusher_email, p.is_verified AS is_exact
+          FROM forge_reports AS p
          WHERE p.event_id = ANY ($1)
          ORDER BY p.event_id, p.kind <> 'push', p.report_id"
     );

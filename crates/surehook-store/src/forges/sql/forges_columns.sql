@@ -2,7 +2,7 @@
 --
 -- {CA_CERTIFICATES}  That column, or a NULL with its name.
 f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.includes, f.excludes, f.allow_private,
-{CA_CERTIFICATES}, f.clone_url_from, f.push_body_from,
+{CA_CERTIFICATES}, f.clone_url_from,
 f.paused, f.signals, f.failures, f.failure_persists, f.problem,
 f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
 f.last_error_cause, f.hooks_rejected, f.last_hook_error, f.last_hook_at,

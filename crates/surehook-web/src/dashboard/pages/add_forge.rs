@@ -61,7 +61,6 @@ pub(super) async fn create(visit: Visit) -> PageResult {
         allow_private: Some(form.has("allow_private")),
         ca_certificates: form.optional("ca_certificates"),
         clone_url_from: None,
-        push_body_from: None,
         paused: false,
     };
     let WithWarnings { value: SavedForge { forge, hook_secret }, warnings } =

@@ -162,7 +162,6 @@ fn settings(forge: &ForgeView) -> Markup {
         ("Poll interval", ui::duration(i64::from(forge.budget.sweep_s) * 1000).render()),
         ("Longest delay", ui::duration(i64::from(forge.budget.longest_delay_s) * 1000).render()),
         ("Clone URL from", forge.clone_url_from.as_str().render()),
-        ("Push body from", forge.push_body_from.as_str().render()),
         ("Included names", forge.includes.join(", ").render()),
         ("Excluded names", forge.excludes.join(", ").render()),
     ])

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::markup::{self, Origins, rewrite};
 use super::output::{Output, Syntax};
-use super::{Context, SafeText, data, filters};
+use super::{Context, data, filters};
 
 /// Instructions per rendering: enough to loop over every file of the largest payload.
 const FUEL: u64 = 500_000;
@@ -31,14 +31,14 @@ pub(super) enum Task<'a> {
     /// Checks the syntax, and lists the variables that the template reads, one per line.
     ListVariables,
     /// Produces the text. The template can read the context and nothing else.
-    Render(Syntax, SafeText, Cow<'a, Context>),
+    Render(Syntax, Cow<'a, Context>),
 }
 
 impl Job<'_> {
     pub(super) fn run(&self) -> Result<String, String> {
         let result = match &self.task {
             Task::ListVariables => self.list_variables(),
-            Task::Render(syntax, safe, context) => self.render(syntax, *safe, context),
+            Task::Render(syntax, context) => self.render(syntax, context),
         };
         result.map_err(|error| error[..error.floor_char_boundary(ERROR_BYTES_MAX)].to_owned())
     }
@@ -51,19 +51,19 @@ impl Job<'_> {
         Ok(variables.join("\n"))
     }
 
-    fn render(&self, syntax: &Syntax, safe: SafeText, context: &Context) -> Result<String, String> {
+    fn render(&self, syntax: &Syntax, context: &Context) -> Result<String, String> {
         let (variables, numbers) = data::read(context).map_err(|error| format!("cannot read the payload: {error}"))?;
-        let values = Arc::new(filters::Values::new(numbers, &self.source, safe));
+        let values = Arc::new(filters::Values::new(numbers, &self.source));
         let origins = Arc::new(Origins::default());
         let mut output = Output::new(syntax.clone(), Arc::clone(&values), Arc::clone(&origins));
         // In any other syntax, `| safe` has never had an effect.
-        let has_markup = safe == SafeText::Own && matches!(syntax, Syntax::Json | Syntax::Url);
+        let has_markup = matches!(syntax, Syntax::Json | Syntax::Url);
         let tracking_source = has_markup.then(|| rewrite::with_tracking(&self.source)).flatten();
         let is_tracking = tracking_source.is_some();
         let mut environment = Environment::new();
         environment.set_fuel(Some(if is_tracking { TRACKING_FUEL } else { FUEL }));
         environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
-        filters::install(&mut environment, syntax, safe, &values);
+        filters::install(&mut environment, syntax, &values);
         if is_tracking {
             markup::filters::install(&mut environment, syntax, &values, &origins);
         }

@@ -7,7 +7,6 @@ use minijinja::value::{Kwargs, Rest, StringInput, ValueKind};
 use minijinja::{Environment, Error, ErrorKind, State, Value, filters as builtin};
 use parking_lot::Mutex;
 
-use super::SafeText;
 use super::data::Numbers;
 use super::output::Syntax;
 
@@ -22,8 +21,8 @@ pub(super) struct Values {
 }
 
 impl Values {
-    pub(super) fn new(numbers: Numbers, source: &str, safe: SafeText) -> Self {
-        let distrusts_marks = safe != SafeText::All && source.contains("autoescape");
+    pub(super) fn new(numbers: Numbers, source: &str) -> Self {
+        let distrusts_marks = source.contains("autoescape");
         Self { numbers, current: Mutex::default(), encoded: distrusts_marks.then(Mutex::default) }
     }
 
@@ -62,16 +61,13 @@ impl Values {
     }
 }
 
-pub(super) fn install(environment: &mut Environment<'_>, syntax: &Syntax, safe: SafeText, shared: &Arc<Values>) {
+pub(super) fn install(environment: &mut Environment<'_>, syntax: &Syntax, shared: &Arc<Values>) {
     let is_json = *syntax == Syntax::Json;
     let is_url = *syntax == Syntax::Url;
     let is_xml = *syntax == Syntax::Xml;
     environment.add_filter("truncate", truncate);
-    match safe {
-        SafeText::All => environment.add_filter("safe", builtin::safe),
-        // A rendering that tracks its own text replaces this filter.
-        SafeText::Own | SafeText::None => environment.add_filter("safe", |value: &Value| value.clone()),
-    }
+    // A rendering that tracks its own text replaces this filter.
+    environment.add_filter("safe", |value: &Value| value.clone());
     for name in ["escape", "e"] {
         environment.add_filter(name, move |state: &State, value: &Value| -> Result<Value, Error> {
             if is_xml || value.is_safe() || value.is_number() {

@@ -36,28 +36,6 @@ pub struct Template {
     pub content_type: Option<String>,
 }
 
-/// The text that `| safe` exempts from escaping: an endpoint's `template_safe`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SafeText {
-    /// The template's own text, but not the values inside it.
-    Own,
-    /// Nothing, as in release 0.3.0.
-    None,
-    /// Any text, also an event's data, as in release 0.2.0.
-    All,
-}
-
-impl SafeText {
-    /// Reads the stored setting. The table allows no value besides these and the default.
-    pub fn of(setting: &str) -> Self {
-        match setting {
-            "none" => Self::None,
-            "all" => Self::All,
-            _ => Self::Own,
-        }
-    }
-}
-
 /// The variables that a template can read.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Context {
@@ -124,16 +102,16 @@ fn run(name: &str, source: &str, task: Task<'_>) -> Result<String, String> {
 
 impl Template {
     /// Renders the request as the webhook `name`.
-    pub(crate) fn render(&self, name: &str, context: &Context, safe: SafeText) -> Result<Webhook, String> {
+    pub(crate) fn render(&self, name: &str, context: &Context) -> Result<Webhook, String> {
         let body = match self.body.as_deref() {
-            Some(source) => run("body", source, Task::Render(self.body_syntax(), safe, Cow::Borrowed(context)))?,
+            Some(source) => run("body", source, Task::Render(self.body_syntax(), Cow::Borrowed(context)))?,
             None => data::compact(&context.payload).map_err(|error| format!("the payload is not JSON: {error}"))?,
         };
         if self.body.as_deref().is_some_and(|source| !source.is_empty()) {
             self.check_body(&body).map_err(|error| format!("the body is not valid JSON: {error}"))?;
         }
         let mut webhook = Webhook::new(name, body);
-        if let Some(path) = self.render_path(context, safe)? {
+        if let Some(path) = self.render_path(context)? {
             webhook = webhook.with_path(path);
         }
         if let Some(content_type) = &self.content_type {
@@ -143,15 +121,15 @@ impl Template {
     }
 
     /// Renders the path and query, if the URL has a template.
-    pub(crate) fn render_path(&self, context: &Context, safe: SafeText) -> Result<Option<String>, String> {
+    pub(crate) fn render_path(&self, context: &Context) -> Result<Option<String>, String> {
         let Some(source) = &self.path else { return Ok(None) };
-        let path = run("url", source, Task::Render(Syntax::Url, safe, Cow::Borrowed(context)))?;
+        let path = run("url", source, Task::Render(Syntax::Url, Cow::Borrowed(context)))?;
         check_path(path.as_bytes()).map(Some)
     }
 
     /// Checks the templates against described sample events, or only their syntax if there are none. Fails if no sample
     /// renders; otherwise returns a warning for each that does not.
-    pub(crate) fn validate(&self, samples: &[(&str, Context)], safe: SafeText) -> Result<Vec<String>, String> {
+    pub(crate) fn validate(&self, samples: &[(&str, Context)]) -> Result<Vec<String>, String> {
         self.check_content_type()?;
         for (name, source) in [("url", &self.path), ("body", &self.body)] {
             let Some(source) = source else { continue };
@@ -166,10 +144,8 @@ impl Template {
                 return Err(format!("unknown variable {variable} (in {name})"));
             }
         }
-        let failures: Vec<_> = samples
-            .iter()
-            .filter_map(|(sample, context)| Some((sample, self.render("", context, safe).err()?)))
-            .collect();
+        let failures: Vec<_> =
+            samples.iter().filter_map(|(sample, context)| Some((sample, self.render("", context).err()?))).collect();
         match failures.first() {
             Some((_, error)) if failures.len() == samples.len() => Err(error.clone()),
             _ => Ok(failures
@@ -179,13 +155,6 @@ impl Template {
                 })
                 .collect()),
         }
-    }
-
-    /// Whether a template names one of the two ways to mark text as safe.
-    pub fn may_mark_safe(&self) -> bool {
-        let sources = self.path.iter().chain(&self.body);
-        let mut words = sources.flat_map(|source| source.split(|c: char| !c.is_alphanumeric() && c != '_'));
-        words.any(|word| matches!(word, "safe" | "autoescape"))
     }
 
     pub(crate) fn check_content_type(&self) -> Result<(), String> {

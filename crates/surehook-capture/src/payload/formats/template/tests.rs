@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{Context, SafeText, Template};
+use super::{Context, Template};
 
 const JSON: &str = "application/json";
 const JSON_LINES: &str = "application/jsonl";
@@ -35,17 +35,13 @@ fn context() -> Context {
 }
 
 fn render(content_type: &str, source: &str) -> Result<String, String> {
-    render_with(SafeText::Own, content_type, source)
-}
-
-fn render_with(safe: SafeText, content_type: &str, source: &str) -> Result<String, String> {
     let source = Some(source.to_owned());
     if content_type == URL {
-        let webhook = Template { path: source, ..Template::default() }.render("test", &context(), safe)?;
+        let webhook = Template { path: source, ..Template::default() }.render("test", &context())?;
         return Ok(webhook.headers[":path"].clone());
     }
     let template = Template { path: None, body: source, content_type: Some(content_type.to_owned()) };
-    Ok(String::from_utf8(template.render("test", &context(), safe)?.body.to_vec()).unwrap())
+    Ok(String::from_utf8(template.render("test", &context())?.body.to_vec()).unwrap())
 }
 
 fn check(rows: &[Row]) {
@@ -349,27 +345,21 @@ fn everything_else_is_as_in_both_releases() {
 }
 
 #[test]
-fn the_setting_selects_the_rendering_of_each_release() {
-    // The content type, the source, and the text in 0.2.0, 0.3.0 and 0.4.0.
+fn safe_exempts_only_the_own_text_of_a_template() {
     let rows = [
-        (JSON, "{% set x %}[{{ count }}]{% endset %}{{ x | safe }}", ["[2]", r#""[2]""#, "[2]"]),
-        (JSON, "{{ ('[' ~ count ~ ']') | safe }}", ["[2]", r#""[2]""#, "[2]"]),
-        (JSON, "{{ array | safe }}", ["[1]", r#""[1]""#, r#""[1]""#]),
-        (JSON, "{% set x %}[{{ array }}]{% endset %}{{ x | safe }}", ["[[1]]", r#""[[1]]""#, r#"["[1]"]"#]),
-        (
-            JSON,
-            "{% autoescape true %}{% set x %}[{{ count }}]{% endset %}{{ x }}{% endautoescape %}",
-            ["[2]", r#""[2]""#, "[2]"],
-        ),
-        (JSON, "{{ branch | safe }}", [r#""fix/a""#; 3]),
-        (JSON, "{{ ids | tojson | safe }}", [r#"["a","b"]"#; 3]),
-        (URL, "/{{ 'team%2Fapp' | safe }}", ["/team%2Fapp", "/team%252Fapp", "/team%2Fapp"]),
-        (FORM, "x={{ query | safe }}", ["x=%41%26admin%3D1", "x=%2541%26admin%3D1", "x=%2541%26admin%3D1"]),
-        (XML, "<a>{{ query | safe }}</a>", ["<a>%41&amp;admin=1</a>"; 3]),
+        (JSON, "{% set x %}[{{ count }}]{% endset %}{{ x | safe }}", "[2]"),
+        (JSON, "{{ ('[' ~ count ~ ']') | safe }}", "[2]"),
+        (JSON, "{{ array | safe }}", r#""[1]""#),
+        (JSON, "{% set x %}[{{ array }}]{% endset %}{{ x | safe }}", r#"["[1]"]"#),
+        (JSON, "{% autoescape true %}{% set x %}[{{ count }}]{% endset %}{{ x }}{% endautoescape %}", "[2]"),
+        (JSON, "{{ branch | safe }}", r#""fix/a""#),
+        (JSON, "{{ ids | tojson | safe }}", r#"["a","b"]"#),
+        (URL, "/{{ 'team%2Fapp' | safe }}", "/team%2Fapp"),
+        (FORM, "x={{ query | safe }}", "x=%2541%26admin%3D1"),
+        (XML, "<a>{{ query | safe }}</a>", "<a>%41&amp;admin=1</a>"),
     ];
     for (content_type, source, expected) in rows {
-        let render_as = |setting| render_with(SafeText::of(setting), content_type, source).unwrap();
-        assert_eq!(["all", "none", "own-text"].map(render_as), expected, "{source}");
+        assert_eq!(render(content_type, source).unwrap(), expected, "{source}");
     }
 }
 

@@ -44,7 +44,7 @@ pub struct FirstFetch {
     /// The forge does not mark imports.
     #[serde(default)]
     pub(crate) may_be_import: bool,
-    /// The refs with a push webhook, from release 0.5.0 or for a connection that retains its holds.
+    /// The refs with a push webhook, from release 0.5.0.
     #[serde(default)]
     pub(crate) pushed: Vec<String>,
     /// The repository has no code, so there is nothing to fetch yet.

@@ -6,7 +6,7 @@
 -- {PENDING}  The mirror's pending reports.
 --
 -- Returns the fields of `Reporter`, or no row if the repository has no connection.
-SELECT connection_id, own.upstream_id, f.kind, f.push_body_from = 'forge' AS passes_bodies,
+SELECT connection_id, own.upstream_id, f.kind,
        f.last_hook_at IS NOT NULL AND f.hooks_rejected < {HOOKS_REJECTED_MAX}
        AND (SELECT count(*) < {UNREPORTED_MIN} FROM forge_unreported_changes AS u
              WHERE u.connection_id = f.connection_id AND u.upstream_id = own.upstream_id

@@ -24,8 +24,6 @@ const SEND: &[(&str, &str)] =
     &[("always", "Always"), ("if-missing", "If a build is missing"), ("never", "Never, only alert")];
 const EXPECTED_BUILDS: &[(&str, &str)] = &[("usual", "The kinds that the CI usually builds"), ("all", "All")];
 const BUILD_PER: &[(&str, &str)] = &[("ref", "A build for each ref"), ("commit", "One build of their commit")];
-const TEMPLATE_SAFE: &[(&str, &str)] =
-    &[("own-text", "The template's own text"), ("none", "None"), ("all", "All, also event data")];
 const SIGNATURE_PREFIX: &[(&str, &str)] = &[("", "None"), ("sha256=", "sha256=, as Flux expects")];
 
 /// The URL as it was entered, with its template and a placeholder for its user and password.
@@ -108,8 +106,6 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
         headers: lines("headers").map(|lines| headers(&lines)).transpose().map_err(ui::or_at("headers"))?,
         body_template: text("body_template"),
         content_type: text("content_type"),
-        // The form has this field only for a template.
-        template_safe: filled("template_safe"),
         signature_prefix: text("signature_prefix"),
         ca_certificates: text("ca_certificates"),
         clear_ca_certificates: form.has("clear_ca_certificates"),
@@ -273,14 +269,12 @@ pub(super) fn build_rules(values: &Params) -> Markup {
 pub(super) fn request(values: &Params, has_template: bool) -> Markup {
     let list = |name, label, hint| Field::new(name, label).hint(hint).textarea(values.text(name));
     let prefix = Field::new("signature_prefix", "X-Signature prefix");
-    let safe = Field::new("template_safe", "Text that the filter safe exempts").hint("Other text is escaped.");
     let second_secret = Field::new("secret_next", "Second secret").hint("Starts a rotation with a secret of your own.");
     let fields = html! {
         (list("headers", "Headers", "One Name: value per line. *** keeps a stored value."))
         @if has_template {
             (list("body_template", "Body template", "Jinja, for the custom template format."))
             (Field::new("content_type", "Content type").example("application/json").input(values.text("content_type")))
-            (safe.select(values.text("template_safe"), TEMPLATE_SAFE))
         }
         div.fields {
             (prefix.select(values.text("signature_prefix"), SIGNATURE_PREFIX))

@@ -281,10 +281,6 @@ fn settings(endpoint: &EndpointView) -> Markup {
             "One build for each",
             html! { @if record.options.expect_status.is_some() { (record.options.expect_build_per) } },
         ),
-        (
-            "Text that the filter safe exempts",
-            html! { @if record.format == "template" { (record.options.template_safe) } },
-        ),
         ("Headers", chips(&record.headers.keys().cloned().collect::<Vec<_>>())),
         (
             "Client certificate",

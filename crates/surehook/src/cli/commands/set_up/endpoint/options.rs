@@ -142,9 +142,6 @@ pub(crate) struct OptionArgs {
     /// The media type of the body, which also determines how values are escaped [default: application/json]
     #[arg(long, value_name = "TYPE", help_heading = "Templates")]
     content_type: Option<String>,
-    /// The text that `| safe` exempts from escaping; all includes event data [default: own-text]
-    #[arg(long, value_name = "WHICH", value_parser = ["own-text", "none", "all"], help_heading = "Templates")]
-    template_safe: Option<String>,
 }
 
 impl OptionArgs {
@@ -194,7 +191,6 @@ impl OptionArgs {
             skip_deletions: self.skip_deletions,
             body_template: self.template_file.as_deref().map(read_template).transpose()?.or(self.template),
             content_type: self.content_type,
-            template_safe: self.template_safe,
             // `add` and `set` each have their own flags for the rest.
             url: None,
             replace_url: false,
@@ -242,7 +238,6 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         expect_builds,
         expect_build_per,
         send,
-        template_safe,
         ca_subjects,
         client_certificate,
         allowed_ranges,
@@ -260,7 +255,6 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     let expect_build_per = expect_status.as_ref().map(|_| expect_build_per);
     let send = expect_status.as_ref().map(|_| send);
     let alerts = if owner.is_some() { "off, because it has an owner" } else { "" };
-    let has_default_safe = template_safe == OptionsView::default().template_safe;
     vec![
         ("owner", cell(&owner.unwrap_or_default(), 255)),
         ("alerts", alerts.into()),
@@ -289,7 +283,6 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         ("expect result within", expect_result_within_s.map(seconds).unwrap_or_default()),
         ("expect pull requests", expect_pull_requests.unwrap_or_default()),
         ("expect build per", expect_build_per.unwrap_or_default()),
-        ("template safe", if has_default_safe { String::new() } else { template_safe }),
         ("trusted certificates", cell(&ca_subjects.join("; "), 200)),
         ("client certificate", client_certificate.map(|found| cell(&found.to_string(), 300)).unwrap_or_default()),
         ("authentication", if basic_auth { "Basic, from the URL".into() } else { String::new() }),

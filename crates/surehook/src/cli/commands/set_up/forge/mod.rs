@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use secrecy::ExposeSecret as _;
 use surehook_app::forges::{AUTOMATIC_INTERVAL, AddForge, RemoveForge, SyncForge, UpdateForge};
-use surehook_core::model::forges::{CloneUrlFrom, ForgeKind, PushBodyFrom};
+use surehook_core::model::forges::{CloneUrlFrom, ForgeKind};
 
 use self::fetches::WaitArgs;
 pub(crate) use self::fetches::wait_for_fetches;
@@ -149,9 +149,6 @@ struct SettingsArgs {
     /// The clone URL in payloads: forge for the one that it lists, connection for the one at --url [default: forge]
     #[arg(long, value_name = "SOURCE", value_parser = parse_clone_url_from)]
     clone_url_from: Option<CloneUrlFrom>,
-    /// The body of a push in the forge's format: forge for that of its webhook, mirror to render it [default: forge]
-    #[arg(long, value_name = "SOURCE", value_parser = parse_push_body_from)]
-    push_body_from: Option<PushBodyFrom>,
 }
 
 pub(crate) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> Result<(), CliError> {
@@ -167,7 +164,6 @@ pub(crate) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
                 allow_private,
                 ca_certificates,
                 clone_url_from,
-                push_body_from,
                 ..
             } = settings.read(token_file).await?;
             let includes = includes.unwrap_or_default();
@@ -186,7 +182,6 @@ pub(crate) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
                 allow_private,
                 ca_certificates,
                 clone_url_from,
-                push_body_from,
                 paused: false,
             };
             let saved = client.add_forge(request).await?;
@@ -232,7 +227,6 @@ impl SettingsArgs {
             allow_private: self.allow_private,
             ca_certificates: read_file(self.ca_file).await?,
             clone_url_from: self.clone_url_from,
-            push_body_from: self.push_body_from,
             ..UpdateForge::default()
         })
     }
@@ -259,10 +253,6 @@ fn parse_interval(text: &str) -> Result<i32, String> {
 
 fn parse_kind(text: &str) -> Result<ForgeKind, &'static str> {
     text.parse().map_err(|_| "expected github, gitea or gitlab")
-}
-
-fn parse_push_body_from(text: &str) -> Result<PushBodyFrom, &'static str> {
-    text.parse().map_err(|_| "expected forge or mirror")
 }
 
 fn parse_clone_url_from(text: &str) -> Result<CloneUrlFrom, &'static str> {

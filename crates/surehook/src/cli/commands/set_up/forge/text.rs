@@ -113,7 +113,6 @@ pub(super) fn details(forge: &ForgeView) -> String {
         ("excludes", if forge.excludes.is_empty() { "-".into() } else { forge.excludes.join(" ") }),
         ("private addresses", if forge.allow_private { "allowed" } else { "blocked" }.into()),
         ("clone URL from", forge.clone_url_from.as_str().into()),
-        ("push body from", forge.push_body_from.as_str().into()),
         ("interval", span_words(forge.budget.sweep_s.into())),
         ("longest delay", format!("{}, for a push without a webhook", span_words(forge.budget.longest_delay_s.into()))),
         ("request budget", format!("{} an hour", forge.budget.requests_per_hour)),
