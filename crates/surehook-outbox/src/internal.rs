@@ -14,7 +14,7 @@ pub use crate::model::random::{generate_secret, random_key};
 use crate::model::target::Target;
 pub use crate::store::installation::encryption::rekey::finish_encryption;
 pub use crate::store::installation::migrate::list::migrations;
-pub use crate::store::jobs::catch_up::{CaughtUp, catch_up};
+pub use crate::store::jobs::catch_up::{CaughtUp, Resumed, catch_up, resume};
 pub use crate::store::jobs::problems::job_problems;
 pub use crate::store::lanes::contention::LONG_LOCKED_LANES;
 pub use crate::store::lanes::shared_lanes::{DELETE_SHARED_LANES, endpoints_with_shared_lanes};

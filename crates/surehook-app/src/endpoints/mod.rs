@@ -58,7 +58,7 @@ pub(crate) use self::read::{detail, named_like};
 pub(crate) use self::record::TemplateView;
 pub use self::record::{EndpointRecord, OptionsView};
 pub use self::removal::{RemoveEndpoint, RemovedEndpoint, StartedPurge, purge, remove};
-pub use self::resume::{ResumeEndpoint, ResumedEndpoint, StartedCatchUp, catch_up, resume};
+pub use self::resume::{ResumeEndpoint, ResumedEndpoint, StartedCatchUp, catch_up, resume, resume_without_catch_up};
 pub use self::save::{CreateEndpoint, SavedEndpoint, create, rotate_secret, update};
 pub(crate) use self::status::BacklogView;
 pub use self::status::ConcurrencyView;
@@ -146,9 +146,7 @@ pub(crate) fn accept_redirect_advice(endpoint: &StoredEndpoint, status: i32) -> 
     ))
 }
 
-fn paused_notice(StoredEndpoint { name, state, disabled_at, .. }: &StoredEndpoint) -> Option<String> {
-    let option = if disabled_at.is_some() { " --catch-up" } else { "" };
-    (*state == EndpointState::Paused).then(|| {
-        format!("Endpoint {name} is paused. Deliveries wait until you run: surehook endpoint resume {name}{option}")
-    })
+fn paused_notice(StoredEndpoint { name, state, .. }: &StoredEndpoint) -> Option<String> {
+    (*state == EndpointState::Paused)
+        .then(|| format!("Endpoint {name} is paused. Deliveries wait until you run: surehook endpoint resume {name}"))
 }

@@ -1,11 +1,11 @@
-//! Resumes an endpoint, and optionally sends everything that it has missed.
+//! Resumes an endpoint, and sends everything that it has missed.
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::payload::subject::subject_of;
 use surehook_capture::routing::Routing;
 use surehook_outbox::internal::endpoints::{self, StoredEndpoint};
-use surehook_outbox::internal::{self, CaughtUp};
+use surehook_outbox::internal::{self, CaughtUp, Resumed};
 use surehook_outbox::model::routing::HIDDEN_TEMPLATE;
 use utoipa::ToSchema;
 
@@ -19,8 +19,10 @@ use crate::{App, AppError};
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ResumeEndpoint {
-    /// Also send its dead letters and the events since it was disabled, in order and before new events.
-    pub catch_up: bool,
+    /// Whether to send its dead letters and the events since it was disabled, in order and before new events. If this is
+    /// left out, only a disabled endpoint catches up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub catch_up: Option<bool>,
 }
 
 /// An endpoint that was resumed.
@@ -28,7 +30,7 @@ pub struct ResumeEndpoint {
 pub struct ResumedEndpoint {
     #[serde(flatten)]
     pub record: EndpointRecord,
-    /// Present if it was requested.
+    /// Present if the endpoint catches up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub catch_up: Option<StartedCatchUp>,
 }
@@ -59,22 +61,38 @@ impl ResumedEndpoint {
     }
 }
 
-/// Resumes delivery. Idempotent.
-pub async fn resume(app: &App, name: &str) -> Result<EndpointRecord, AppError> {
-    let target = find_resumable(app, name).await?.name;
-    let endpoint =
-        app.audited("endpoint.resume", target, json!({}), endpoints::set_paused(&app.database, name, None)).await?;
+/// Resumes delivery. A disabled endpoint catches up, and one that was only paused does not. May be repeated.
+pub async fn resume(app: &App, name: &str) -> Result<ResumedEndpoint, AppError> {
+    let StoredEndpoint { endpoint_id, name, disabled_at, .. } = find_resumable(app, name).await?;
+    let change = Box::pin(internal::resume(&app.database, endpoint_id, subject_of, DEFAULT_RATE));
+    let resumed = app.audited("endpoint.resume", name, json!({ "catch_up": disabled_at.is_some() }), change).await?;
     app.wake_workers().await;
-    Ok(endpoint.into())
+    match resumed {
+        Resumed::Unpaused(endpoint) => Ok(ResumedEndpoint { record: (*endpoint).into(), catch_up: None }),
+        Resumed::CaughtUp(caught_up) => describe(app, *caught_up).await,
+    }
 }
 
 /// Resumes delivery, beginning with the dead letters and the events since the endpoint was disabled. May be repeated.
 pub async fn catch_up(app: &App, name: &str) -> Result<ResumedEndpoint, AppError> {
     let StoredEndpoint { endpoint_id, name, .. } = find_resumable(app, name).await?;
     let change = Box::pin(internal::catch_up(&app.database, endpoint_id, subject_of, DEFAULT_RATE));
-    let CaughtUp { endpoint, replayed, backfill, expired_before } =
-        app.audited("endpoint.resume", name, json!({ "catch_up": true }), change).await?;
+    let caught_up = app.audited("endpoint.resume", name, json!({ "catch_up": true }), change).await?;
     app.wake_workers().await;
+    describe(app, caught_up).await
+}
+
+/// Resumes delivery with the pending deliveries and new events, even if the endpoint was disabled. Idempotent.
+pub async fn resume_without_catch_up(app: &App, name: &str) -> Result<ResumedEndpoint, AppError> {
+    let target = find_resumable(app, name).await?.name;
+    let change = endpoints::set_paused(&app.database, name, None);
+    let endpoint = app.audited("endpoint.resume", target, json!({ "catch_up": false }), change).await?;
+    app.wake_workers().await;
+    Ok(ResumedEndpoint { record: endpoint.into(), catch_up: None })
+}
+
+async fn describe(app: &App, caught_up: CaughtUp) -> Result<ResumedEndpoint, AppError> {
+    let CaughtUp { endpoint, replayed, backfill, expired_before } = caught_up;
     let backfill = match backfill {
         Some(job) => Some(jobs::started(app, job).await?),
         None => None,

@@ -104,7 +104,7 @@ async fn a_backfill_reads_only_the_events_under_its_scopes() {
 }
 
 #[tokio::test]
-async fn a_catch_up_after_a_plain_resume_sends_the_missed_events_once() {
+async fn a_catch_up_after_a_declined_one_sends_the_missed_events_once() {
     let outbox = Outbox::for_backfills().await;
     let receiver = Receiver::accepting().await;
     let settings = "owner = 'acme', aggregate_group = 'acme', state = 'paused', disabled_at = now()";

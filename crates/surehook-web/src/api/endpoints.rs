@@ -115,7 +115,7 @@ async fn pause(
 
 /// Resume delivery to an endpoint
 ///
-/// With `catch_up`, it first gets everything that it has missed.
+/// A disabled endpoint first gets everything that it has missed, unless `catch_up` is false.
 #[utoipa::path(post, path = "/endpoints/{name}/resume", params(("name" = String, Path)),
     request_body = Option<ResumeEndpoint>, responses((status = 200, body = ResumedEndpoint)))]
 async fn resume(
@@ -123,10 +123,11 @@ async fn resume(
     Path(name): Path<String>,
     Body(request): Body<ResumeEndpoint>,
 ) -> Reply<ResumedEndpoint> {
-    if request.catch_up {
-        return ok(endpoints::catch_up(&app, &name).await?);
-    }
-    ok(ResumedEndpoint { record: endpoints::resume(&app, &name).await?, catch_up: None })
+    ok(match request.catch_up {
+        None => endpoints::resume(&app, &name).await?,
+        Some(true) => endpoints::catch_up(&app, &name).await?,
+        Some(false) => endpoints::resume_without_catch_up(&app, &name).await?,
+    })
 }
 
 /// Retry all waiting deliveries now

@@ -65,7 +65,7 @@ async fn open_alerts(test: &TestApp) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn a_dead_endpoint_is_reported_and_disabled_and_a_backfill_recovers_its_events() {
+async fn a_dead_endpoint_is_reported_and_disabled_and_gets_its_events_when_it_is_resumed() {
     let test = test_app().await;
     let application = add_application(&test).await;
     let customer = responding_with(500).await;
@@ -88,9 +88,8 @@ async fn a_dead_endpoint_is_reported_and_disabled_and_a_backfill_recovers_its_ev
     assert!(page.contains("is disabled") && !page.contains("queued until"), "{page}");
 
     customer.respond_to_all(MockResponse::status(200));
-    let disabled_at = view(endpoints::show(&test.app, "acme").await.unwrap())["disabled_at"].clone();
     assert_eq!(view(endpoints::resume(&test.app, "acme").await.unwrap())["disabled_at"], Value::Null);
-    test.backfill("acme", json!({ "since": disabled_at })).await;
+    test.run_jobs().await;
     assert_eq!(notices(&application, 3).await[2]["event_type"], RECOVERED);
     test.drained().await;
     assert_eq!(test.count("SELECT count(*) FROM outbox_dlq").await, 0);

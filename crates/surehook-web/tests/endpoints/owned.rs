@@ -212,13 +212,35 @@ async fn the_dashboard_adds_an_endpoint_for_its_owners_events_and_lets_it_catch_
     browser.submit("/-/add-endpoint", &form).await;
     test.execute("UPDATE endpoints SET state = 'paused', disabled_at = now()").await;
     test.execute("SELECT outbox_enqueue('Paid', 'globex/1', '1'), outbox_enqueue('Paid', 'acme/1', '2')").await;
-    assert!(browser.page("/-/endpoints/hook").await.contains("/catch-up"));
+    assert!(browser.page("/-/endpoints/hook").await.contains("/resume-without-catch-up"));
 
-    browser.submit("/-/endpoints/hook/catch-up", &format!("csrf={csrf}")).await;
+    browser.submit("/-/endpoints/hook/resume", &format!("csrf={csrf}")).await;
     let _worker = test.start_worker();
     test.run_jobs().await;
     test.drained().await;
     assert_eq!(Vec::from_iter(receiver.requests().iter().map(Request::text)), ["2"]);
+}
+
+#[tokio::test]
+async fn the_api_lets_a_disabled_endpoint_catch_up_unless_that_is_declined() {
+    let Application { test, token, receiver } = Application::new().await;
+    let cases = [("plain", None), ("empty", Some(json!({}))), ("declined", Some(json!({ "catch_up": false })))];
+    for (name, _) in &cases {
+        test.add_endpoint(name, &receiver.url(&format!("/{name}")), json!({ "owner": "acme" })).await;
+    }
+    test.execute("UPDATE endpoints SET state = 'paused', disabled_at = now()").await;
+    test.execute("SELECT outbox_enqueue('Paid', 'acme/1', '1')").await;
+
+    for (name, body) in &cases {
+        let resumed = test.call(&token, "POST", &format!("/api/v1/endpoints/{name}/resume"), body.as_ref()).await;
+        assert_eq!(resumed.json()["state"], "active", "{name}");
+    }
+    let _worker = test.start_worker();
+    test.run_jobs().await;
+    test.drained().await;
+    let mut paths = Vec::from_iter(receiver.requests().into_iter().map(|request| request.path));
+    paths.sort();
+    assert_eq!(paths, ["/empty", "/plain"]);
 }
 
 /// openapi-typescript makes a property with a default required.

@@ -9,6 +9,7 @@ mod flags;
 mod on_call;
 mod pagerduty;
 mod requests;
+mod resume;
 mod retries;
 mod right_request;
 mod tls;

@@ -281,9 +281,8 @@ fn excludes_pushes(endpoint: &StoredEndpoint) -> Option<String> {
 fn paused(name: &str, disabled_at: Option<&Timestamp>) -> Finding {
     let finding = |details: String| Finding::problem(Problem::new(Kind::EndpointPaused, name, name, details));
     let Some(at) = disabled_at else { return finding(format!("{name} is paused")) };
-    finding(format!("{name} was disabled at {at:.0}, and needs --catch-up when it is resumed")).with_advice(format!(
-        "See why: surehook endpoint show {name}\nResume it: surehook endpoint resume {name} --catch-up"
-    ))
+    finding(format!("{name} was disabled at {at:.0}"))
+        .with_advice(format!("See why: surehook endpoint show {name}\nResume it: surehook endpoint resume {name}"))
 }
 
 fn failing(endpoint: &FailingEndpoint) -> Problem {

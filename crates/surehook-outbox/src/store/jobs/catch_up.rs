@@ -31,6 +31,43 @@ pub struct CaughtUp {
     pub expired_before: Option<Timestamp>,
 }
 
+/// The result of [`resume`].
+#[derive(Debug)]
+pub enum Resumed {
+    /// The endpoint was not disabled, so it has missed nothing.
+    Unpaused(Box<StoredEndpoint>),
+    /// The endpoint was disabled.
+    CaughtUp(Box<CaughtUp>),
+}
+
+/// The times from which an endpoint lacks deliveries.
+struct Gaps {
+    disabled_at: Option<Timestamp>,
+    /// The start of an earlier time of being disabled, which ended without a catch-up.
+    declined_since: Option<Timestamp>,
+}
+
+/// Resumes an endpoint. A disabled one catches up as with [`catch_up`], but not on events that were declined earlier.
+pub async fn resume(
+    database: &Database,
+    endpoint_id: Uuid,
+    subject_of: SubjectOf,
+    rate: i32,
+) -> Result<Resumed, BackfillError> {
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    let gaps = lock_endpoint(&transaction, endpoint_id).await?;
+    let resumed = if gaps.disabled_at.is_some() {
+        let caught_up = catch_up_since(&transaction, endpoint_id, gaps.disabled_at, subject_of, rate).await?;
+        transaction.run(&SET_MISSED_SINCE, &[&endpoint_id, &gaps.declined_since]).await?;
+        Resumed::CaughtUp(Box::new(caught_up))
+    } else {
+        Resumed::Unpaused(Box::new(activate(&transaction, endpoint_id).await?))
+    };
+    transaction.commit().await?;
+    Ok(resumed)
+}
+
 /// Resumes an endpoint, replays its dead letters, and backfills the time for which it was disabled at `rate` events per
 /// second. Outdated events are left out. Atomic, and may be repeated.
 pub async fn catch_up(
@@ -41,16 +78,50 @@ pub async fn catch_up(
 ) -> Result<CaughtUp, BackfillError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    disable_jit(&transaction).await?;
-    let missed_since = take_missed_range(&transaction, endpoint_id).await?;
-    let endpoint =
-        endpoint_rows::set_state(&transaction, &endpoint_id.to_string(), EndpointState::Active, None).await?;
-    let replayed = replay_in_order(&transaction, endpoint_id, subject_of).await?;
+    let gaps = lock_endpoint(&transaction, endpoint_id).await?;
+    let since = gaps.disabled_at.into_iter().chain(gaps.declined_since).min();
+    let caught_up = catch_up_since(&transaction, endpoint_id, since, subject_of, rate).await?;
+    transaction.run(&SET_MISSED_SINCE, &[&endpoint_id, &None::<Timestamp>]).await?;
+    transaction.commit().await?;
+    Ok(caught_up)
+}
+
+// A trigger adds the time of being disabled to `missed_since` when the endpoint is resumed. A catch-up takes it out again.
+statement!(SET_MISSED_SINCE = "UPDATE endpoints SET missed_since = $2 WHERE endpoint_id = $1");
+
+async fn lock_endpoint(transaction: &Transaction<'_>, endpoint_id: Uuid) -> Result<Gaps, DatabaseError> {
+    statement!(
+        LOCK_ENDPOINT =
+            "SELECT disabled_at, missed_since, now() FROM endpoints WHERE endpoint_id = $1 FOR NO KEY UPDATE"
+    );
+    let row = transaction.fetch_one(&LOCK_ENDPOINT, &[&endpoint_id]).await?;
+    // The clock may have been set back.
+    let now: Timestamp = row.try_get("now")?;
+    let past = |time: Option<Timestamp>| time.map(|time| time.min(now));
+    Ok(Gaps { disabled_at: past(row.try_get("disabled_at")?), declined_since: past(row.try_get("missed_since")?) })
+}
+
+async fn activate(transaction: &Transaction<'_>, endpoint_id: Uuid) -> Result<StoredEndpoint, BackfillError> {
+    Ok(endpoint_rows::set_state(transaction, &endpoint_id.to_string(), EndpointState::Active, None).await?)
+}
+
+/// Resumes a locked endpoint, replays its dead letters, and starts a backfill if it has missed events.
+async fn catch_up_since(
+    transaction: &Transaction<'_>,
+    endpoint_id: Uuid,
+    mut missed_since: Option<Timestamp>,
+    subject_of: SubjectOf,
+    rate: i32,
+) -> Result<CaughtUp, BackfillError> {
+    disable_jit(transaction).await?;
+    if let Some(since) = missed_since {
+        missed_since = Some(take_over_backfill(transaction, endpoint_id, since).await?);
+    }
+    let endpoint = activate(transaction, endpoint_id).await?;
+    let replayed = replay_in_order(transaction, endpoint_id, subject_of).await?;
 
     let mut caught_up = CaughtUp { endpoint, replayed, backfill: None, expired_before: None };
     if let Some(since) = missed_since {
-        statement!(CLEAR_MISSED_SINCE = "UPDATE endpoints SET missed_since = NULL WHERE endpoint_id = $1");
-        transaction.run(&CLEAR_MISSED_SINCE, &[&endpoint_id]).await?;
         if caught_up.endpoint.settings.ordered {
             // Until this transaction commits, events still miss the endpoint, in any lane. The backfill releases the
             // other lanes once it has seen those events.
@@ -64,33 +135,25 @@ pub async fn catch_up(
         }
         let endpoint = Endpoint::from(caught_up.endpoint.clone());
         let mut wanted = Backfill { since, rate };
-        let mut created = backfill::create_in(&transaction, &endpoint, &wanted, OutdatedPushes::Skip).await;
+        let mut created = backfill::create_in(transaction, &endpoint, &wanted, OutdatedPushes::Skip).await;
         if let Err(BackfillError::Removed { oldest }) = created {
             caught_up.expired_before = Some(oldest);
             wanted.since = oldest;
-            created = backfill::create_in(&transaction, &endpoint, &wanted, OutdatedPushes::Skip).await;
+            created = backfill::create_in(transaction, &endpoint, &wanted, OutdatedPushes::Skip).await;
         }
         caught_up.backfill = Some(created?);
     }
-    transaction.commit().await?;
     Ok(caught_up)
 }
 
-/// Locks the endpoint. If it has missed events, ends its running backfill and returns the time from which it lacks deliveries.
-async fn take_missed_range(
+/// Ends the endpoint's running backfill, and returns the earlier of its start and `since`.
+///
+/// The endpoint can be disabled again while an earlier backfill runs. The new job takes over its range and its lanes.
+async fn take_over_backfill(
     transaction: &Transaction<'_>,
     endpoint_id: Uuid,
-) -> Result<Option<Timestamp>, DatabaseError> {
-    statement!(
-        LOCK_ENDPOINT =
-            "SELECT least(disabled_at, missed_since), now() FROM endpoints WHERE endpoint_id = $1 FOR NO KEY UPDATE"
-    );
-    let endpoint = transaction.fetch_one(&LOCK_ENDPOINT, &[&endpoint_id]).await?;
-    let Some(disabled_at) = endpoint.try_get::<_, Option<Timestamp>>(0)? else { return Ok(None) };
-    // The clock may have been set back.
-    let mut since = disabled_at.min(endpoint.try_get(1)?);
-    // The endpoint can be disabled again while an earlier backfill runs. The new job takes over its range and its
-    // lanes.
+    mut since: Timestamp,
+) -> Result<Timestamp, DatabaseError> {
     statement!(
         CANCEL_BACKFILL = "
         UPDATE outbox_jobs SET state = 'cancelled', ended_at = clock_timestamp(), updated_at = clock_timestamp()
@@ -100,7 +163,7 @@ async fn take_missed_range(
     if let Some(job) = transaction.fetch_optional(&CANCEL_BACKFILL, &[&endpoint_id]).await? {
         since = since.min(job.try_get("since")?);
     }
-    Ok(Some(since))
+    Ok(since)
 }
 
 /// Queues the endpoint's dead letters ahead of its pending deliveries of newer events. Returns their number.

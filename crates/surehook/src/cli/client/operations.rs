@@ -148,10 +148,12 @@ operations! {
         = owners::erase, DELETE["owners", owner];
     fn pause_endpoint(name: &str, reason: &str) -> EndpointRecord
         = endpoints::pause, POST["endpoints", name, "pause"].body(json!({ "reason": reason }));
-    fn resume_endpoint(name: &str) -> EndpointRecord
+    fn resume_endpoint(name: &str) -> endpoints::ResumedEndpoint
         = endpoints::resume, POST["endpoints", name, "resume"];
     fn catch_up_endpoint(name: &str) -> endpoints::ResumedEndpoint
-        = endpoints::catch_up, POST["endpoints", name, "resume"].body(endpoints::ResumeEndpoint { catch_up: true });
+        = endpoints::catch_up, POST["endpoints", name, "resume"].body(json!({ "catch_up": true }));
+    fn resume_endpoint_without_catch_up(name: &str) -> endpoints::ResumedEndpoint
+        = endpoints::resume_without_catch_up, POST["endpoints", name, "resume"].body(json!({ "catch_up": false }));
     fn retry_endpoint(name: &str) -> endpoints::RetriedEndpoint
         = endpoints::retry, POST["endpoints", name, "retry"];
     fn rotate_secret(name: &str) -> SavedEndpoint

@@ -68,7 +68,7 @@ kinds! {
     EndpointGone = "endpoint_gone", "A receiver is gone, and its webhooks wait",
     Some(Error), explained_by: [], remedy: [
         "The receiver is gone. Check the URL with its owner: surehook endpoint show {name}",
-        "If it is still in use: surehook endpoint resume {name} --catch-up",
+        "If it is still in use: surehook endpoint resume {name}",
         "Otherwise: surehook endpoint remove {name}",
     ];
     /// A delivery has failed for a minute, although its endpoint's circuit is closed. The alert also opens if the endpoints of many owners begin to fail together.

@@ -65,12 +65,11 @@ pub(super) async fn pause(visit: Visit) -> PageResult {
 }
 
 pub(super) async fn resume(visit: Visit) -> PageResult {
-    let endpoint = endpoints::resume(visit.admin()?, visit.params().text("id")).await?;
-    Ok(visit.done(format!("Resumed endpoint {}.", endpoint.name)))
+    Ok(visit.done(endpoints::resume(visit.admin()?, visit.params().text("id")).await?.message()))
 }
 
-pub(super) async fn catch_up(visit: Visit) -> PageResult {
-    Ok(visit.done(endpoints::catch_up(visit.admin()?, visit.params().text("id")).await?.message()))
+pub(super) async fn resume_without_catch_up(visit: Visit) -> PageResult {
+    Ok(visit.done(endpoints::resume_without_catch_up(visit.admin()?, visit.params().text("id")).await?.message()))
 }
 
 pub(super) async fn retry(visit: Visit) -> PageResult {

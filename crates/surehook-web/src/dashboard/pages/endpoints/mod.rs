@@ -35,7 +35,7 @@ pub(super) fn routes() -> Routes {
         .route("/-/endpoints/{id}/check-builds", action(check::show))
         .route("/-/endpoints/{id}/pause", action(actions::pause))
         .route("/-/endpoints/{id}/resume", action(actions::resume))
-        .route("/-/endpoints/{id}/catch-up", action(actions::catch_up))
+        .route("/-/endpoints/{id}/resume-without-catch-up", action(actions::resume_without_catch_up))
         .route("/-/endpoints/{id}/retry", action(actions::retry))
         .route("/-/endpoints/{id}/rotate", action(actions::rotate))
         .route("/-/endpoints/{id}/end-rotation", action(actions::end_rotation))
@@ -179,7 +179,7 @@ fn problems(endpoint: &EndpointView) -> Markup {
             (ui::notice(tone, html! {
                 @if let Some(since) = endpoint.record.disabled_at {
                     strong { "This endpoint is disabled, and gets no new deliveries." }
-                    p { "Catch up resumes it, and sends its dead letters and the events since " (format!("{since:.0}")) "." }
+                    p { "When you resume it, it gets its dead letters and the events since " (format!("{since:.0}")) "." }
                 } @else {
                     strong { "Deliveries are queued until you resume this endpoint." }
                 }
@@ -245,7 +245,9 @@ fn controls(visit: &Visit, endpoint: &EndpointView) -> Markup {
         @if endpoint.record.options.expect_status.is_some() {
             (visit.button(&format!("{path}/check-builds"), "Check builds"))
         }
-        @if endpoint.record.disabled_at.is_some() { (visit.button(&format!("{path}/catch-up"), "Catch up")) }
+        @if endpoint.record.disabled_at.is_some() {
+            (visit.button(&format!("{path}/resume-without-catch-up"), "Resume without catching up"))
+        }
         (visit.button(&format!("{path}/{verb}"), &ui::label(verb)))
         a.button.primary href=(links::with_query(&format!("{path}/edit"), [("back", path.as_str())])) { "Edit" }
     }

@@ -95,15 +95,17 @@ pub enum EndpointCommand {
         reason: String,
     },
     /// Resume delivery to a paused or disabled endpoint
-    #[command(
-        after_help = "Examples:\n  surehook endpoint resume ci\n  surehook endpoint resume customer-42 --catch-up"
-    )]
+    #[command(after_help = "Example:\n  surehook endpoint resume ci\n\n\
+        A disabled endpoint catches up: it gets its dead letters and the events that it has missed, in order and before new events.")]
     Resume {
         /// The endpoint's name or id
         name: String,
-        /// Also send its dead letters and the events since it was disabled, in order and before new events
+        /// Catch up even if it is not disabled
         #[arg(long)]
         catch_up: bool,
+        /// Do not catch up, even if it is disabled
+        #[arg(long, conflicts_with = "catch_up")]
+        no_catch_up: bool,
     },
     /// Retry all waiting deliveries now, instead of after their backoff
     #[command(after_help = "Example:\n  surehook endpoint retry ci\n\n\
@@ -179,12 +181,13 @@ async fn execute(client: Client<'_>, command: EndpointCommand, globals: &Globals
         EndpointCommand::Pause { name, reason } => out.one(&client.pause_endpoint(&name, &reason).await?, || {
             format!("Paused endpoint {name}. Deliveries wait until you run: surehook endpoint resume {name}")
         }),
-        EndpointCommand::Resume { name, catch_up: true } => {
-            let resumed = client.catch_up_endpoint(&name).await?;
+        EndpointCommand::Resume { name, catch_up, no_catch_up } => {
+            let resumed = match (catch_up, no_catch_up) {
+                (true, _) => client.catch_up_endpoint(&name).await?,
+                (_, true) => client.resume_endpoint_without_catch_up(&name).await?,
+                _ => client.resume_endpoint(&name).await?,
+            };
             out.one(&resumed, || resumed.message())
-        }
-        EndpointCommand::Resume { name, catch_up: false } => {
-            out.one(&client.resume_endpoint(&name).await?, || format!("Resumed endpoint {name}."))
         }
         EndpointCommand::Retry { name } => {
             let retried = client.retry_endpoint(&name).await?;
