@@ -8,7 +8,6 @@
 #![expect(missing_docs, reason = "an item here is public for the crates above, not for users")]
 
 pub mod capture;
-mod compat;
 pub mod payload;
 pub mod repository;
 pub mod routing;

@@ -12,7 +12,6 @@ mod account_config;
 pub mod advertisement;
 pub mod backend;
 pub mod command;
-mod compat;
 pub mod directory_lock;
 pub mod head;
 pub mod hooks;

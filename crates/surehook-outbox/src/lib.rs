@@ -4,11 +4,10 @@
 // An event is published, fanned out to lanes, claimed, sent and recorded. To follow it, start at `store/mod.rs`, which has
 // the SQL of these steps. `worker` runs them, `model` has their pure rules, and `client` is the documented API.
 //
-// The hidden modules and re-exports are released and stay supported, except for `crash` and `internal`.
+// Of the hidden modules and re-exports, only those that README.md names are supported. The server's crates use the rest.
 #[doc(hidden)]
 pub mod admin;
 mod client;
-mod compat;
 #[doc(hidden)]
 pub mod crash;
 mod error;
@@ -40,7 +39,6 @@ pub use {
 
 #[doc(hidden)]
 pub use {
-    compat::*,
     error::error_chain,
     store::publishing::enqueue::{Enqueued, NewEvent, Rendering, enqueue, enqueue_many},
     store::{Sessions, Sql},

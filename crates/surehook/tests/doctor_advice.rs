@@ -1,7 +1,7 @@
 //! The commands that `doctor` suggests must parse, including those for conditions that no other test produces.
 
 use clap::Parser as _;
-use surehook::cli::Cli;
+use surehook::Cli;
 
 const TOKEN_ID: &str = "0d9bd7e6-2a53-4a4c-9d5e-6f0f9a3b8c11";
 

@@ -45,7 +45,7 @@ impl World {
         }
         let data = self.data().to_str().unwrap();
         let installation = ["--config", "/dev/null", "--data", data, "--database-url", &self.database_url];
-        match surehook::cli::run_in_process(&[&installation, arguments].concat()) {
+        match surehook::run_in_process(&[&installation, arguments].concat()) {
             Ok(output) => Some(output),
             Err(error) => panic!("{arguments:?}: {} {}", error.problem, error.advice),
         }

@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use crate::receiver_world::{Request, SECRET, World, body, push};
 use crate::world::DEADLINE;
-use surehook::receiver::receiver_id;
-use surehook::receiver::store::{self, Changed};
+use surehook_receiver::receiver_id;
+use surehook_receiver::store::{self, Changed};
 use surehook_testkit::eventually;
 use surehook_testkit::rng::SeededRng;
 use uuid::Uuid;

@@ -52,7 +52,7 @@ pub(crate) async fn migrated_database() -> TestDatabase {
             return;
         }
         let database = Database::connect(url, "test", 2).unwrap();
-        surehook::store::prepare(&database).await.unwrap();
+        surehook_store::prepare(&database).await.unwrap();
         database.close().await;
         surehook_testkit::postgres::shorten_partitions(url).await;
     })

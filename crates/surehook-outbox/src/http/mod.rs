@@ -33,7 +33,6 @@ use crate::model::retry::{AttemptResponse, parse_retry_after};
 use crate::model::target::Target;
 use crate::tls::failure::connection_error_text;
 
-pub use crate::compat::in_http::*;
 pub use connect::{ConnectError, Connector, ProxiedServer};
 pub use inspect::{Exchange, SentRequest};
 pub use proxy::Proxy;

@@ -10,7 +10,6 @@ use jiff::Timestamp;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-pub use crate::compat::in_retention_loop::*;
 use crate::error::error_chain;
 use crate::store::retention::compaction::{self, Compacted};
 use crate::store::retention::pins::{self, Pins};

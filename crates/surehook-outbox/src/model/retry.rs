@@ -7,7 +7,6 @@
 
 use std::time::Duration;
 
-pub use crate::compat::in_retry::*;
 use crate::model::target::{PAGERDUTY, Target};
 
 /// The longest wait that a `Retry-After` can ask for.

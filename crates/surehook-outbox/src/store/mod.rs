@@ -34,7 +34,6 @@ pub use self::postgres::reader_plans::Plan;
 pub use self::postgres::schema::{Schema, SchemaError};
 pub use self::postgres::session::{Session, Sql, Transaction};
 pub use self::postgres::worker_plans::SETTINGS;
-pub use crate::compat::in_store::*;
 
 /// Builds an array parameter with one value per item, in order.
 fn column<'a, Item, Value>(items: &'a [Item], value: impl Fn(&'a Item) -> Value) -> Vec<Value> {

@@ -3,7 +3,6 @@
 //! A panic ends only its task, so the process would otherwise look healthy while doing nothing. Each loop marks the
 //! start and end of an iteration, and an iteration that takes too long counts as a stall.
 
-pub use crate::compat::in_loops::*;
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -55,7 +55,6 @@ pub use self::settings::{ObservedAttempt, Observer, WorkerSettings};
 use self::shared::{Shared, Stops, WorkerLiveness};
 pub use self::supervisor::SupervisedWorker;
 use self::wake::Wake;
-pub use crate::compat::in_worker::*;
 use crate::store::Database;
 use crate::supervision::loops::{Fault, caught};
 

@@ -10,7 +10,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-pub use crate::compat::in_notifications::*;
 use crate::error::error_chain;
 use crate::store::postgres::listen::{self, ListenEvent, NotificationReceiver, NotificationSender};
 use crate::store::{Database, DatabaseError, Pooler};

@@ -13,7 +13,6 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use uuid::Uuid;
 
-pub use crate::compat::in_subscriber::*;
 use crate::error::error_chain;
 use crate::http::Sent;
 use crate::model::delivery::Delivery;

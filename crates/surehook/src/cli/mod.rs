@@ -14,21 +14,14 @@
 
 mod arguments;
 mod client;
-pub(crate) mod commands;
+mod commands;
 mod globals;
 mod output;
 mod signals;
 mod startup;
 
-pub use self::arguments::values::{SecretArgs, Since, parse_duration_ms};
-pub use self::client::connect::{Connected, connect, connect_receive};
-pub use self::commands::run::demo::DemoArgs;
-pub use self::commands::run::receive::{ReceiveArgs, ReceiveCommand};
-pub use self::commands::run::services::{NetworkArgs, ServeArgs, WorkerArgs};
-pub use self::commands::{Cli, Command};
-pub use self::globals::{Configuration, Globals, LogFormat};
+pub use self::commands::Cli;
 pub use self::output::CliError;
+pub use self::startup::main;
 #[cfg(feature = "crash-points")]
 pub use self::startup::run_in_process;
-pub use self::startup::{main, run};
-pub use crate::compat::in_cli::*;

@@ -72,11 +72,11 @@ use self::lease::Keeper;
 use self::listeners::Listeners;
 use self::loops::StorageContext;
 use self::self_check::{CheckedStorage, public_url_router};
-pub use self::watchdog::WatchdogSettings;
+pub(crate) use self::watchdog::WatchdogSettings;
 
 /// The settings of a server.
 #[derive(Debug)]
-pub struct ServeSettings {
+pub(crate) struct ServeSettings {
     /// Where to listen; port 0 takes a free one.
     pub listen: SocketAddr,
     /// The pool; it is closed when the server has stopped.
@@ -91,7 +91,7 @@ pub struct ServeSettings {
 
 /// Why the server did not start.
 #[derive(Debug, thiserror::Error)]
-pub enum ServeError {
+pub(crate) enum ServeError {
     /// The address cannot be bound.
     #[error("cannot listen on {address}: {source}")]
     Listen {
@@ -118,7 +118,7 @@ pub enum ServeError {
 }
 
 /// A running server. Call [`Server::stop`] to shut it down gracefully.
-pub struct Server {
+pub(crate) struct Server {
     /// The bound address.
     pub address: SocketAddr,
     database: Database,
@@ -132,7 +132,7 @@ pub struct Server {
 impl Server {
     /// Starts Git over HTTP, capture and delivery, and returns once requests are accepted. On error nothing keeps
     /// running.
-    pub async fn start(settings: ServeSettings) -> Result<Self, ServeError> {
+    pub(crate) async fn start(settings: ServeSettings) -> Result<Self, ServeError> {
         let ServeSettings { listen, database, data, watchdog, config } = settings;
         let program = surehook_core::config::git_program(&config.git.program);
         let git = Git::new(GitSettings { program, ..GitSettings::default() });
@@ -196,7 +196,7 @@ impl Server {
     }
 
     /// Starts delivery alone; with an address also the API, `/healthz`, `/readyz` and `/metrics`.
-    pub async fn start_worker(
+    pub(crate) async fn start_worker(
         listen: Option<SocketAddr>,
         database: Database,
         config: Config,
@@ -231,7 +231,7 @@ impl Server {
     }
 
     /// Shuts down gracefully: gives work in flight the grace period, joins every task and closes the pool. Idempotent.
-    pub async fn stop(&mut self) {
+    pub(crate) async fn stop(&mut self) {
         self.engine.ready.store(false, Ordering::SeqCst);
         let grace = self.grace;
         let pushes = async {
@@ -246,7 +246,7 @@ impl Server {
     }
 
     /// Aborts requests and pushes in flight. Accepted pushes are delivered after the next start.
-    pub async fn stop_now(&mut self) {
+    pub(crate) async fn stop_now(&mut self) {
         self.abort_work().await;
         self.close_http(Duration::ZERO).await;
         self.database.close().await;

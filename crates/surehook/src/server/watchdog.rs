@@ -18,7 +18,7 @@ const BEAT_EVERY: Duration = Duration::from_secs(1);
 
 /// The resources of a watchdog with a configured destination.
 #[derive(Debug)]
-pub struct WatchdogSettings {
+pub(crate) struct WatchdogSettings {
     /// The destination of its alerts.
     pub to: Direct,
     /// An unused pool, so that its connections run on the watchdog's thread. The watchdog closes it.

@@ -35,7 +35,7 @@ async fn a_database_that_publishes_all_tables_upgrades_and_delivers() {
     world.sql.batch_execute("CREATE PUBLICATION everything FOR ALL TABLES").await.unwrap();
     let _server = world.serve();
     let database = Database::connect(&world.database_url, "test", 1).unwrap();
-    migrate(&database, "inbox", surehook::store::INBOX).await.unwrap();
+    migrate(&database, "inbox", surehook_receiver::store::INBOX).await.unwrap();
     // PostgreSQL applies the same check to UPDATE and DELETE, even if no row matches.
     for row in world.sql.query("SELECT tablename::text FROM pg_publication_tables", &[]).await.unwrap() {
         let table: &str = row.get(0);

@@ -5,8 +5,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use surehook::git::command::{Git, GitSettings, GitUpkeep};
-use surehook::git::lock::{self, Locked};
+use surehook_git::command::{Git, GitMaintenance, GitSettings};
+use surehook_git::lock::{self, Locked};
 use surehook_testkit::{eventually, try_eventually};
 use tokio_util::sync::CancellationToken;
 
@@ -269,7 +269,7 @@ async fn cancelled_maintenance_stops_its_git_process() {
     let program = script(directory.path(), "git", &text);
     let git = Git::new(GitSettings { program, ..GitSettings::default() });
     let cancel = CancellationToken::new();
-    let (ended, ()) = tokio::join!(git.keep_up(directory.path(), GitUpkeep::Repack, &cancel), async {
+    let (ended, ()) = tokio::join!(git.keep_up(directory.path(), GitMaintenance::Repack, &cancel), async {
         eventually(DEADLINE, async || begun.exists().then_some(())).await;
         cancel.cancel();
     });

@@ -20,7 +20,7 @@ fn kill(signal: &str, pids: &[u32]) {
 
 /// The ref locks and quarantine directories in a repository.
 fn leftovers(bare: &Path) -> Vec<PathBuf> {
-    let mut found = surehook::git::stale::ref_locks(bare).unwrap();
+    let mut found = surehook_git::stale::ref_locks(bare).unwrap();
     let objects = std::fs::read_dir(bare.join("objects")).unwrap().flatten().map(|entry| entry.path());
     found.extend(objects.filter(|path| path.to_string_lossy().contains("incoming-")));
     found

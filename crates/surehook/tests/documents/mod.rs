@@ -8,10 +8,10 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use strum::VariantNames;
-use surehook::alerting::runbook;
-use surehook::config::file::{self, Config};
-use surehook::store::alerts::{KINDS, kind_names};
+use surehook_core::config::file::{self, Config};
+use surehook_core::model::alerts::runbook;
 use surehook_core::model::builds::Rule;
+use surehook_store::alerts::{KINDS, kind_names};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_webhook::{Secret, Secrets, Verifier};
 
@@ -131,7 +131,7 @@ fn the_manual_lists_the_rules_about_builds_under_their_names() {
 #[test]
 fn commands_suggested_by_alerts_exist() {
     let stored = kind_names().flat_map(|kind| runbook::Entry::of(kind, "NAME").unwrap().advice);
-    for advice in stored.chain(runbook::database_away()) {
+    for advice in stored.chain(runbook::database_unavailable()) {
         for arguments in advice.split("surehook ").skip(1) {
             assert_eq!(references::unknown_word(arguments), None, "{advice}");
         }

@@ -4,7 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
 
-use surehook::postgres::{self, Role};
+use surehook_store::postgres::{self, Role};
 use surehook_testkit::{DEADLINE, eventually};
 
 use crate::world::isolated_command;

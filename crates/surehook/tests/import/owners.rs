@@ -6,10 +6,10 @@ use std::path::Path;
 use std::process::Command;
 
 use rustix::process::{Gid, Uid};
-use surehook::cli::CliError;
-use surehook::git::command::{Git, GitSettings};
-use surehook::git::imported::ImportedRepository;
-use surehook::repository::imported::ImportError;
+use surehook::CliError;
+use surehook_capture::repository::imported::ImportError;
+use surehook_git::command::{Git, GitSettings};
+use surehook_git::imported::ImportedRepository;
 use surehook_testkit::eventually;
 
 use super::support::{Fixture, RefUpdates, all_files, zeros};

@@ -1,7 +1,7 @@
 //! Messages and help name a page of the manual through `manual::page`, because a user of the binary has no `docs`.
 
 use clap::{Command, CommandFactory as _};
-use surehook::cli::Cli;
+use surehook::Cli;
 
 use super::PRODUCT;
 use super::source::{crate_directory, files};

@@ -80,12 +80,9 @@ const ALLOWED: (&str, &str) = ("surehook::cli", "surehook_store::postgres");
 
 #[test]
 fn imports_point_down() {
-    let outbox = Source::read("surehook_outbox");
-    let compat = compat_paths(&outbox);
-    assert!(compat.iter().any(|path| path == "surehook_outbox::supervision::loops::Pulse"), "{compat:?}");
-    let mut found = violations(&outbox, Some(OUTBOX), &compat);
+    let mut found = violations(&Source::read("surehook_outbox"), Some(OUTBOX));
     for (name, layers) in PRODUCT.iter().chain(&[("surehook_webhook", None)]) {
-        found.extend(violations(&Source::read(name), *layers, &compat));
+        found.extend(violations(&Source::read(name), *layers));
     }
     assert_none(found);
 }
@@ -123,8 +120,6 @@ fn each_kind_of_violation_is_detected() {
         ("git", "use crate::store::Row;", Some("cycle")),
         ("cli", "use surehook_store as database;", Some("forbidden")),
         ("cli", "use surehook_store::postgres::Embedded;", None),
-        ("cli", "use crate::git::old::Item;", Some("compat path")),
-        ("cli", "use crate::compat::in_git::old;", Some("compat path")),
         (
             "store",
             "mod tests { use super::cli; } // crate::cli\nconst A: (char, &str) = ('\"', r#\"\"crate::cli\"#);",
@@ -133,15 +128,13 @@ fn each_kind_of_violation_is_detected() {
     ] {
         let mut source = Source::default();
         source.add("surehook", "mod cli; mod git; mod store; pub use cli::Args;");
-        source.add("surehook::compat", "mod in_git { pub use crate::cli as old; }");
-        source.add("surehook::git", "pub use crate::compat::in_git::*;");
         source.add("surehook::store", "use crate::git::Git;");
         source.add(&format!("surehook::{module}"), text);
-        let found = violations(&source, Some(&[&["cli"], &["git", "store"]]), &compat_paths(&source));
+        let found = violations(&source, Some(&[&["cli"], &["git", "store"]]));
         let is_expected = expected.map_or(found.is_empty(), |reason| found.iter().any(|line| line.contains(reason)));
         assert!(is_expected, "{text}: {found:?}");
         if expected == Some("cycle") {
-            assert_eq!(violations(&source, None, &[]), found, "in a crate without layers");
+            assert_eq!(violations(&source, None), found, "in a crate without layers");
         }
     }
 }
@@ -151,29 +144,27 @@ fn assert_none(violations: BTreeSet<String>) {
 }
 
 /// Without `layers`, the crate is one layer, whose modules may import each other, but not in a cycle.
-fn violations(source: &Source, layers: Option<Layers>, compat: &[String]) -> BTreeSet<String> {
+fn violations(source: &Source, layers: Option<Layers>) -> BTreeSet<String> {
     let is_layered = layers.is_some();
     let layers = layers.unwrap_or_default();
     let row = |name: &str| layers.iter().position(|row| row.contains(&name));
     let placed: BTreeSet<&str> = layers.concat().into_iter().collect();
-    let declared = source.top_level_modules.iter().map(String::as_str).filter(|name| *name != "compat").collect();
+    let declared = source.top_level_modules.iter().map(String::as_str).collect();
     let mut found: BTreeSet<String> = placed
         .symmetric_difference(&declared)
         .filter(|_| is_layered)
         .map(|name| format!("{name} must be both a module and in a layer"))
         .collect();
     let mut edges = BTreeSet::new();
-    for reference in source.references.iter().filter(|reference| mounted_module(reference).is_none()) {
-        let Some(from) = reference.module.get(1).filter(|from| *from != "compat") else { continue };
+    for reference in &source.references {
+        let Some(from) = reference.module.get(1) else { continue };
         let target = through_root(source, &reference.target);
         let to = target.get(1).filter(|_| target[0] == reference.module[0]).unwrap_or(from);
         let (module, path) = (reference.module.join("::"), target.join("::"));
         let is_match = |(user, used): &(&str, &str)| is_within(&module, user) && is_within(&path, used);
         // `lib.rs` itself defines a few items that the whole crate shares, such as `App`.
         let is_root_item = to != "*" && !source.top_level_modules.contains(to);
-        let reason = if to == "compat" || compat.iter().any(|old| is_within(&path, old)) {
-            "a compat path"
-        } else if FORBIDDEN.iter().any(is_match) && !is_match(&ALLOWED) {
+        let reason = if FORBIDDEN.iter().any(is_match) && !is_match(&ALLOWED) {
             "forbidden"
         } else if to == from || is_root_item {
             continue;
@@ -213,25 +204,4 @@ fn through_root(source: &Source, target: &[String]) -> Vec<String> {
         Some(export) => export.target.clone(),
         None => target.to_vec(),
     }
-}
-
-/// The module `crate::compat::in_NAME`, if this reference re-exports all of it.
-fn mounted_module(reference: &Reference) -> Option<&[String]> {
-    matches!(&reference.target[..], [_, compat, _, all] if compat == "compat" && all == "*")
-        .then(|| &reference.target[..3])
-}
-
-/// The released paths that exist only through `compat.rs`.
-fn compat_paths(source: &Source) -> Vec<String> {
-    let exports = source.references.iter().filter(|export| export.module.get(1).is_some_and(|name| name == "compat"));
-    let path = |export: &Reference| {
-        let is_mount =
-            |mount: &&Reference| mounted_module(mount).is_some_and(|module| export.module.starts_with(module));
-        let (parent, inner) = match source.references.iter().find(is_mount) {
-            Some(mount) => (&mount.module[..], &export.module[3..]),
-            None => (&export.module[..1], &export.module[2..]),
-        };
-        format!("{}::{}", parent.join("::"), inner.first().unwrap_or(&export.name))
-    };
-    exports.map(path).collect()
 }

@@ -1,6 +1,6 @@
 //! The receiver's database: its outages and its schema.
 
-use surehook::receiver::store;
+use surehook_receiver::store;
 use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, Cluster, Settings};
 use surehook_webhook::envelope::X_SIGNATURE;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use surehook::receiver::{Receiver, ReceiverError, store};
+use surehook_receiver::{Receiver, ReceiverError, store};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 

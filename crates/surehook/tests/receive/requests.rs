@@ -1,6 +1,6 @@
 //! The requests that the receiver accepts, deduplicates and rejects.
 
-use surehook::receiver::store;
+use surehook_receiver::store;
 use surehook_webhook::envelope::{WEBHOOK_ID, WEBHOOK_SIGNATURE, WEBHOOK_TIMESTAMP, X_SIGNATURE, X_WEBHOOK_ID};
 use uuid::Uuid;
 

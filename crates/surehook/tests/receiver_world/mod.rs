@@ -6,12 +6,12 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use surehook::receiver::runner::RunnerCommand;
-use surehook::receiver::store::{self, Build};
-use surehook::receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverError, ReceiverSettings};
-use surehook::store::INBOX;
 use surehook_outbox::store::Database;
 use surehook_outbox::store::installation::migrate::migrate;
+use surehook_receiver::runner::RunnerCommand;
+use surehook_receiver::store::INBOX;
+use surehook_receiver::store::{self, Build};
+use surehook_receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverError, ReceiverSettings};
 use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, TestDatabase};
 use surehook_webhook::{Secret, Secrets, envelope};

@@ -58,7 +58,7 @@ async fn a_restore_by_other_tools_is_detected() {
     enqueue(&world, "ci", "{}").await;
     let other = postgres::empty_database().await;
     let database = surehook_outbox::Database::connect(other.url(), "test", 1).unwrap();
-    surehook::store::prepare(&database).await.unwrap();
+    surehook_store::prepare(&database).await.unwrap();
     database.close().await;
     // A dump carries the identity of the database that it was taken from.
     let row = other.client().await.query_one("SELECT identity FROM outbox_identity", &[]).await.unwrap();

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::Value;
-use surehook::capture::directory;
+use surehook_capture::capture::directory;
 use surehook_testkit::git::Checkout;
 use surehook_testkit::postgres::{self, Client, TestDatabase};
 use surehook_testkit::receiver::Receiver;

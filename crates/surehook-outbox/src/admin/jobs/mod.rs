@@ -3,8 +3,6 @@
 
 pub(crate) mod service;
 
-pub use crate::compat::in_jobs::*;
-
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use crate::store::{DatabaseError, Session};
 
 /// The result of [`cancel_removed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cancelled {
+pub(crate) struct Cancelled {
     /// The number of cancelled deliveries.
     pub deliveries: i64,
     /// False if some lanes were skipped because they were locked.
@@ -15,7 +15,7 @@ pub struct Cancelled {
 }
 
 /// Cancels the pending deliveries of all removed endpoints, or `of` one. Skips locked lanes. May be repeated.
-pub async fn cancel_removed(session: &Session, of: Option<Uuid>) -> Result<Cancelled, DatabaseError> {
+pub(crate) async fn cancel_removed(session: &Session, of: Option<Uuid>) -> Result<Cancelled, DatabaseError> {
     statement!(CANCEL_DELIVERIES = include_str!("sql/cancellation.sql"));
     let deliveries: i64 = session.fetch_one(&CANCEL_DELIVERIES, &[&of]).await?.get(0);
     // Cancelled replays become dead letters again.

@@ -173,12 +173,6 @@ pub async fn now(client: &impl Sql) -> Result<Timestamp, DatabaseError> {
     Ok(client.fetch_one(&READ_CLOCK, &[]).await?.try_get(0)?)
 }
 
-/// Makes lanes due whose wait is longer than any retry rule allows, which happens when the database clock is set back.
-/// Returns their number.
-pub async fn fix_ready_times(session: &Session) -> Result<u64, DatabaseError> {
-    WAITING_LANES.correct(session).await
-}
-
 /// Applies [`OUTBOX_TIMES`], as [`correct_times`] does.
 pub async fn correct_outbox_times(session: &mut Session) -> Result<(), DatabaseError> {
     correct_times(session, OUTBOX_TIMES, check_times, update_times).await
@@ -215,11 +209,6 @@ pub async fn correct_times(
 }
 
 impl TimeColumns {
-    /// Returns the number of corrected rows.
-    async fn correct(&self, session: &Session) -> Result<u64, DatabaseError> {
-        session.run(&update_times(self), &[]).await
-    }
-
     /// The SET list that corrects a row.
     pub fn assignments(&self) -> String {
         let values = Vec::from_iter(self.columns.iter().map(|(name, rule)| format!("{name} = {}", rule.value(name))));

@@ -35,7 +35,6 @@ use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-pub use crate::compat::in_store_jobs::*;
 pub use backfill::{
     Backfill, BackfillCount, BackfillError, add_with_backfill, count_backfill, count_backfill_routed, create_backfill,
     create_backfill_in,

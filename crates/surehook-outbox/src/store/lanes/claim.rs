@@ -32,7 +32,6 @@ use super::claim_statements::{
     CLAIM_LANES, CLAIM_NATIVE_LANES, POLL_BUSY_ENDPOINTS, READ_NATIVE_RANGES, READ_RANGES, READ_RANGES_ANYWHERE,
     READ_TARGET,
 };
-pub use crate::compat::in_claim::*;
 use crate::model::clock::milliseconds;
 use crate::model::delivery;
 use crate::model::retry::{Conflict, Head, Policy};

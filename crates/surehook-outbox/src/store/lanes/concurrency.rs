@@ -6,7 +6,6 @@ use jiff::Timestamp;
 use serde::Serialize;
 use uuid::Uuid;
 
-pub use crate::compat::in_concurrency::*;
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Session, column, read_row};
 

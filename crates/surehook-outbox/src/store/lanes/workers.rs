@@ -16,7 +16,6 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-pub use crate::compat::in_workers::*;
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Session, column};
 

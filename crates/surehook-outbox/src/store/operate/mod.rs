@@ -30,7 +30,6 @@ mod preview;
 pub(crate) mod redeliver;
 mod replay;
 
-pub use crate::compat::in_operate::*;
 pub(crate) use blocker::find_blocker;
 pub use blocker::{Blocker, lane_blocker};
 pub use causes::{CauseCount, count_by_cause};

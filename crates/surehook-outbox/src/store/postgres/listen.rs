@@ -10,7 +10,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::pool::PING;
 use super::sql::{RunStatement as _, statement};
-pub use crate::compat::in_listen::*;
 use crate::store::{Database, DatabaseError, Session};
 
 statement!(NOTIFY = "NOTIFY surehook_work");

@@ -25,7 +25,6 @@ use super::pool::{Checkout, Object};
 use super::pooler::ParameterTypes;
 use super::session_settings::{self, Autocommit};
 use super::sql::statement;
-pub use crate::compat::in_session::*;
 use crate::model::admission::{self, MemoryRefusal};
 use crate::store::DatabaseError;
 

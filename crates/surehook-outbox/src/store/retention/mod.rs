@@ -17,7 +17,6 @@ use uuid::Uuid;
 
 use super::postgres::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Session, column, read_row};
-pub use crate::compat::in_retention::*;
 use pins::Pin;
 
 /// The lease duration of a retention run.

@@ -8,7 +8,6 @@ use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 use uuid::Uuid;
 
 use super::PartitionRange;
-pub use crate::compat::in_pins::*;
 use crate::model::sql_enum::impl_sql_enum;
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Session, Sql, column, read_row};

@@ -8,7 +8,6 @@ use tokio_postgres::error::SqlState;
 
 use super::pins::{self, Pins};
 use super::{LOCK_RETENTION, Partition, PartitionRange};
-pub use crate::compat::in_removal::*;
 use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
 use crate::store::{DatabaseError, Session, column};
 

@@ -3,7 +3,6 @@
 
 use jiff::Timestamp;
 
-pub use crate::compat::in_rows::*;
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Session};
 

@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 pub use self::failures::Failure;
 use self::failures::Failures;
 pub(crate) use self::failures::Tracker;
-pub use crate::compat::in_liveness::*;
 
 /// The liveness of all loops of a process. Clones share it.
 #[derive(Clone, Debug)]

@@ -16,7 +16,7 @@ use super::inline_values;
 use crate::cli::output::CliError;
 
 /// Parses a duration such as `500ms`, `5 min`, `1h30m` or `3 days` into milliseconds, rounding up.
-pub fn parse_duration_ms(text: &str) -> Result<i64, String> {
+pub(crate) fn parse_duration_ms(text: &str) -> Result<i64, String> {
     let nanoseconds = u128::try_from(input::duration(text)?.as_nanos()).map_err(|_| "a duration cannot be negative")?;
     i64::try_from(nanoseconds.div_ceil(1_000_000)).map_err(|_| format!("{text} is too long"))
 }
@@ -33,7 +33,7 @@ pub(crate) fn parse_s(text: &str) -> Result<i32, String> {
 
 /// A relative or absolute time.
 #[derive(Clone, Copy, Debug)]
-pub enum Since {
+pub(crate) enum Since {
     /// This many milliseconds ago.
     AgoMs(i64),
     /// An absolute time.
@@ -75,7 +75,7 @@ pub(crate) fn parse_header(text: &str) -> Result<(String, String), String> {
 
 /// The options that supply a signing secret.
 #[derive(Clone, Default, Args)]
-pub struct SecretArgs {
+pub(crate) struct SecretArgs {
     /// The secret that signs webhooks. Other users can see it in the process list, so prefer --secret-file
     #[arg(long, value_name = "SECRET", env = "SUREHOOK_SECRET", hide_env_values = true)]
     pub secret: Option<String>,
@@ -93,7 +93,7 @@ impl std::fmt::Debug for SecretArgs {
 
 impl SecretArgs {
     /// The secret, if one was given.
-    pub async fn read(self) -> Result<Option<SecretString>, CliError> {
+    pub(crate) async fn read(self) -> Result<Option<SecretString>, CliError> {
         match self.secret_file {
             Some(file) => read_secret_file(file).await.map(Some),
             None => Ok(self.secret.map(SecretString::from)),

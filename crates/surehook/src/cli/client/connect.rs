@@ -21,11 +21,9 @@ use crate::cli::output::{CliError, warn};
 
 /// A command's database connection.
 #[derive(Debug)]
-pub struct Connected {
+pub(crate) struct Connected {
     /// The pool.
     pub database: Database,
-    /// The connection string.
-    pub url: String,
     pub(crate) migrated: AppliedMigrations,
     /// About the old processes that were running while this one migrated the database.
     upgrade_warnings: Vec<String>,
@@ -38,9 +36,7 @@ const SESSIONS_MAX: usize = 3;
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Connects to the selected database and applies pending migrations. Fails if its master key is missing.
-///
-/// Uses the options as given. Only [`run`](crate::cli::run) completes them from the configuration file.
-pub async fn connect(globals: &Globals) -> Result<Connected, CliError> {
+pub(crate) async fn connect(globals: &Globals) -> Result<Connected, CliError> {
     let connected = open_command(globals, Role::Surehook, IfMissing::Warn).await?;
     let checked = encryption::require_key(&connected.database).await;
     connected.close_on_error(checked).await
@@ -52,7 +48,7 @@ pub(crate) async fn connect_existing(globals: &Globals) -> Result<Connected, Cli
 }
 
 /// Like [`connect`], for the receiver's tables. On the embedded server they are in the database `surehook_receive`.
-pub async fn connect_receive(globals: &Globals) -> Result<Connected, CliError> {
+pub(crate) async fn connect_receive(globals: &Globals) -> Result<Connected, CliError> {
     connect_with(globals, Role::Receive, &DatabaseConfig::default(), SESSIONS_MAX).await
 }
 
@@ -212,8 +208,8 @@ async fn open_pool(
 ) -> Result<Connected, CliError> {
     let key_file = globals.master_key_file.as_deref().filter(|_| role == Role::Surehook);
     let keys = key_file.map(read_master_keys).transpose()?;
-    let (mut settings, url, pooler, embedded) = match &globals.database_url {
-        Some(url) => (ConnectionSettings::with_environment(url)?, url.clone(), pooler(globals, config), None),
+    let (mut settings, pooler, embedded) = match &globals.database_url {
+        Some(url) => (ConnectionSettings::with_environment(url)?, pooler(globals, config), None),
         None => {
             let embedded = surehook_store::postgres::open(&data_dir(globals), role).await.map_err(|error| {
                 CliError::new(
@@ -222,7 +218,7 @@ async fn open_pool(
                 )
             })?;
             // PG* variables are meant for other servers, and `parse` ignores them.
-            (ConnectionSettings::parse(embedded.url())?, embedded.url().to_owned(), Pooler::None, Some(embedded))
+            (ConnectionSettings::parse(embedded.url())?, Pooler::None, Some(embedded))
         }
     };
     if let Some(schema) = &globals.schema {
@@ -237,7 +233,6 @@ async fn open_pool(
     }
     Ok(Connected {
         database,
-        url,
         migrated: AppliedMigrations::default(),
         upgrade_warnings: Vec::new(),
         embedded,
@@ -285,7 +280,7 @@ impl Connected {
     }
 
     /// Closes the pool, and stops the embedded server unless another process uses it.
-    pub async fn close(self) {
+    pub(crate) async fn close(self) {
         self.database.close().await;
         if let Some(embedded) = &self.embedded {
             stop(embedded).await;

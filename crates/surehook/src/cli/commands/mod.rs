@@ -51,15 +51,15 @@ use crate::cli::output::{CliError, Out};
 pub struct Cli {
     /// Options shared by all commands.
     #[command(flatten)]
-    pub globals: Globals,
+    pub(crate) globals: Globals,
     /// The command to run.
     #[command(subcommand)]
-    pub command: Command,
+    pub(crate) command: Command,
 }
 
 /// The commands.
 #[derive(Debug, Subcommand)]
-pub enum Command {
+pub(crate) enum Command {
     /// Run the server, which follows, watches and hosts repositories, and delivers webhooks
     Serve(ServeArgs),
     /// Deliver webhooks without hosting repositories

@@ -16,7 +16,7 @@ use crate::cli::output::{CliError, Out};
 #[command(after_help = "Examples:\n  source <(surehook completions bash)\n  \
                         surehook completions zsh > \"${fpath[1]}/_surehook\"\n  \
                         surehook completions fish > ~/.config/fish/completions/surehook.fish")]
-pub struct CompletionsArgs {
+pub(crate) struct CompletionsArgs {
     /// The shell that will load the script
     #[arg(value_enum)]
     shell: Shell,
@@ -25,7 +25,7 @@ pub struct CompletionsArgs {
 /// Options of `surehook man-pages`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  surehook man-pages ~/.local/share/man/man1")]
-pub struct ManPagesArgs {
+pub(crate) struct ManPagesArgs {
     /// Directory for the pages, created if missing
     #[arg(value_name = "DIR")]
     directory: PathBuf,

@@ -21,9 +21,9 @@ pub(crate) const DEFAULT_KEY: &str = "default-master.key";
 /// secrets that other workers could then not read.
 const FORMER_KEY: &str = "master.key";
 
-/// The effective settings of a command and their sources. [`run`](crate::cli::run) loads them.
+/// The effective settings of a command and their sources.
 #[derive(Clone, Debug, Default)]
-pub struct Configuration {
+pub(crate) struct Configuration {
     pub(crate) settings: Box<Config>,
     pub(crate) file: Selection,
     /// The settings that a flag or variable supplied.

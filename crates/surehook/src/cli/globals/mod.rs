@@ -11,14 +11,14 @@ use surehook_app::views::mask::Mask;
 use surehook_core::config::file::PoolerKind;
 use surehook_outbox::store::Schema;
 
-pub use self::configuration::Configuration;
+pub(crate) use self::configuration::Configuration;
 pub(super) use self::configuration::{DEFAULT_KEY, Selection, Source, invalid, key_beside};
 pub(super) use self::logs::{start_logs, start_logs_quietly};
 
 /// Options that every command accepts, before or after its name.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
-pub struct Globals {
+pub(crate) struct Globals {
     /// TOML configuration file, or /dev/null for none [default: /etc/surehook/surehook.toml, if it exists]
     #[arg(long, global = true, value_name = "FILE", env = "SUREHOOK_CONFIG")]
     // The default parser would reject an empty variable.
@@ -70,7 +70,7 @@ impl Globals {
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum LogFormat {
+pub(crate) enum LogFormat {
     /// Human-readable text.
     Text,
     /// One JSON object per line.

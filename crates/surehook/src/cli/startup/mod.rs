@@ -37,15 +37,11 @@ pub fn main() -> ExitCode {
     if init::is_needed(&cli.command) {
         return init::run();
     }
-    run_with(cli, abbreviated)
+    run(cli, abbreviated)
 }
 
 /// Runs a parsed command line: prints the result to standard output and errors to standard error.
-pub fn run(cli: Cli) -> ExitCode {
-    run_with(cli, None)
-}
-
-fn run_with(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> ExitCode {
+fn run(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> ExitCode {
     #[cfg(feature = "crash-points")]
     if let Some(directory) = surehook_core::config::crash_points() {
         surehook_outbox::crash::watch(directory);

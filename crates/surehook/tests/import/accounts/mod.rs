@@ -6,8 +6,8 @@ mod without_hooks;
 use std::process::Command;
 
 use rustix::process::{Gid, Uid};
-use surehook::git::command::{Git, GitSettings};
-use surehook::git::imported::ImportedRepository;
+use surehook_git::command::{Git, GitSettings};
+use surehook_git::imported::ImportedRepository;
 use surehook_testkit::prerequisite;
 
 use self::site::{BY_GROUP, BY_GUEST_ACL, COMMANDS, MEMBER, OBSOLETE_ACL, OUTSIDER, OWNER, ROOT, Site, TEAM};

@@ -119,8 +119,8 @@ impl Drop for Fixture {
     fn drop(&mut self) {
         // A killed server leaves its hook socket, which for root is outside the data directory.
         let root = self.world.data().join("repositories");
-        if let Ok(Some(id)) = surehook::capture::storage::read_id(&root) {
-            let _ = std::fs::remove_file(surehook::repository::hook_socket::socket_path(&root, id));
+        if let Ok(Some(id)) = surehook_capture::capture::storage::read_id(&root) {
+            let _ = std::fs::remove_file(surehook_capture::repository::hook_socket::socket_path(&root, id));
         }
     }
 }

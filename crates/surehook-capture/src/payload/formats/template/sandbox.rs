@@ -41,7 +41,7 @@ pub fn enter() -> Option<ExitCode> {
     None
 }
 
-/// Runs a job within the limits. A program that embeds the server without `surehook::main` runs it without them.
+/// Runs a job within the limits. A test, whose `main` does not call [`enter`], runs it without them.
 pub(super) fn run(job: &Job<'_>) -> Result<String, String> {
     let outcome = if IS_AVAILABLE.load(Ordering::Relaxed) {
         blocking::in_place(|| run_in_child(job))

@@ -16,7 +16,7 @@ use crate::cli::output::{CliError, Out};
 
 /// Options of `backup`.
 #[derive(Clone, Debug, Args)]
-pub struct BackupArgs {
+pub(crate) struct BackupArgs {
     /// Backup directory
     #[arg(value_name = "DIR")]
     directory: PathBuf,
@@ -27,7 +27,7 @@ pub struct BackupArgs {
 
 /// Options of `restore`.
 #[derive(Clone, Debug, Args)]
-pub struct RestoreArgs {
+pub(crate) struct RestoreArgs {
     /// Backup directory
     #[arg(value_name = "DIR", required_unless_present_any = ["resume", "paused"])]
     directory: Option<PathBuf>,

@@ -19,7 +19,7 @@ const PROGRAM: &str = "surehook-drill";
     disable_help_flag = true,
     after_help = "All arguments are passed to surehook-drill. List them with: surehook drill --help"
 )]
-pub struct DrillArgs {
+pub(crate) struct DrillArgs {
     /// Arguments of surehook-drill
     #[arg(value_name = "ARGUMENT", trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<OsString>,

@@ -20,7 +20,7 @@ use crate::cli::output::{CliError, Out};
 
 /// The master key.
 #[derive(Debug, Subcommand)]
-pub enum KeyCommand {
+pub(crate) enum KeyCommand {
     /// Write a new random key to a private file; root gives it to the data directory's owner
     #[command(after_help = "Example:\n  surehook key generate /etc/surehook/master.key")]
     Generate {

@@ -18,7 +18,7 @@ use crate::cli::output::{CliError, Out, warn};
     surehook migrate --database-url postgres://surehook@db/shop --schema surehook\n  \
     surehook migrate --print --schema surehook > surehook.sql\n\n\
     Every other command also applies pending migrations. See {}.", manual::page("docs/guides/outbox.md#migrations")))]
-pub struct MigrateArgs {
+pub(crate) struct MigrateArgs {
     /// Print an SQL script and change nothing: the pending migrations with --database-url, otherwise all of them
     #[arg(long)]
     print: bool,

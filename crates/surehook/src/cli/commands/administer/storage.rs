@@ -11,7 +11,7 @@ use crate::cli::output::{CliError, Out, Row, tabulate};
 
 /// The subcommands of `storage`.
 #[derive(Debug, Subcommand)]
-pub enum StorageCommand {
+pub(crate) enum StorageCommand {
     /// List the data directories of all servers
     #[command(after_help = "Example:\n  surehook storage list --json")]
     List,

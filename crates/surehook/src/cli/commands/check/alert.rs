@@ -15,7 +15,7 @@ use crate::cli::output::{CliError, Out, cell, properties, when, when_or};
 
 /// Alerts.
 #[derive(Debug, Subcommand)]
-pub enum AlertCommand {
+pub(crate) enum AlertCommand {
     /// List open alerts, oldest first
     #[command(after_help = "Examples:\n  surehook alert list\n  surehook alert list --all --json\n\n\
         To be notified of alerts, add an endpoint with --alerts.")]

@@ -12,7 +12,7 @@ use crate::cli::output::{CliError, Out};
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  surehook dashboard\n  surehook dashboard --url https://git.example.com\n  \
                         surehook dashboard --sign-out-all")]
-pub struct DashboardArgs {
+pub(crate) struct DashboardArgs {
     /// Base URL at which your browser reaches a server or worker [default: the server's public URL]
     #[arg(long, value_name = "URL", value_parser = surehook_core::config::urls::public_url)]
     url: Option<String>,

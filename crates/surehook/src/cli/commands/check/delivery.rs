@@ -29,7 +29,7 @@ const CHOICES_SHOWN: usize = 3;
 /// Deliveries.
 #[derive(Debug, Subcommand)]
 #[expect(clippy::large_enum_variant, reason = "a process parses one command")]
-pub enum DeliveryCommand {
+pub(crate) enum DeliveryCommand {
     /// List deliveries, newest first
     #[command(after_help = "Examples:\n  \
         surehook delivery list --state pending\n  \

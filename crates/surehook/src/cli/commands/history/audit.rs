@@ -11,7 +11,7 @@ use crate::cli::output::{CliError, Out, Row, cell, page_request, when};
 
 /// The audit log.
 #[derive(Debug, Subcommand)]
-pub enum AuditCommand {
+pub(crate) enum AuditCommand {
     /// List the changes made from the command line, the API and the dashboard, newest first
     #[command(after_help = "Examples:\n  \
         surehook audit list --since 7d\n  \

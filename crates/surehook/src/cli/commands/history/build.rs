@@ -23,7 +23,7 @@ const LISTED_STATES: [&str; 5] = ["failed", "passed", "waiting", "running", "mis
 
 /// Expected builds.
 #[derive(Debug, Subcommand)]
-pub enum BuildCommand {
+pub(crate) enum BuildCommand {
     /// List the pushes and pull requests of the endpoints with --expect-status, newest first
     #[command(
         after_help = "Examples:\n  surehook build list --state failed\n  surehook build list --state missing\n\n\

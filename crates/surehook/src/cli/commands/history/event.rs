@@ -16,7 +16,7 @@ use crate::cli::output::{CliError, Out, Row, cell, page_request, properties, sug
 
 /// Events.
 #[derive(Debug, Subcommand)]
-pub enum EventCommand {
+pub(crate) enum EventCommand {
     /// List events, newest first
     #[command(after_help = "Examples:\n  \
         surehook event list --repo team/app\n  \
@@ -59,7 +59,7 @@ pub enum EventCommand {
 
 /// Selects a repository or another aggregate.
 #[derive(Clone, Debug, Default, Args)]
-pub struct OfArgs {
+pub(crate) struct OfArgs {
     /// Only for this repository
     #[arg(long, value_name = "REPO")]
     pub(crate) repo: Option<String>,

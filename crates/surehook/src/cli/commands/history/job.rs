@@ -18,7 +18,7 @@ const REPORT_WAIT_AFTER: SignedDuration = SignedDuration::from_secs(3);
 
 /// Jobs.
 #[derive(Debug, Subcommand)]
-pub enum JobCommand {
+pub(crate) enum JobCommand {
     /// List jobs, newest first
     #[command(after_help = "Example:\n  surehook job list --state running")]
     List {

@@ -26,7 +26,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
     surehook tail\n  \
     surehook tail --repo team/app --server https://git.example.com\n\n\
     Runs until it is interrupted, and catches up after an outage. With --json, each line is one object.")]
-pub struct TailArgs {
+pub(crate) struct TailArgs {
     /// Only for this endpoint
     #[arg(long, value_name = "NAME")]
     endpoint: Option<String>,

@@ -11,7 +11,7 @@ use crate::cli::output::{CliError, Out, Row, cell, properties, tabulate, warn, w
 
 /// Access tokens.
 #[derive(Debug, Subcommand)]
-pub enum TokenCommand {
+pub(crate) enum TokenCommand {
     /// Create a token and print it once
     #[command(after_help = "Examples:\n  \
         surehook token create --push team/app --note laptop\n  \

@@ -12,7 +12,7 @@ use crate::cli::output::{CliError, Out};
 
 /// The configuration.
 #[derive(Clone, Copy, Debug, Subcommand)]
-pub enum ConfigCommand {
+pub(crate) enum ConfigCommand {
     /// Validate the settings and the files that they name, without connecting to the database
     #[command(after_help = "Examples:\n  surehook config check\n  surehook config check --config new.toml\n\n\
         Exits with 1 if a setting is invalid. Run it as the service account, whose permissions may differ from yours.")]

@@ -26,7 +26,7 @@ use crate::cli::signals::{INTERRUPTED, Signals};
     surehook apply -f manifest.toml --prune --server https://git.example.com\n\n\
     The whole file is validated before anything changes. For its format, see {} or run surehook export.",
     manual::page("docs/guides/apply.md")))]
-pub struct ApplyArgs {
+pub(crate) struct ApplyArgs {
     /// The TOML manifest, or - for standard input
     #[arg(long, short, value_name = "FILE")]
     file: PathBuf,

@@ -22,7 +22,7 @@ use crate::cli::output::{CliError, Out, Row, cell, count, page_request, when};
 
 /// Dead letters.
 #[derive(Debug, Subcommand)]
-pub enum DlqCommand {
+pub(crate) enum DlqCommand {
     /// List dead letters, newest first
     #[command(after_help = "Examples:\n  \
         surehook dlq list\n  \
@@ -70,7 +70,7 @@ pub enum DlqCommand {
 
 /// Selects one dead letter by id, or many by a filter.
 #[derive(Debug, Args)]
-pub struct ChosenArgs {
+pub(crate) struct ChosenArgs {
     /// Delivery id (X-Webhook-Id), or a unique prefix
     #[arg(value_name = "ID", value_parser = parse_id,
         required_unless_present_any = ["all", "endpoint", "repo", "aggregate", "reason", "cause", "since", "until"])]
@@ -85,7 +85,7 @@ pub struct ChosenArgs {
 
 /// Filters dead letters.
 #[derive(Clone, Debug, Args)]
-pub struct WhichArgs {
+pub(crate) struct WhichArgs {
     /// Only for this endpoint
     #[arg(long, value_name = "NAME")]
     endpoint: Option<String>,

@@ -19,7 +19,7 @@ const RETRY_HINT: &str = "Pending deliveries are not dead letters. To send them 
 
 /// Options of `dlq replay`.
 #[derive(Debug, Args)]
-pub struct ReplayArgs {
+pub(crate) struct ReplayArgs {
     /// The dead letters to replay.
     #[command(flatten)]
     chosen: ChosenArgs,

@@ -33,7 +33,7 @@ const PUSH_WAIT_MAX: Duration = Duration::from_secs(120);
     The server, the repository and the token default to those that `git push` uses in the current directory.\n\
     Exits with 1 if the commit has not been pushed. With --wait, exits with 0 only if every webhook was delivered \
     and every build that has reported, or is required to (--expect-status), has passed.")]
-pub struct StatusArgs {
+pub(crate) struct StatusArgs {
     /// A commit id, or any revision of the current clone
     #[arg(value_name = "COMMIT", default_value = "HEAD")]
     revision: String,

@@ -37,7 +37,7 @@ use url::Url;
 use uuid::Uuid;
 
 use self::client::{Login, SILENT_BRANCH};
-pub use self::options::DemoArgs;
+pub(crate) use self::options::DemoArgs;
 use self::timeline::Sources;
 use crate::cli::client::connect::{Connected, connect_receive, connect_service, data_dir};
 use crate::cli::commands::check::dashboard;

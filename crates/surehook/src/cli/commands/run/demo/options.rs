@@ -9,7 +9,7 @@ use clap::{Arg, Args};
     surehook demo --once          exits after the build, with 0 only if it succeeded")]
 // A field for `--listen` would break programs that construct this struct. `Configuration` holds the value.
 #[command(arg = demo_listen())]
-pub struct DemoArgs {
+pub(crate) struct DemoArgs {
     /// Exit after the build
     #[arg(long)]
     pub once: bool,

@@ -49,7 +49,7 @@ const CONNECTIONS_MAX: usize = 8;
         Responds with 202 to a new webhook, 409 to a duplicate, 200 to one that the filters skip, and 401 to a \
         wrong signature. The command gets the push in its environment, and as JSON on standard input."
 )]
-pub struct ReceiveArgs {
+pub(crate) struct ReceiveArgs {
     /// Inspects builds instead of running the receiver.
     #[command(subcommand)]
     pub command: Option<ReceiveCommand>,
@@ -85,7 +85,7 @@ pub struct ReceiveArgs {
 
 /// The subcommands of `receive`.
 #[derive(Clone, Debug, Subcommand)]
-pub enum ReceiveCommand {
+pub(crate) enum ReceiveCommand {
     /// List builds, the newest first
     #[command(after_help = "Example:\n  surehook receive list --limit 5 --json")]
     List {

@@ -17,7 +17,7 @@ use surehook_core::manual;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_outbox::error_chain;
 
-pub use self::network::NetworkArgs;
+pub(crate) use self::network::NetworkArgs;
 use crate::cli::arguments::inline_values;
 use crate::cli::client::connect::{Connected, connection_failure, data_dir, open_service};
 use crate::cli::client::installation::IfMissing;
@@ -36,7 +36,7 @@ const PAUSE_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
     surehook serve --database-url postgres://surehook@db/surehook\n\n\
     Serves the dashboard, /NAME.git (Git over HTTP), /api/v1, /healthz, /readyz and /metrics. SUREHOOK_LOG sets the log level.\n\
     SIGTERM or Ctrl-C finishes in-flight work and exits; a second signal exits immediately.")]
-pub struct ServeArgs {
+pub(crate) struct ServeArgs {
     /// Address to listen on, instead of http.listen in the configuration file; port 0 picks a free port
     #[arg(long, value_name = "ADDRESS", value_parser = surehook_core::config::input::listen_address, default_value = DEFAULT_LISTEN)]
     pub listen: SocketAddr,
@@ -60,7 +60,7 @@ pub struct ServeArgs {
     surehook worker --database-url postgres://surehook@db/surehook\n  \
     SUREHOOK_DATABASE_URL=… surehook worker --listen 127.0.0.1:9090     with /healthz and /metrics\n\n\
     Requires --database-url or database.url. Any number of workers can share one database.")]
-pub struct WorkerArgs {
+pub(crate) struct WorkerArgs {
     /// Serve /api/v1, /healthz, /readyz and /metrics on this address
     #[arg(long, value_name = "ADDRESS", value_parser = surehook_core::config::input::listen_address)]
     pub listen: Option<SocketAddr>,

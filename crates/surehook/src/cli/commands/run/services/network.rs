@@ -8,7 +8,7 @@ use surehook_core::config::file::Config;
 
 /// Options that override `[http]` and `[metrics]` in the configuration file.
 #[derive(Clone, Debug, Default, Args)]
-pub struct NetworkArgs {
+pub(crate) struct NetworkArgs {
     /// Serve HTTPS with this PEM certificate chain, which is reloaded when it changes
     #[arg(long, value_name = "FILE", requires = "tls_key", value_parser = NonEmptyStringValueParser::new())]
     tls_cert: Option<String>,

@@ -11,7 +11,7 @@ use crate::cli::output::CliError;
 
 /// Options of `endpoint add`.
 #[derive(Debug, Args)]
-pub struct AddArgs {
+pub(crate) struct AddArgs {
     /// A name of letters, digits, dots, underscores and hyphens
     name: String,
     /// Subscribe to a repository, a group (GROUP/*), a glob (team/svc-*) or all (*); a leading ! excludes. May be repeated

@@ -11,7 +11,7 @@ use crate::cli::output::{CliError, Out, count, table, trimmed, warn, when};
 
 /// Options of `endpoint backfill`.
 #[derive(Debug, Args)]
-pub struct BackfillArgs {
+pub(crate) struct BackfillArgs {
     /// The endpoint's name or id
     name: String,
     /// Include events since this time: an age such as 7d, or a timestamp such as 2026-01-31T08:00:00Z

@@ -23,9 +23,9 @@ use self::add::AddArgs;
 use self::backfill::BackfillArgs;
 pub(crate) use self::check::print_with_required_check;
 pub(crate) use self::options::OptionArgs;
-pub use self::probe::TestArgs;
+pub(crate) use self::probe::TestArgs;
 pub(crate) use self::secret::SecretSource;
-pub use self::set::SetArgs;
+pub(crate) use self::set::SetArgs;
 use crate::cli::arguments::values::SecretArgs;
 use crate::cli::client::{Client, with_client};
 use crate::cli::globals::Globals;
@@ -33,7 +33,7 @@ use crate::cli::output::{CliError, Out, count, warn};
 
 /// Endpoints.
 #[derive(Debug, Subcommand)]
-pub enum EndpointCommand {
+pub(crate) enum EndpointCommand {
     /// Add a URL that receives webhooks for pushes, published events or alerts
     #[command(after_help = "Examples:\n  \
         surehook endpoint add ci --repo team/app --url https://ci.example.com/hook\n  \

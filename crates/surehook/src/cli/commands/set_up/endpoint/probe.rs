@@ -12,7 +12,7 @@ use crate::cli::output::{CliError, Out, warn};
 
 /// Options of `endpoint test`.
 #[derive(Debug, Args)]
-pub struct TestArgs {
+pub(crate) struct TestArgs {
     /// The endpoint's name or id
     name: String,
     /// Send a ping (the default). Formats without a ping event get a sample push to the branch surehook-test. It pages nobody in PagerDuty

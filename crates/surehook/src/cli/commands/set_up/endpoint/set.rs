@@ -14,7 +14,7 @@ use crate::cli::output::CliError;
 
 /// Options of `endpoint set`.
 #[derive(Debug, Args)]
-pub struct SetArgs {
+pub(crate) struct SetArgs {
     /// The endpoint's name or id
     pub(super) name: String,
     /// Subscribe to a repository, a group (GROUP/*), a glob (team/svc-*) or all (*); a leading ! excludes. May be repeated; replaces the list

@@ -20,7 +20,7 @@ const WARNINGS_MAX: usize = 10;
 
 /// The option of the commands that can find new repositories.
 #[derive(Clone, Copy, Debug, Args)]
-pub struct WaitArgs {
+pub(crate) struct WaitArgs {
     /// Leave the first fetches to the server, instead of waiting for them
     #[arg(long)]
     no_wait: bool,

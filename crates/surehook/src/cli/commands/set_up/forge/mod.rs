@@ -22,7 +22,7 @@ use crate::cli::output::{CliError, Out, tabulate};
 /// Forge connections.
 #[derive(Debug, Subcommand)]
 #[non_exhaustive]
-pub enum ForgeCommand {
+pub(crate) enum ForgeCommand {
     /// Follow every repository of an organization, group or user
     #[command(after_help = "Examples:\n  \
         surehook forge add acme --kind github --org acme --token-file token.txt --check-builds\n  \
@@ -74,7 +74,7 @@ pub enum ForgeCommand {
 
 /// Options of `forge add`.
 #[derive(Debug, Args)]
-pub struct AddArgs {
+pub(crate) struct AddArgs {
     /// Name of the connection
     name: String,
     /// github, gitlab, or gitea, which includes Forgejo
@@ -101,7 +101,7 @@ pub struct AddArgs {
 
 /// Options of `forge set`.
 #[derive(Debug, Args)]
-pub struct SetArgs {
+pub(crate) struct SetArgs {
     /// Connection name
     name: String,
     /// File with a new access token; - reads standard input

@@ -14,7 +14,7 @@ use crate::cli::output::{CliError, Out};
 
 /// Options of `repo import`.
 #[derive(Clone, Debug, Args)]
-pub struct ImportArgs {
+pub(crate) struct ImportArgs {
     /// Path of the bare repository
     pub path: PathBuf,
     /// Repository name; groups are separated by slashes [default: the directory name without .git]
@@ -27,7 +27,7 @@ pub struct ImportArgs {
 
 /// Options of the hidden command `ring`.
 #[derive(Clone, Debug, Args)]
-pub struct RingArgs {
+pub(crate) struct RingArgs {
     /// The server's hook socket
     #[arg(long)]
     pub socket: PathBuf,

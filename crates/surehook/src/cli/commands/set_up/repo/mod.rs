@@ -26,7 +26,7 @@ use crate::cli::output::{CliError, Out, tabulate, warn};
 
 /// The subcommands of `repo`.
 #[derive(Debug, Subcommand)]
-pub enum RepoCommand {
+pub(crate) enum RepoCommand {
     /// Create an empty repository
     #[command(after_help = "Examples:\n  \
         surehook repo create app\n  \
@@ -167,7 +167,7 @@ pub enum RepoCommand {
 #[derive(Clone, Debug, Args)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true))]
 #[non_exhaustive]
-pub struct SetArgs {
+pub(crate) struct SetArgs {
     /// Repository name or id
     pub name: String,
     /// The branch that clones check out and payloads report

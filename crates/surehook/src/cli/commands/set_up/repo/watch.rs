@@ -19,7 +19,7 @@ use crate::cli::output::{CliError, Out, Row, cell, tabulate};
     detects new, renamed and deleted repositories. Run it again to change --exclude, --url or --ssh-url; an empty \
     value clears one.")]
 #[non_exhaustive]
-pub struct WatchArgs {
+pub(crate) struct WatchArgs {
     /// The directory that contains the bare repositories, at any depth
     #[arg(value_name = "DIR")]
     pub path: PathBuf,
@@ -45,7 +45,7 @@ pub struct WatchArgs {
 #[command(after_help = "Example:\n  surehook repo unwatch /srv/git\n\n\
     Removes surehook's hooks and settings from every repository, but no reflog. Recorded events are kept and still delivered.")]
 #[non_exhaustive]
-pub struct UnwatchArgs {
+pub(crate) struct UnwatchArgs {
     /// The watched directory
     #[arg(value_name = "DIR")]
     pub path: String,

@@ -15,7 +15,7 @@ use crate::cli::output::{CliError, Out, page_request};
 /// The subcommands for followed repositories.
 #[derive(Debug, Subcommand)]
 #[non_exhaustive]
-pub enum FollowCommand {
+pub(crate) enum FollowCommand {
     /// Mirror a repository from any Git server, and send webhooks for its changes
     #[command(after_help = "Examples:\n  \
         surehook repo follow https://github.com/team/app.git --token-file token.txt\n  \
@@ -53,7 +53,7 @@ pub enum FollowCommand {
 
 /// Options of `repo follow`.
 #[derive(Debug, Args)]
-pub struct FollowArgs {
+pub(crate) struct FollowArgs {
     /// HTTPS, HTTP, SSH or file:// clone URL, without credentials
     url: String,
     /// Repository name [default: the URL's path]
@@ -71,7 +71,7 @@ pub struct FollowArgs {
 
 /// Options of `repo remotes`.
 #[derive(Debug, Args)]
-pub struct RemotesArgs {
+pub(crate) struct RemotesArgs {
     /// Show this repository in detail
     #[arg(conflicts_with_all = ["failing", "cursor"])]
     name: Option<String>,
@@ -88,7 +88,7 @@ pub struct RemotesArgs {
 
 /// Options of `repo set-remote`.
 #[derive(Debug, Args)]
-pub struct SetRemoteArgs {
+pub(crate) struct SetRemoteArgs {
     /// Repository name or id
     name: String,
     /// New clone URL; for another server, pass the credentials again
