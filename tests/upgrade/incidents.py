@@ -5,6 +5,7 @@ import json
 import scenario_3
 from installation import wait_for
 from scenario_1 import add_endpoint
+from scenario_10 import wait_for_deadline
 
 # Only the release mutes this kind. The two servers therefore disagree, even if no rule has changed between them.
 MUTED_KIND = "endpoint_gone"
@@ -23,7 +24,7 @@ class Incidents:
         add_endpoint(site, "rejecting", "--repo ci/faulty --max-attempts 1")
         add_endpoint(site, "gone", "--repo ci/faulty")
         add_endpoint(site, "unbuilt", "--repo ci/faulty --expect-status ci/* --expect-within 1s")
-        site.wait_for_rows(1, "build_checks WHERE cardinality(endpoint_ids) = 2")
+        wait_for_deadline(site, "unbuilt")
         scenario_3.push_hosted(site, address, "ci/faulty", "main")
         wait_for("the release's pages", lambda: self.messages("open") == PAGED_BY_THE_RELEASE)
 

@@ -24,6 +24,7 @@ from installation import TIMEOUT_S, Installation, http, wait_for
 from receiver import GIT_TOKEN, GIT_USER
 from scenario import SERVE
 from scenario_1 import add_endpoint
+from scenario_10 import wait_for_deadline
 
 ROUNDS_PER_PHASE = 8
 # Keeps the cheapest clients from using all the CPU.
@@ -33,6 +34,10 @@ LOCAL = ("ci/app", "imported", "watched/app")
 FETCHED = ("mirror", "acme/app")
 API_ROUTES = (*scenario_2.API_LISTS, *scenario_3.API_LISTS, "alerts", "endpoints", "events", "deliveries", "overview")
 PAGES = (*scenario_2.PAGES, *scenario_3.PAGES)
+# Its body is the same with every value of --template-safe.
+TEMPLATE = '{% set push %}{"after": "{{ after }}"}{% endset %}{{ push | safe }}'
+# These endpoints expect a build of each push to ci/app. The second has no URL.
+CHECKING = ("template", "watching")
 
 
 class Balancer:
@@ -153,7 +158,10 @@ class Clients:
         time.sleep(PAUSE_S)
 
     def publish(self, number):
-        self.site.sql(f"""SELECT outbox_publish('Counted', 'counter', '{{"number": {number}}}')""")
+        """It also repeats an earlier event, whose key can be from before the migration."""
+        for each in (number, number // 2):
+            payload = json.dumps({"number": each})
+            self.site.sql(f"SELECT outbox_publish('Counted', 'counter', '{payload}', idempotency_key => 'key-{each}')")
         time.sleep(PAUSE_S)
 
     def read(self, _number):
@@ -190,17 +198,19 @@ def set_up(site, address):
     scenario_3.create_upstream(site, "acme/app", is_empty=True)
     (site.root / "forge-token").write_text(forge.TOKEN)
     access = f"--url {site.receiver.url} --token-file forge-token --interval 1h"
-    connection = site.cli(f"forge add acme --kind github --org acme {access}")
+    connection = site.cli(f"forge add acme --kind github --org acme {access} --push-body-from mirror")
     site.credentials["acme hook id"] = connection["hook_url"].rpartition("/")[2]
     site.credentials["acme hook secret"] = connection["hook_secret"]
     with site.receiver.forge.edit() as state:
         state["hook_url"] = connection["hook_url"]
 
     add_endpoint(site, "healthy", "--repo * --event-type push")
-    add_endpoint(site, "template", '--repo ci/app --template {"after":{{after}}} --expect-status ci/*')
+    (site.root / "template").write_text(TEMPLATE)
+    add_endpoint(site, "template", "--repo ci/app --template-file template --template-safe all --expect-status ci/*")
+    site.cli("endpoint add watching --repo ci/app --expect-status *")
     add_endpoint(site, "relay", "--repo acme/* --format github --event-type pull_request")
     add_endpoint(site, "counter", "--aggregate counter")
-    site.wait_for_rows(1, "build_checks WHERE cardinality(endpoint_ids) = 1")
+    wait_for_deadline(site, "watching")
 
 
 def upgrade(site, new_binary):
@@ -239,7 +249,8 @@ def check_webhooks(site, clients):
     for commits in clients.commits.values():
         scenario_2.wait_for_push(site, commits[-1])
     site.wait_for_rows(0, "outbox_staged_events")
-    site.wait_for_rows(0, f"outbox_status WHERE status <> 'published' AND endpoint_name NOT IN {incidents.ENDPOINTS}")
+    unsent = (*incidents.ENDPOINTS, "watching")
+    site.wait_for_rows(0, f"outbox_status WHERE status <> 'published' AND endpoint_name NOT IN {unsent}")
 
     for name, commits in clients.commits.items():
         pushes = [push for push in arrivals(site, "healthy") if push["repository"]["name"] == name]
@@ -257,7 +268,7 @@ def check_webhooks(site, clients):
 
 
 def check_health(site, clients):
-    site.wait_for_rows(len(clients.commits["ci/app"]), "expected_builds WHERE state = 'finished'")
+    site.wait_for_rows(len(CHECKING) * len(clients.commits["ci/app"]), "expected_builds WHERE state = 'finished'")
     assert [alert for alert in site.cli("alert list --all") if alert["name"] not in incidents.ENDPOINTS] == []
     # A background loop retries, so its failures show only here.
     failures = re.findall(r".*(?:Z ERROR |cached plan must not change).*", (site.root / "log").read_text())
