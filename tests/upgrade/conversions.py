@@ -14,7 +14,7 @@ A migration that changes or removes stored values adds an entry to CONVERSIONS, 
 `old` is a row as a release stored it, and `new` is that row after all migrations. Both are dictionaries with the values
 of `to_json(row)`. In `old`, a column that the release did not have is None. `tables` has the rows after the migrations:
 `tables["paints"]` lists them, and `tables.has` searches them. `check` returns whether the data is in its new place.
-A dropped table or column that nothing reads has a `reason` instead.
+A dropped table or column that nothing reads has a `reason` instead. The tables of `receive` are named `inbox.TABLE`.
 
 An entry excuses only its own rows and columns. New rows, columns and tables need no entry, and neither does a change of
 a column that no release had. If a conversion also changes what commands print or receivers get, see `corrections`.

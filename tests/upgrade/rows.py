@@ -99,7 +99,9 @@ def read(site: Installation) -> Tables:
     tables = Tables()
     for database in DATABASES:
         prefix = "" if database == "surehook" else f"{database}."
-        for line in site.sql(site.sql(TABLE_QUERIES, database), database).split("\n"):
+        output = site.sql(site.sql(TABLE_QUERIES, database), database)
+        # `splitlines` would also split at the Unicode separators within a value.
+        for line in filter(None, output.split("\n")):
             name, columns, rows = json.loads(line)
             tables.columns[prefix + name] = columns
             tables[prefix + name] = [
