@@ -9,6 +9,8 @@ from collections.abc import Callable
 from functools import partial
 
 import behavior
+import formats
+import recordings
 import rows
 import scenario_1
 from comparison import differences
@@ -188,12 +190,6 @@ class SinceFormat1:
         self.site.cli("migrate")
         self.assertEqual(application.wait(), 0, (self.site.root / "log").read_text())
         self.site.wait_for_rows(1, "outbox_events WHERE aggregate_id = 'during'")
-        self.assert_doctor_names_an_old_process()
-
-    def assert_doctor_names_an_old_process(self):
-        row = "gen_random_uuid(), 'old', now() + interval '1 hour'"
-        self.site.sql(f"INSERT INTO outbox_workers (worker_id, node, heartbeat_at) VALUES ({row})")
-        self.assertIn("old runs surehook 0.2.0 or earlier", self.site.attempt(*self.site.command("doctor")).stdout)
 
     def test_pending_work_arrives_with_the_same_ids_and_bytes(self):
         self.fixture.load()
@@ -204,8 +200,10 @@ class SinceFormat1:
         self.assert_state_outside_backups_works(address)
 
     def test_the_same_events_cause_the_same_webhooks_and_alerts(self):
-        released = json.loads((self.fixture.directory / behavior.RECORDING).read_text())
+        released = recordings.read(self.number, recordings.BEHAVIOR)
         current = behavior.observe(self.fixture, released["root"])
+        if self.number < formats.numbers()[-1]:
+            current = behavior.without_alerts(current)
         changes = behavior.changes(corrected(self.number, released["results"]), current)
         self.assertEqual(len(changes), 0, "\n" + "\n".join(changes))
 

@@ -7,13 +7,14 @@ import re
 import time
 import uuid
 from operator import itemgetter
+from typing import Any
 
 from comparison import differences
 from corrections import alert_fields
 from probe import Probe
 from scenario_1 import NEXT_SECRET, SECRET
 
-ARCHIVE, RECORDING = "behavior.tar.gz", "behavior.json"
+ARCHIVE = "behavior.tar.gz"
 ALERT_EVENT = "surehook.alert"
 FOLLOW_UP_EVENTS = ("surehook.alert.follow_up", "surehook.alert.update")
 # surehook writes these bodies, so they can gain fields. Any other must keep its bytes.
@@ -59,6 +60,11 @@ def observe(fixture, old_root):
 
 def title(alert):
     return f"alert {alert['kind']} of {alert['name'] or 'the installation'}"
+
+
+def without_alerts(results: dict[str, Any]) -> dict[str, Any]:
+    """Only the newest format has recorded alerts. They follow from a release's rules, and not from its stored data."""
+    return {cause: each for cause, each in results.items() if not cause.startswith(("alert ", "open alert "))}
 
 
 def changes(expected, current):

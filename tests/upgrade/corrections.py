@@ -11,8 +11,6 @@ from typing import Any
 
 from scenario_4 import PUSHER
 
-ALERT_ENDPOINTS = ("alerts", "pager")
-
 
 def requests_of(results, cause_pattern):
     return [request for cause in results if re.fullmatch(cause_pattern, cause) for request in results[cause]]
@@ -50,50 +48,10 @@ def name_the_forge_account(results):
             replace_text(body, "surehook pushed", f"{login} pushed")
 
 
-def share_the_page_about_missing_builds(results):
-    """Each endpoint sent its own page. Those of one host now share the first one, which names all repositories."""
-    for endpoint in ALERT_ENDPOINTS:
-        for later in ("ci-acme", "ci-lab", "ci-tea"):
-            del results[f"alert build_missing of {later} at {endpoint}"]
-        [page] = results[f"alert build_missing of unbuilt at {endpoint}"]
-        alert_fields(page["body"])["repositories"] = ["acme/app", "imported", "lab/app", "tea/app"]
-
-
-def lose_no_hooks_that_are_recovered(results):
-    """An outage opened hooks_lost on Gitea and GitLab, although the endpoints select only pushes and pull requests."""
-    for connection in ("lab", "tea"):
-        remove_hooks_lost(results, connection)
-
-
-def lose_no_github_hooks_that_are_recovered(results):
-    """An outage of over three days opened the same needless alert on GitHub."""
-    remove_hooks_lost(results, "acme")
-
-
-def remove_hooks_lost(results, connection):
-    del results[f"open alert hooks_lost of {connection}"]
-    for endpoint in ALERT_ENDPOINTS:
-        del results[f"alert hooks_lost of {connection} at {endpoint}"]
-
-
-def link_pull_requests_from_their_repositories(results):
-    """The link came from the event, which can lack it or have an inner address."""
-    paths = {"acme/app": "pull", "lab/app": "-/merge_requests", "tea/app": "pulls"}
-    for request in requests_of(results, "alert build_missing of unbuilt at (alerts|pager)"):
-        for build in alert_fields(request["body"])["builds"]:
-            if match := re.fullmatch(r"refs/(?:pull|merge-requests)/(\d+)/head", build["ref"]):
-                repository = build["repository"]
-                build["links"]["pull_request"] = f"http://<receiver>/{repository}/{paths[repository]}/{match[1]}"
-
-
 # The formats to which each correction applies.
 CORRECTIONS = {
     show_pull_requests: (2,),
     name_the_forge_account: (3,),
-    share_the_page_about_missing_builds: (4,),
-    lose_no_hooks_that_are_recovered: (3, 4, 5),
-    lose_no_github_hooks_that_are_recovered: (3, 4, 5, 6, 7, 8),
-    link_pull_requests_from_their_repositories: (10,),
 }
 
 

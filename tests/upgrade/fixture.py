@@ -1,11 +1,11 @@
 """Stores a release's installation in an archive, and sets it up again in another directory."""
 
 import fcntl
-import json
 import os
 import re
 
 import formats
+import recordings
 from installation import DATABASES
 from scenario import Scenario
 
@@ -30,7 +30,7 @@ class Fixture:
         self.number = number
         self.site = site
         self.directory = formats.directory(number)
-        self.expected = json.loads((self.directory / "expected.json").read_text())
+        self.expected = recordings.read(number, recordings.EXPECTED)
         self.scenario = Scenario(number, site)
         site.credentials = self.expected["tokens"]
 

@@ -17,13 +17,14 @@ import scenario_7
 import scenario_8
 import scenario_9
 import scenario_10
+import scenario_11
 from installation import concurrently, http, wait_for
 from scenario import SERVE
 from scenario_1 import SECRET, add_endpoint, git_url
 
 PULL_REQUEST_HEAD = "e" * 40
 # One has a detached repository, and one is disabled. The others select only failures, or withhold their webhooks.
-UNREACHED_ENDPOINTS = {"orphaned", "departed", "notices", "cautious", "trial-builds"}
+UNREACHED_ENDPOINTS = {"orphaned", "departed", "notices", "cautious", "trial-builds", "watching"}
 UNREACHED_ENDPOINTS |= {*scenario_2.FAILING, *scenario_6.WITHHOLDING}
 # Each release with templates has its own meaning of `| safe`.
 SAFE_TEMPLATES = {
@@ -148,6 +149,8 @@ class Probe:
         if self.number >= 10:
             steps += [partial(self.push_hosted, name) for name in (scenario_10.WORKFLOWS, scenario_10.RENDERED)]
             steps.append(partial(self.push_and_fetch, scenario_10.UNSTARTED))
+        if self.number >= 11:
+            steps.append(partial(self.push_hosted, scenario_11.PLAIN))
         return steps
 
     def push(self, url, name, options=()):
@@ -240,3 +243,5 @@ class Probe:
             scenario_5.publish(self.site, "lapsed", 3)
         if self.number >= 9:
             scenario_9.publish_release(self.site, "probed")
+        if self.number >= 11:
+            scenario_11.publish_note(self.site, 3)

@@ -15,6 +15,7 @@ import behavior
 import formats
 import interface
 import probe
+import recordings
 import sql_objects
 from fixture import INSTALLATION_ARCHIVE, Fixture, save
 from installation import Installation
@@ -55,8 +56,8 @@ def record_fixture(binary, number):
         already_sent = len(site.receiver.requests)
         server = scenario.drain()
         expected["requests"] = site.receiver.requests[already_sent:]
+        recordings.write(number, recordings.EXPECTED, expected)
         lines = interface.describe(site, scenario.operate(*server))
-        (directory / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")
         formats.write_lines(number, "interface.txt", formats.additions(number, "interface.txt", lines))
         internal = sql_objects.promised_by(sql_objects.read_catalog(site)).internal
         formats.write_lines(number, sql_objects.INTERNAL_FILE, internal)
@@ -88,13 +89,21 @@ def record_behavior(binary, number):
         stored = {endpoint["name"] for endpoint in site.cli("endpoint list")}
         unreached = stored - probe.UNREACHED_ENDPOINTS - {request["endpoint"] for request in site.receiver.requests}
         assert not unreached, f"the probe sends nothing to {unreached}"
-    recording = json.dumps({"root": root, "results": results}, indent=1)
-    (fixture.directory / behavior.RECORDING).write_text(recording + "\n")
+    recordings.write(number, recordings.BEHAVIOR, {"root": root, "results": results})
+    for earlier in formats.numbers()[:-1]:
+        remove_alerts(earlier)
+
+
+def remove_alerts(number: int) -> None:
+    recording = recordings.read(number, recordings.BEHAVIOR)
+    requests = behavior.without_alerts(recording["results"])
+    if requests != recording["results"]:
+        recordings.write(number, recordings.BEHAVIOR, recording | {"results": requests})
 
 
 def main(binary, number):
-    for result, record in (("expected.json", record_fixture), (behavior.RECORDING, record_behavior)):
-        if (formats.directory(number) / result).exists():
+    for result, record in ((recordings.EXPECTED, record_fixture), (recordings.BEHAVIOR, record_behavior)):
+        if recordings.path(number, result).exists():
             print(f"{result} exists, and is kept")
         else:
             record(binary, number)

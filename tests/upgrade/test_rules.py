@@ -1,13 +1,13 @@
 """The gate's comparisons accept compatible changes and reject the others."""
 
 import copy
-import json
 import unittest
 
 import behavior
 import corrections
 import formats
 import openapi
+import recordings
 
 
 def json_content(name):
@@ -101,11 +101,11 @@ class BehaviorRules(unittest.TestCase):
                 self.assertNotEqual(behavior.changes(expected, self.recording(number)), [], (correction, number))
 
     def test_the_loss_of_the_pages_about_missing_builds_fails(self):
-        for number in formats.numbers()[2:]:
-            expected = corrections.corrected(number, self.recording(number))
-            current = {cause: each for cause, each in expected.items() if not cause.startswith("alert build_missing")}
-            lost = "alert build_missing of unbuilt at pager: had 1 entries, and has 0"
-            self.assertIn(lost, behavior.changes(expected, current))
+        newest = formats.numbers()[-1]
+        expected = corrections.corrected(newest, self.recording(newest))
+        current = {cause: each for cause, each in expected.items() if not cause.startswith("alert build_missing")}
+        lost = "alert build_missing of unbuilt at pager: had 1 entries, and has 0"
+        self.assertIn(lost, behavior.changes(expected, current))
 
     def recording(self, number):
-        return json.loads((formats.directory(number) / behavior.RECORDING).read_text())["results"]
+        return recordings.read(number, recordings.BEHAVIOR)["results"]

@@ -16,6 +16,7 @@ import scenario_7
 import scenario_8
 import scenario_9
 import scenario_10
+import scenario_11
 from base_checks import SIGNATURE_HEADERS, STABLE_HEADERS, SinceFormat1
 from installation import concurrently, http, wait_for
 from scenario import SERVE
@@ -439,6 +440,40 @@ class SinceFormat10(SinceFormat9):
         self.assertEqual((build["commit"], build["state"]), (self.site.credentials["unstarted commit"], "missing"))
 
 
+class SinceFormat11(SinceFormat10):
+    def repository_checks(self) -> list[Callable[[str], None]]:
+        added = [self.assert_plain_checks_continue, self.assert_unbuilt_head_is_kept, self.assert_keys_are_remembered]
+        return [*super().repository_checks(), *added]
+
+    def assert_plain_checks_continue(self, address: str) -> None:
+        site, name = self.site, scenario_11.PLAIN
+        self.clone(git_url(site, address, name, "admin"), f"work-{name}")
+        commit = scenario_3.push_hosted(site, address, name, "main")
+        self.arrivals("expecting", commit)
+        scenario_3.report(site, address, name, commit, "success")
+        for endpoint in scenario_11.CHECKING:
+            scenario_7.wait_for_build(site, endpoint, commit, "finished")
+
+    def assert_unbuilt_head_is_kept(self, _address: str) -> None:
+        self.assertEqual(self.site.cli(f"build dismiss {self.site.credentials['unbuilt head']}")["dismissed"], 1)
+
+    def assert_keys_are_remembered(self, _address: str) -> None:
+        self.assertEqual(scenario_11.publish_note(self.site, 1), self.site.credentials["noted event"])
+        # A duplicate would precede this event in its lane.
+        scenario_11.publish_note(self.site, 3)
+        self.arrivals("trusting-url", '"3')
+        texts = [json.loads(each["body"])["text"] for each in self.site.receiver.received("trusting-url")]
+        self.assertEqual([text[0] for text in texts], ["2", "3"])
+
+    def assert_state_outside_backups_works(self, address: str) -> None:
+        super().assert_state_outside_backups_works(address)
+        # New partitions follow their table's grant, and the grant on a single partition stays alone.
+        is_readable = f"has_table_privilege('{scenario_11.READER}', inhrelid, 'SELECT')"
+        partitions = "SELECT count(*) FROM pg_inherits WHERE inhparent"
+        self.assertEqual(self.site.sql(f"{partitions} = 'outbox_attempts'::regclass AND NOT {is_readable}"), "0")
+        self.assertEqual(self.site.sql(f"{partitions} = 'outbox_deliveries'::regclass AND {is_readable}"), "1")
+
+
 class Format1(OnlyFormat1, SinceFormat1, unittest.TestCase):
     number = 1
 
@@ -479,7 +514,11 @@ class Format10(SinceFormat10, unittest.TestCase):
     number = 10
 
 
-FORMATS = (Format1, Format2, Format3, Format4, Format5, Format6, Format7, Format8, Format9, Format10)
+class Format11(SinceFormat11, unittest.TestCase):
+    number = 11
+
+
+FORMATS = (Format1, Format2, Format3, Format4, Format5, Format6, Format7, Format8, Format9, Format10, Format11)
 # Both compare every row. The first also compares the listings, each of which starts the binary.
 ROWS_AND_LISTINGS, ROWS = "test_migrations_keep_every_row", "check_rows_survive"
 DATA_CHECKS = (ROWS, "check_stored_data_survives", "check_backup_data_survives")
