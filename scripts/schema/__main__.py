@@ -7,7 +7,7 @@ import sys
 
 from postgres import Database, Server, run, temporary_server
 from render import render
-from sources import FUNCTION_SETTINGS, ROOT, read_components
+from sources import ROOT, read_components
 
 COMMAND = "python3 scripts/schema"
 SCHEMA = ROOT / "schema.sql"
@@ -33,7 +33,6 @@ def compare_with_binary(server: Server, schema: str, binary: str) -> None:
     for arguments in ([], ["--receiver"]):
         installed.execute(run([binary, "migrate", "--print", *arguments]))
     load(described, schema)
-    described.execute("CREATE TABLE surehook_migrations ();\n" + FUNCTION_SETTINGS.read_text("utf-8"))
     require_equal(
         described.dump(),
         installed.dump(),

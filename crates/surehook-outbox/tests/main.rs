@@ -15,6 +15,7 @@ mod event_types;
 mod examples;
 mod fairness;
 mod faults;
+mod functions;
 mod handover;
 mod idle;
 mod job_turns;

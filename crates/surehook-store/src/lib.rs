@@ -111,6 +111,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.
 const SUREHOOK_SERVER: &[Migration] = migrations![
+    functions: ["repositories", "builds", "alerts"];
     "20261226_search",
     "20261226_remote_encryption",
     "20261230_forge_encryption",

@@ -1,9 +1,11 @@
-//! Applies pending migrations in order, in one transaction, under an advisory lock.
+//! Applies pending migrations and changed functions in order, in one transaction, under an advisory lock.
 
+mod functions;
 pub(crate) mod list;
 mod locks;
 pub(crate) mod ownership;
 mod plan;
+mod quoting;
 mod script;
 mod statements;
 
@@ -19,6 +21,8 @@ use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError};
 
 /// One schema change. Its text must not change once it is applied, because its hash is checked.
+///
+/// The last entry of a built-in list is an exception. It has the SQL functions, and is applied again when they change.
 #[derive(Clone, Copy, Debug)]
 pub struct Migration {
     /// A unique name that starts with a date. The position in the list, not the name, determines the order.
@@ -29,6 +33,7 @@ pub struct Migration {
 
 /// The outbox's migrations, in application order. The repository's `schema.sql` shows the result.
 pub const OUTBOX: &[Migration] = migrations![
+    functions: ["publish", "batches", "fan_out", "match", "lanes", "failures", "events", "maintenance", "unused"];
     "20261202_outbox",
     "20261202_windows",
     "20261202_retention",
@@ -110,9 +115,6 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0192_alert_updates",
     "m0215_escaped_templates",
 ];
-
-/// From this migration on, `functions.sql` applies.
-const PUBLISH: &str = "20261225_publish";
 
 /// An application's own migrations, and the creation of a partition, do not lock their tables in advance.
 const DEADLOCK_RETRIES: usize = 5;
@@ -228,9 +230,7 @@ pub async fn secure_functions(database: &Database) -> Result<(), DatabaseError> 
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     transaction.batch_execute(&statements::enter(database.settings().schema(), &[])).await?;
-    if plan::hashes(&transaction, "outbox").await?.contains_key(PUBLISH) {
-        transaction.batch_execute(statements::FUNCTIONS).await?;
-    }
+    transaction.batch_execute(&functions::revocations(&transaction, OUTBOX).await?).await?;
     transaction.commit().await
 }
 
@@ -251,21 +251,24 @@ async fn apply(database: &Database, components: &[Component<'_>]) -> Result<Migr
     let plan = Plan::read(&transaction, components).await?;
     transaction.batch_execute(&locks::statement(components, &plan.migrations)).await?;
     for (component, migration) in &plan.migrations {
+        if functions::is_entry(migration.name) {
+            transaction.batch_execute(&functions::install(component, migration)).await?;
+            continue;
+        }
         statement!(
             RECORD_MIGRATION = "INSERT INTO surehook_migrations (component, name, text_hash) VALUES ($1, $2, $3)"
         );
         transaction.batch_execute(migration.sql).await?;
         transaction.run(&RECORD_MIGRATION, &[component, &migration.name, &migration.hash()]).await?;
     }
-    transaction.batch_execute(&statements::finish(components, plan.functions_are_due)).await?;
+    for (component, entry) in &plan.repairs {
+        transaction.batch_execute(&functions::install(component, entry)).await?;
+    }
+    transaction.batch_execute(&statements::finish(components)).await?;
     transaction.commit().await?;
     Ok(if plan.migrations.is_empty() { Migrated::UpToDate } else { Migrated::Applied(plan.migrations.len()) })
 }
 
 fn is_built_in(component: &str) -> bool {
     matches!(component, "outbox" | "repositories" | "surehook_server" | "inbox")
-}
-
-fn secures_functions(components: &[Component<'_>]) -> bool {
-    components.iter().flat_map(|(_, migrations)| *migrations).any(|migration| migration.name == PUBLISH)
 }

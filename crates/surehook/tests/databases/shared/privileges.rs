@@ -109,7 +109,7 @@ async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
         "surehook_released_reason_code",
     ];
     let unpinned: Vec<String> = world.sql.query_one(unpinned, &[]).await.unwrap().get(0);
-    assert_eq!(unpinned, expected, "add new functions to store/installation/migrate/functions.sql");
+    assert_eq!(unpinned, expected, "give a new function `SET search_path FROM CURRENT`");
     let exposed = "SELECT count(*) FROM pg_proc
                     WHERE prosecdef AND (proconfig IS NULL OR has_function_privilege('public', oid, 'EXECUTE'))";
     assert_eq!(world.count(exposed).await, 0);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Component, Migration, is_built_in};
+use super::{Component, Migration, functions, is_built_in};
 
 /// The words after which a statement names a relation that it locks against writers, or whose rows it locks.
 const CHANGES: [&str; 6] = ["TABLE", "ON", "REFERENCES", "VIEW", "INDEX", "UPDATE"];
@@ -17,7 +17,10 @@ pub(super) fn statement(components: &[Component<'_>], included: &[(&str, Migrati
         let changed = Vec::from_iter(&names_after(&CHANGES, migration.sql) & &defined);
         format!("('{component}', '{}', '{{{}}}'::text[])", migration.name, changed.join(","))
     };
-    let rows = Vec::from_iter(included.iter().filter(|(component, _)| is_built_in(component)).map(row));
+    // Replacing a function locks no table.
+    let changes_tables =
+        |(component, migration): &&(&str, Migration)| is_built_in(component) && !functions::is_entry(migration.name);
+    let rows = Vec::from_iter(included.iter().filter(changes_tables).map(row));
     if rows.is_empty() {
         return String::new();
     }

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Component, Migration, OUTBOX, is_built_in, statements};
+use super::{Component, Migration, OUTBOX, functions, is_built_in, statements};
 use crate::store::postgres::sql::{RunStatement as _, Statement, fragment, statement};
 use crate::store::{Database, DatabaseError, Schema, Sql};
 
@@ -134,7 +134,7 @@ impl OwnedObjects {
 
 /// The names of the tables, views and functions that a migration creates.
 fn created_names(sql: &str) -> Vec<&str> {
-    let mut names = Vec::new();
+    let mut names = functions::names(sql);
     for command in CREATE_COMMANDS {
         for definition in sql.split(command).skip(1) {
             // A partition's name is a placeholder, such as `%I`.

@@ -2,17 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use super::functions::{self, Installed};
 use super::ownership::OTHER_OWNERS;
 use super::statements::{PARTITION_IS_MISSING, has_outbox};
-use super::{Component, Migration, is_built_in, secures_functions};
+use super::{Component, Migration, is_built_in};
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Sql};
 
 #[derive(Debug, Default)]
 pub(super) struct Plan<'a> {
-    /// With their components, in order.
+    /// With their components, in order. A component's functions are among them if they have changed.
     pub(super) migrations: Vec<(&'a str, Migration)>,
-    pub(super) functions_are_due: bool,
+    /// The functions that have not changed, but must be installed again.
+    pub(super) repairs: Vec<(&'a str, Migration)>,
     partition_is_due: bool,
     /// The schema has several owners, and the role could change an object of another one. No migration is needed.
     pub(super) may_have_strays: bool,
@@ -34,6 +36,17 @@ impl<'a> Plan<'a> {
             let applied = if state.try_get("has_history")? { hashes(sql, component).await? } else { BTreeMap::new() };
             refuse_newer_schema(component, migrations, &applied)?;
             for migration in migrations {
+                if functions::is_entry(migration.name) {
+                    match functions::compare(migration, &applied) {
+                        Installed::Same if functions::need_repair(sql, migration).await? => {
+                            plan.repairs.push((component, *migration));
+                        }
+                        Installed::Same => {}
+                        Installed::Older => plan.migrations.push((component, *migration)),
+                        Installed::Newer(name) => return Err(newer_schema(component, name)),
+                    }
+                    continue;
+                }
                 match applied.get(migration.name) {
                     None => plan.migrations.push((component, *migration)),
                     Some(hash) if *hash == migration.hash() => {}
@@ -45,20 +58,18 @@ impl<'a> Plan<'a> {
                 }
             }
         }
-        plan.functions_are_due =
-            secures_functions(components) && (!plan.migrations.is_empty() || state.try_get("is_unsecured")?);
         plan.partition_is_due = has_outbox(components) && state.try_get("lacks_partition")?;
         plan.may_have_strays = state.try_get("may_have_strays")?;
         Ok(plan)
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.migrations.is_empty() && !self.functions_are_due && !self.partition_is_due
+        self.migrations.is_empty() && self.repairs.is_empty() && !self.partition_is_due
     }
 }
 
 /// The hashes of a component's applied migrations, by name.
-pub(super) async fn hashes(sql: &impl Sql, component: &str) -> Result<BTreeMap<String, String>, DatabaseError> {
+async fn hashes(sql: &impl Sql, component: &str) -> Result<BTreeMap<String, String>, DatabaseError> {
     statement!(LIST_HASHES = "SELECT name, text_hash FROM surehook_migrations WHERE component = $1");
     let rows = sql.fetch_all(&LIST_HASHES, &[&component]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
@@ -70,12 +81,17 @@ fn refuse_newer_schema(
     migrations: &[Migration],
     applied: &BTreeMap<String, String>,
 ) -> Result<(), DatabaseError> {
-    match applied.keys().rfind(|name| migrations.iter().all(|migration| migration.name != *name)) {
+    let is_known = |name: &str| functions::is_entry(name) || migrations.iter().any(|migration| migration.name == name);
+    match applied.keys().rfind(|name| !is_known(name)) {
         // An application may apply its own component in several calls, each with a part of the list.
-        Some(name) if is_built_in(component) => Err(DatabaseError::Unsuitable(format!(
-            "the database schema is newer than this version of surehook supports (unknown {component} migration {name}); \
-             upgrade surehook, or restore a backup taken before the schema was upgraded"
-        ))),
+        Some(name) if is_built_in(component) => Err(newer_schema(component, name)),
         _ => Ok(()),
     }
+}
+
+fn newer_schema(component: &str, name: &str) -> DatabaseError {
+    DatabaseError::Unsuitable(format!(
+        "the database schema is newer than this version of surehook supports (unknown {component} migration {name}); \
+         upgrade surehook, or restore a backup taken before the schema was upgraded"
+    ))
 }

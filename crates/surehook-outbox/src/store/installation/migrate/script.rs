@@ -1,7 +1,8 @@
 //! Renders migrations as a plain SQL script for psql or another migration tool.
 
 use super::plan::Plan;
-use super::{Component, Migration, is_built_in, locks, statements};
+use super::quoting::{dollar_quoted, literal};
+use super::{Component, Migration, functions, is_built_in, locks, statements};
 use crate::store::{Database, DatabaseError, Schema};
 
 const BEGIN: &str = concat!(
@@ -31,7 +32,7 @@ pub async fn pending_script(database: &Database, components: &[Component<'_>]) -
     if plan.is_empty() {
         return Ok("-- The schema is up to date.\n".into());
     }
-    Ok(render(database.settings().schema(), components, &plan.migrations))
+    Ok(render(database.settings().schema(), components, &[plan.migrations, plan.repairs].concat()))
 }
 
 fn render(schema: Option<&Schema>, components: &[Component<'_>], included: &[(&str, Migration)]) -> String {
@@ -40,7 +41,7 @@ fn render(schema: Option<&Schema>, components: &[Component<'_>], included: &[(&s
     parts.extend(checked.map(|component| check_history(*component, included)));
     parts.push(locks::statement(components, included));
     parts.extend(included.iter().map(|(component, migration)| apply_once(component, migration)));
-    parts.extend([statements::finish(components, true), "COMMIT;\n".into()]);
+    parts.extend([statements::finish(components), "COMMIT;\n".into()]);
     parts.join("\n")
 }
 
@@ -50,7 +51,9 @@ fn check_history((component, migrations): Component<'_>, included: &[(&str, Migr
         let is_included = included.iter().any(|(of, other)| *of == component && other.name == migration.name);
         format!("        ({}, '{}', {is_included})", literal(migration.name), migration.hash())
     };
-    let rows = migrations.iter().map(row).collect::<Vec<_>>().join(",\n");
+    // The functions have their own check.
+    let migrations = migrations.iter().filter(|migration| !functions::is_entry(migration.name));
+    let rows = migrations.map(row).collect::<Vec<_>>().join(",\n");
     let join = if is_built_in(component) { "FULL" } else { "LEFT" };
     let component = literal(component);
     let body = format!(
@@ -60,7 +63,8 @@ BEGIN
     SELECT min(name) INTO mismatch FROM (VALUES
 {rows}
     ) AS known (name, text_hash, is_included)
-    {join} JOIN (SELECT name, text_hash FROM surehook_migrations WHERE component = {component}) AS applied USING (name)
+    {join} JOIN (SELECT name, text_hash FROM surehook_migrations
+                WHERE component = {component} AND name NOT LIKE 'functions %') AS applied USING (name)
     WHERE applied.text_hash IS DISTINCT FROM known.text_hash AND NOT (applied.text_hash IS NULL AND known.is_included);
     IF mismatch IS NOT NULL THEN
         RAISE 'this script does not match the database: migration % is missing, changed or newer', mismatch
@@ -72,6 +76,9 @@ END"
 }
 
 fn apply_once(component: &str, migration: &Migration) -> String {
+    if functions::is_entry(migration.name) {
+        return functions::install(component, migration);
+    }
     let body = format!(
         "BEGIN
 INSERT INTO surehook_migrations (component, name, text_hash) VALUES ({}, {}, '{}') ON CONFLICT DO NOTHING;
@@ -83,16 +90,4 @@ END",
         dollar_quoted("sql", migration.sql)
     );
     format!("DO {};\n", dollar_quoted("migration", &body))
-}
-
-fn literal(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
-}
-
-fn dollar_quoted(tag: &str, text: &str) -> String {
-    let mut tag = tag.to_owned();
-    while text.contains(&format!("${tag}$")) {
-        tag.push('_');
-    }
-    format!("${tag}$\n{}\n${tag}$", text.trim_end())
 }

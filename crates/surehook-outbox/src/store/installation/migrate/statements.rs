@@ -1,12 +1,10 @@
 //! The SQL around the migrations, shared by a direct run and a printed script.
 
 use super::ownership::OwnedObjects;
-use super::{Component, is_built_in, secures_functions};
+use super::{Component, is_built_in};
 use crate::store::installation::PARTITION_RANGES;
 use crate::store::postgres::schema::{Schema, set_search_path};
 use crate::store::postgres::sql::fragment;
-
-pub(super) const FUNCTIONS: &str = include_str!("functions.sql");
 
 const RESTORE_HISTORY: &str = include_str!("schema_only.sql");
 
@@ -18,7 +16,7 @@ const COPY_HISTORY: &str = fragment!(include_str!("sql/statements_copy_history.s
 pub(super) const PARTITION_IS_MISSING: &str =
     fragment!("(SELECT count(*) < 4 FROM {PARTITION_RANGES} AS p WHERE p.range @> now())", PARTITION_RANGES);
 
-/// The comment on `surehook_migrations` if its schema was chosen explicitly. `functions.sql` reads it too.
+/// The comment on `surehook_migrations` if its schema was chosen explicitly. `sql/publish.sql` reads it too.
 pub(super) const IN_NAMED_SCHEMA: &str = "Applied migrations. Run surehook with --schema to use this installation.";
 
 const LOCK: &str = "SET LOCAL client_min_messages = warning;
@@ -69,11 +67,8 @@ pub(super) fn create_history(schema: Option<&Schema>) -> String {
 }
 
 /// The repeatable steps that follow the migrations.
-pub(super) fn finish(components: &[Component<'_>], functions_are_due: bool) -> String {
+pub(super) fn finish(components: &[Component<'_>]) -> String {
     let mut sql = format!("{COPY_HISTORY}\n");
-    if functions_are_due && secures_functions(components) {
-        sql.push_str(FUNCTIONS);
-    }
     if has_outbox(components) {
         sql.push_str(&format!(
             "DO $$ BEGIN\n    PERFORM outbox_ensure_partitions() WHERE {PARTITION_IS_MISSING};\nEND $$;\n"

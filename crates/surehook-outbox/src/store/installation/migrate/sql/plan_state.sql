@@ -6,10 +6,4 @@
 -- Returns one row.
 SELECT current_setting('server_encoding') AS encoding, to_regclass('surehook_migrations') IS NOT NULL AS has_history,
        {PARTITION_IS_MISSING} AS lacks_partition,
-       EXISTS (SELECT FROM {OTHER_OWNERS} AS o WHERE pg_has_role(o.holder, 'USAGE')) AS may_have_strays,
-       -- True after a restore without privileges, which gives EXECUTE back to PUBLIC, and after a schema rename.
-       NOT EXISTS (
-           SELECT FROM pg_proc
-            WHERE oid = to_regprocedure('outbox_publish(text, text, jsonb, uuid, text, text, text)')
-              AND proacl IS NOT NULL
-              AND format('search_path=%s, pg_temp', pronamespace::regnamespace) = ANY (proconfig)) AS is_unsecured
+       EXISTS (SELECT FROM {OTHER_OWNERS} AS o WHERE pg_has_role(o.holder, 'USAGE')) AS may_have_strays

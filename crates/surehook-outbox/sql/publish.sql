@@ -1,0 +1,365 @@
+-- The ways in which an event enters the outbox: staged for a worker, or recorded with its deliveries at once.
+
+-- Advisory locks have the table's OID as their second key. The first key is one of:
+--   1936223001  wake-up: exclusive while a worker sleeps, shared by producers that did not notify
+--   1936223002  held by the one worker that uses the wake-up lock
+--   1936223003  held during a batch
+CREATE OR REPLACE FUNCTION outbox_publish(event_type text, aggregate_id text, payload jsonb,
+    event_id uuid DEFAULT NULL, ordering_key text DEFAULT NULL, idempotency_key text DEFAULT NULL,
+    aggregate_name text DEFAULT NULL)
+RETURNS uuid
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path FROM CURRENT
+AS $$
+DECLARE
+    body bytea := convert_to(payload::text, 'UTF8');
+    id uuid := coalesce(event_id, outbox_uuid_v7());
+    first_use record;
+    fingerprint bigint;
+    problem text := CASE
+        WHEN coalesce(octet_length(event_type), 0) NOT BETWEEN 1 AND 200 THEN 'event_type must be 1 to 200 bytes long'
+        WHEN coalesce(octet_length(aggregate_id), 0) NOT BETWEEN 1 AND 500 THEN 'aggregate_id must be 1 to 500 bytes long'
+        WHEN payload IS NULL THEN 'payload must not be SQL NULL'
+        WHEN octet_length(ordering_key) > 500 THEN 'ordering_key must be at most 500 bytes long'
+        WHEN octet_length(idempotency_key) NOT BETWEEN 1 AND 500 THEN 'idempotency_key must be 1 to 500 bytes long'
+        WHEN octet_length(aggregate_name) > 500 THEN 'aggregate_name must be at most 500 bytes long' END;
+BEGIN
+    IF problem IS NOT NULL THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'outbox_publish: ' || problem;
+    END IF;
+    IF octet_length(body) > 1048576 THEN
+        RAISE program_limit_exceeded USING
+            MESSAGE = format('outbox_publish: the payload is %s bytes of JSON text; the limit is 1048576 (1 MiB)', octet_length(body)),
+            HINT = 'Store large data elsewhere and publish a reference to it.';
+    END IF;
+    -- A new key is never read, so it takes no predicate lock. The loop repeats if retention deletes a known key in between.
+    WHILE idempotency_key IS NOT NULL LOOP
+        fingerprint := outbox_fingerprint(event_type, aggregate_id, aggregate_name);
+        INSERT INTO outbox_idempotency_keys (idempotency_key, event_id, fingerprint)
+        VALUES (outbox_publish.idempotency_key, id, fingerprint) ON CONFLICT DO NOTHING;
+        EXIT WHEN FOUND;
+        SELECT k.event_id, k.fingerprint INTO first_use FROM outbox_idempotency_keys AS k WHERE k.idempotency_key = outbox_publish.idempotency_key;
+        IF FOUND THEN
+            IF first_use.fingerprint <> fingerprint THEN
+                PERFORM outbox_warn_of_reused_key(idempotency_key, first_use.event_id, event_type, aggregate_id);
+            END IF;
+            RETURN first_use.event_id;
+        END IF;
+    END LOOP;
+    INSERT INTO outbox_staged_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload)
+    VALUES (id, event_type, aggregate_id, coalesce(aggregate_name, aggregate_id), coalesce(ordering_key, aggregate_id), body);
+    -- Transactions that notify commit one at a time, so notify only a sleeping worker. Otherwise the shared lock keeps the
+    -- worker from going to sleep before this transaction ends.
+    IF NOT pg_try_advisory_xact_lock_shared(1936223001, 'outbox_staged_events'::regclass::integer) THEN
+        NOTIFY surehook_publish;
+    END IF;
+    RETURN id;
+END $$;
+COMMENT ON FUNCTION outbox_publish(text, text, jsonb, uuid, text, text, text) IS
+    'Publishes an event in the caller''s transaction and returns its id. It is delivered if and only if the '
+    'transaction commits.';
+REVOKE EXECUTE ON FUNCTION outbox_publish(text, text, jsonb, uuid, text, text, text) FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION outbox_enqueue(event_type text, aggregate_id text, payload bytea,
+    event_id uuid DEFAULT NULL, ordering_key text DEFAULT NULL, idempotency_key text DEFAULT NULL)
+RETURNS uuid
+LANGUAGE sql
+SET search_path FROM CURRENT
+AS $$
+    SELECT m.event_id FROM outbox_enqueue_many(ARRAY[$1], ARRAY[$2], ARRAY[$3], ARRAY[$4], NULL, ARRAY[$5], ARRAY[$6]) AS m
+$$;
+COMMENT ON FUNCTION outbox_enqueue(text, text, bytea, uuid, text, text) IS
+    'Records one event in the caller''s transaction and returns its id. Endpoints of the native format receive '
+    'payload byte for byte.';
+
+-- The arrays are parallel, with one element for each event. A NULL in event_ids, aggregate_names, ordering_keys or
+-- idempotency_keys, or a NULL array, takes the default. The body_* arrays hold renderings in further formats, and
+-- body_positions has the event of each, from 1. rendered_formats names the formats that were rendered. An endpoint that
+-- wants another one raises SH001, so that the caller renders it and calls again. NULL skips such endpoints.
+CREATE OR REPLACE FUNCTION outbox_enqueue_many(event_types text[], aggregate_ids text[], payloads bytea[],
+    event_ids uuid[] DEFAULT NULL, aggregate_names text[] DEFAULT NULL, ordering_keys text[] DEFAULT NULL,
+    idempotency_keys text[] DEFAULT NULL, rendered_formats text[] DEFAULT NULL, body_positions integer[] DEFAULT NULL,
+    body_formats text[] DEFAULT NULL, body_webhook_names text[] DEFAULT NULL, body_headers text[] DEFAULT NULL,
+    body_bytes bytea[] DEFAULT NULL)
+RETURNS TABLE(event_position integer, event_id uuid, already boolean)
+LANGUAGE plpgsql
+SET plan_cache_mode = force_generic_plan
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    RETURN QUERY SELECT * FROM outbox_fan_out($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, NULL);
+END $$;
+COMMENT ON FUNCTION outbox_enqueue_many(text[], text[], bytea[], uuid[], text[], text[], text[], text[], integer[],
+    text[], text[], text[], bytea[]) IS
+    'Records events and their deliveries in the caller''s transaction; returns one row per event.';
+
+-- With --schema, both functions run as their owner, like outbox_publish. Otherwise a producer needs privileges on the tables.
+DO $$
+DECLARE
+    signature regprocedure;
+BEGIN
+    IF obj_description('surehook_migrations'::regclass, 'pg_class') LIKE '%--schema%' THEN
+        FOREACH signature IN ARRAY ARRAY[
+            'outbox_enqueue(text, text, bytea, uuid, text, text)',
+            'outbox_enqueue_many(text[], text[], bytea[], uuid[], text[], text[], text[], text[], integer[], text[], text[], text[], bytea[])'
+        ] LOOP
+            EXECUTE format('ALTER FUNCTION %s SECURITY DEFINER', signature);
+            EXECUTE format('REVOKE EXECUTE ON FUNCTION %s FROM PUBLIC', signature);
+        END LOOP;
+    END IF;
+END $$;
+
+-- The parameters are those of outbox_enqueue_many, and `decisions`: a JSON array with one outbox_events.routes value
+-- for each event.
+--
+-- A routed endpoint may have no decision, because the producer has no router or the endpoint was added a moment ago.
+-- Its lane is then held from this event on, and a worker with a router appends the deliveries in order and releases the
+-- lane.
+CREATE OR REPLACE FUNCTION outbox_fan_out(event_types text[], aggregate_ids text[], payloads bytea[], event_ids uuid[],
+    aggregate_names text[], ordering_keys text[], idempotency_keys text[], rendered_formats text[],
+    body_positions integer[], body_formats text[], body_webhook_names text[], body_headers text[], body_bytes bytea[],
+    decisions jsonb)
+RETURNS TABLE(event_position integer, event_id uuid, already boolean)
+LANGUAGE plpgsql
+SET plan_cache_mode = force_generic_plan
+SET jit = off
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    RETURN QUERY SELECT u.i::integer, u.id, u.done
+                   FROM outbox_record_events($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, NULL, NULL, NULL) AS r,
+                        unnest(r.ids, r.done) WITH ORDINALITY AS u (id, done, i);
+END $$;
+COMMENT ON FUNCTION outbox_fan_out IS
+    'Records events and their deliveries. Producers call outbox_enqueue or outbox_enqueue_many.';
+
+-- The first 14 parameters are those of outbox_fan_out. For each event, `ids` has its id, and `done` whether its
+-- idempotency key was known, so that nothing was recorded.
+--
+-- Without the planner settings, every call is planned again, which costs more than running it, and a plan that was made
+-- while a table was empty reads all of it later.
+--
+-- Never search one of the per-lane or per-delivery arrays once per row: that is quadratic. Subscripts take constant
+-- time.
+CREATE OR REPLACE FUNCTION outbox_record_events(event_types text[], aggregate_ids text[], payloads bytea[],
+    event_ids uuid[], aggregate_names text[], ordering_keys text[], idempotency_keys text[], rendered_formats text[],
+    body_positions integer[], body_formats text[], body_webhook_names text[], body_headers text[], body_bytes bytea[],
+    decisions jsonb, worker uuid, claim_endpoints uuid[], claim_leases_ms integer[], OUT ids uuid[],
+    OUT done boolean[], OUT at timestamptz, OUT claimed outbox_lanes[], OUT claimed_heads integer[],
+    OUT has_unclaimed boolean, OUT needs_router boolean)
+RETURNS record
+LANGUAGE plpgsql
+SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off
+SET enable_bitmapscan = off
+SET jit = off
+SET search_path FROM CURRENT
+AS $$
+DECLARE
+    n integer := cardinality(event_types);
+    body_names jsonb;
+    matched record;
+    lanes record;
+    places tid[];
+    unused boolean;
+BEGIN
+    IF n = 0 THEN
+        RETURN;
+    END IF;
+    IF cardinality(aggregate_ids) IS DISTINCT FROM n OR cardinality(payloads) IS DISTINCT FROM n THEN
+        RAISE EXCEPTION 'outbox_enqueue_many: event_types, aggregate_ids and payloads differ in length' USING ERRCODE = '22023';
+    END IF;
+    FOR i IN 1..n LOOP
+        ids[i] := coalesce(event_ids[i], outbox_uuid_v7());
+        done[i] := false;
+    END LOOP;
+    IF num_nonnulls(VARIADIC idempotency_keys) > 0 THEN
+        SELECT d.ids, d.is_known INTO ids, done
+          FROM outbox_store_idempotency_keys(idempotency_keys, event_types, aggregate_ids, aggregate_names, ids) AS d;
+    END IF;
+    IF cardinality(body_positions) > 0 THEN
+        SELECT jsonb_object_agg(concat(pos, ' ', format), names) INTO body_names
+          FROM (SELECT pos, format, jsonb_agg(webhook_name ORDER BY nth) AS names
+                  FROM unnest(body_positions, body_formats, body_webhook_names) WITH ORDINALITY AS b (pos, format, webhook_name, nth)
+                 GROUP BY pos, format) AS g;
+    END IF;
+    matched := outbox_match_events(ids, event_types, aggregate_ids, aggregate_names, ordering_keys, done, rendered_formats, body_names, decisions);
+    lanes := outbox_extend_lanes(matched.endpoints, matched.keys, matched.sizes, ids, worker, claim_endpoints, claim_leases_ms);
+    at := lanes.at;
+    places := outbox_insert_events(ids, event_types, aggregate_ids, aggregate_names, ordering_keys, payloads, done, decisions, at);
+    IF cardinality(body_positions) > 0 THEN
+        INSERT INTO outbox_bodies (event_id, format, webhook_name, headers, body, created_at)
+        SELECT ids[b.pos], b.format, b.webhook_name, coalesce(b.headers, '{}')::jsonb, b.body, at
+          FROM unnest(body_positions, body_formats, body_webhook_names, body_headers, body_bytes) AS b (pos, format, webhook_name, headers, body)
+         WHERE NOT done[b.pos];
+    END IF;
+    unused := outbox_insert_deliveries(ids, aggregate_ids, places, matched.positions, matched.webhooks,
+                                       matched.endpoints, matched.starts, matched.sizes, lanes.lane_ids, lanes.last_seqs, at);
+    claimed := lanes.claimed;
+    FOR c IN 1..coalesce(cardinality(claimed), 0) LOOP
+        claimed_heads[c] := matched.positions[matched.starts[lanes.claimed_lanes[c]]];
+    END LOOP;
+    has_unclaimed := lanes.has_unclaimed;
+    needs_router := matched.needs_router;
+END $$;
+COMMENT ON FUNCTION outbox_record_events IS
+    'Records events and their deliveries. Internal: producers call outbox_publish or outbox_enqueue.';
+
+CREATE OR REPLACE FUNCTION outbox_insert_events(ids uuid[], event_types text[], aggregate_ids text[],
+    aggregate_names text[], ordering_keys text[], payloads bytea[], is_known boolean[], decisions jsonb,
+    at timestamptz, OUT places tid[])
+RETURNS tid[]
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+DECLARE
+    positions integer[];
+    inserted_at tid[];
+BEGIN
+    WITH inserted AS (
+        INSERT INTO outbox_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, position_in_call, created_at, routes)
+        SELECT ids[i], event_types[i], aggregate_ids[i], coalesce(aggregate_names[i], aggregate_ids[i]),
+               coalesce(ordering_keys[i], aggregate_ids[i]), payloads[i], i, at, decisions -> (i - 1)
+          FROM generate_subscripts(ids, 1) AS i WHERE is_known[i] IS NOT TRUE
+        RETURNING position_in_call, ctid AS place
+    )
+    SELECT array_agg(position_in_call), array_agg(place) INTO positions, inserted_at FROM inserted;
+    FOR r IN 1..coalesce(cardinality(positions), 0) LOOP
+        places[positions[r]] := inserted_at[r];
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION outbox_insert_events IS 'Inserts events, and returns their ctids by position. Internal.';
+
+CREATE OR REPLACE FUNCTION outbox_store_idempotency_keys(idempotency_keys text[], event_types text[],
+    aggregate_ids text[], aggregate_names text[], INOUT ids uuid[], OUT is_known boolean[])
+RETURNS record
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+DECLARE
+    fingerprints bigint[] := ARRAY(SELECT outbox_fingerprint(event_types[i], aggregate_ids[i], aggregate_names[i])
+                                     FROM generate_subscripts(ids, 1) AS i);
+    stored record;
+BEGIN
+    WITH first_use AS (
+        INSERT INTO outbox_idempotency_keys AS keys (idempotency_key, event_id, fingerprint)
+        SELECT DISTINCT ON (k) k, ids[i], fingerprints[i] FROM unnest(idempotency_keys) WITH ORDINALITY AS u (k, i)
+         WHERE k IS NOT NULL ORDER BY k, i
+        ON CONFLICT (idempotency_key) DO NOTHING
+        RETURNING keys.idempotency_key, keys.event_id
+    )
+    SELECT array_agg(idempotency_keys[i] IS NOT NULL AND f.event_id IS DISTINCT FROM ids[i] ORDER BY i) INTO is_known
+      FROM generate_subscripts(ids, 1) AS i LEFT JOIN first_use AS f ON f.idempotency_key = idempotency_keys[i];
+    FOR i IN 1..cardinality(ids) LOOP
+        CONTINUE WHEN NOT is_known[i];
+        -- A statement of its own: it sees what a concurrent first use has committed.
+        SELECT k.event_id, k.fingerprint INTO stored FROM outbox_idempotency_keys AS k WHERE k.idempotency_key = idempotency_keys[i];
+        ids[i] := stored.event_id;
+        IF stored.fingerprint <> fingerprints[i] THEN
+            PERFORM outbox_warn_of_reused_key(idempotency_keys[i], ids[i], event_types[i], aggregate_ids[i]);
+        END IF;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION outbox_store_idempotency_keys IS
+    'Stores new idempotency keys. An event with a known key gets the id that first used it. Internal.';
+
+-- The payload is left out, because a retry often has a new timestamp in it.
+CREATE OR REPLACE FUNCTION outbox_fingerprint(event_type text, aggregate_id text, aggregate_name text)
+RETURNS bigint
+LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT hashtextextended(coalesce($3, $2) COLLATE "C", hashtextextended($2 COLLATE "C", hashtextextended($1 COLLATE "C", 0)))
+$$;
+COMMENT ON FUNCTION outbox_fingerprint IS
+    'A hash of the values that decide which endpoints receive an event. Internal.';
+
+CREATE OR REPLACE FUNCTION outbox_warn_of_reused_key(idempotency_key text, first_id uuid, event_type text,
+    aggregate_id text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    RAISE WARNING 'idempotency key "%" belongs to a different event, so the % event of % was not published', idempotency_key, event_type, aggregate_id
+        USING DETAIL = format('The key was first used by event %s, which has another type or aggregate.', first_id),
+              HINT = 'Idempotency keys are global. Include the customer and everything else that identifies the event.';
+END $$;
+COMMENT ON FUNCTION outbox_warn_of_reused_key IS
+    'Warns that an event was dropped for the idempotency key of another. Internal.';
+
+-- Ids that are drawn together are adjacent in every index, and are read together when their events are delivered. In a
+-- large table, each random id would cost a page from the disk.
+CREATE OR REPLACE FUNCTION outbox_uuid_v7()
+RETURNS uuid
+LANGUAGE sql PARALLEL SAFE
+AS $$
+    SELECT encode(set_bit(set_bit(overlay(uuid_send(gen_random_uuid()) PLACING
+                                          substr(int8send((extract(epoch FROM clock_timestamp()) * 1000)::bigint), 3) FROM 1), 52, 1), 53, 1), 'hex')::uuid
+$$;
+COMMENT ON FUNCTION outbox_uuid_v7 IS 'Generates a version 7 UUID: Unix time in milliseconds and 74 random bits.';
+
+CREATE OR REPLACE FUNCTION surehook_check_producer()
+RETURNS trigger
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    PERFORM surehook_reject_forged_event(NEW.event_type, NEW.aggregate_id, NEW.aggregate_name, NEW.ordering_key, NEW.payload);
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION surehook_check_producer IS
+    'Rejects an alert, or a push to one of surehook''s repositories, from a role that may only publish.';
+
+CREATE OR REPLACE FUNCTION surehook_reject_forged_event(event_type text, aggregate_id text, aggregate_name text,
+    ordering_key text, payload bytea)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+DECLARE
+    -- In the producer functions, current_user is their owner.
+    caller text := coalesce(nullif(current_setting('role'), 'none'), session_user);
+    body jsonb;
+    mentioned uuid[];
+BEGIN
+    -- Such a role can already redirect or silence any webhook.
+    IF has_table_privilege(caller, 'endpoints', 'UPDATE') THEN
+        RETURN;
+    END IF;
+    IF starts_with(event_type, 'surehook.') OR starts_with(aggregate_id, 'surehook.alerts/')
+       OR starts_with(ordering_key, 'surehook.alerts/') THEN
+        RAISE insufficient_privilege USING
+            MESSAGE = format('role %I cannot publish this event: types that begin with "surehook." and keys that begin with "surehook.alerts/" are reserved', caller),
+            HINT = 'Use a type and keys of your own, such as order.paid.';
+    END IF;
+
+    -- Only a role that writes the outbox's tables directly can lack this privilege, and it can create any delivery.
+    IF NOT has_table_privilege('surehook_migrations', 'SELECT') THEN
+        RETURN;
+    END IF;
+    -- An application can record pushes to repositories of its own, and can have its own table of that name.
+    IF NOT EXISTS (SELECT FROM surehook_migrations WHERE component = 'repositories') THEN
+        RETURN;
+    END IF;
+    IF has_table_privilege(caller, 'repository_refs', 'INSERT') OR NOT has_table_privilege('repositories', 'SELECT') THEN
+        RETURN;
+    END IF;
+    -- Receivers may accept JSON that PostgreSQL rejects, and other spellings of an id.
+    BEGIN
+        body := convert_from(payload, 'UTF8')::jsonb;
+    EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
+        body := NULL;
+    END;
+    mentioned := ARRAY(SELECT id[1]::uuid FROM regexp_matches(
+        replace(lower(concat_ws(' ', aggregate_id, ordering_key, coalesce(body::text, encode(payload, 'escape')))), '-', ''),
+        '\m[0-9a-f]{32}\M', 'g') AS id);
+    IF EXISTS (SELECT FROM repositories AS r
+                WHERE r.repository_id = ANY (mentioned) OR r.name IN (aggregate_name, body #>> '{repository,name}')
+                   OR body IS NULL AND position('\x5c75'::bytea IN payload) > 0) THEN
+        RAISE insufficient_privilege USING
+            MESSAGE = format('role %I cannot publish this event: only surehook records pushes to its repositories', caller),
+            HINT = 'Push with git, or use an event type of your own.';
+    END IF;
+END $$;
+COMMENT ON FUNCTION surehook_reject_forged_event IS
+    'Internal. Rejects an alert, or a push to one of surehook''s repositories, from a role that may only publish.';

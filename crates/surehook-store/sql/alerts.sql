@@ -1,0 +1,29 @@
+-- The triggers of alerts.
+
+-- This is a trigger so that it also sees the checks of 0.5.0. It runs even if the INSERT then changes no row.
+CREATE OR REPLACE FUNCTION surehook_record_alert_monitor()
+RETURNS trigger
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    INSERT INTO alert_monitors AS m (release, due_at) VALUES (NEW.release, NEW.due_at)
+        ON CONFLICT (release) DO UPDATE SET checked_at = now(), due_at = excluded.due_at
+     WHERE abs(extract(epoch FROM excluded.due_at - m.due_at)) > 5;
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION surehook_record_alert_monitor IS 'Records that a process of a release checks for alerts.';
+
+CREATE OR REPLACE FUNCTION surehook_skip_further_build_alert()
+RETURNS trigger
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    IF EXISTS (SELECT FROM alerts WHERE kind = NEW.kind AND subject = split_part(NEW.subject, ':', 1)
+                                    AND resolved_at IS NULL AND cause IS NOT NULL) THEN
+        RETURN NULL;
+    END IF;
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION surehook_skip_further_build_alert IS 'Unused.';
