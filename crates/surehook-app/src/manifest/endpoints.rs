@@ -12,6 +12,7 @@ use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{
     self as rows, EndpointBatch, EndpointColumns, Selector, SendMode, Settings, StoredEndpoint, endpoint_options,
 };
+use surehook_outbox::store::monitoring::monitor::endpoint_backlog;
 use surehook_store::endpoints::scopes;
 use uuid::Uuid;
 
@@ -22,6 +23,7 @@ use super::{Action, Kind, ResourceChange, renames, warning_text};
 use crate::endpoints::context_glob;
 use crate::endpoints::mismatches::{glob_aggregates, missing_branches};
 use crate::endpoints::{self, CreateEndpoint, EndpointPatch};
+use crate::wording::count;
 use crate::{App, AppError};
 
 /// Marks an endpoint whose stored filter is unknown, so that its export is not taken for one without a filter.
@@ -399,7 +401,23 @@ fn patch(step: &Step) -> Result<EndpointPatch, AppError> {
     })
 }
 
+/// Fails if removing the endpoint would cancel webhooks. The manifest may only have renamed it.
+pub(super) async fn check_removal(app: &App, name: &str) -> Result<(), AppError> {
+    let endpoint_id = endpoints::find(app, name).await?.endpoint_id;
+    let pending = endpoint_backlog(&app.database.session().await?, endpoint_id).await?.pending;
+    if pending == 0 {
+        return Ok(());
+    }
+    Err(AppError::conflict(format!(
+        "Pruning endpoint {name} would cancel {}. Keep its table in the manifest until it has none, or cancel them \
+         with: surehook endpoint remove {name}",
+        count(pending, "waiting webhook", "waiting webhooks")
+    )))
+}
+
 pub(super) async fn remove(app: &App, name: &str) -> Result<Vec<Warning>, AppError> {
+    // Events may have arrived since the validation.
+    check_removal(app, name).await?;
     let endpoints::RemovedEndpoint { cancelled, warning, .. } = endpoints::remove(app, name).await?;
     let cancelled = (cancelled > 0).then(|| format!("Pending deliveries cancelled: {cancelled}."));
     Ok(cancelled.into_iter().chain(warning).map(Warning::from).collect())

@@ -87,6 +87,11 @@ impl Validated {
         let mut undeclared = undeclared(&entries, &installation);
         let removals = if request.prune { std::mem::take(&mut undeclared) } else { Vec::new() };
         let plan = plan.complete(app, entries, &request.references, &installation).await?;
+        for (kind, name) in &removals {
+            if *kind == Kind::Endpoint {
+                endpoints::check_removal(app, name).await.map_err(|error| error.hint("Nothing was changed."))?;
+            }
+        }
         Ok(Self { plan, recipients, connections, removals, undeclared })
     }
 

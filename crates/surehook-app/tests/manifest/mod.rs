@@ -5,6 +5,7 @@ mod input;
 mod lifecycle;
 mod owners;
 mod portability;
+mod pruning;
 mod renames;
 mod retained;
 mod round_trip;

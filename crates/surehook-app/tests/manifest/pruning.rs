@@ -1,0 +1,50 @@
+//! Pruning cancels no webhook.
+
+use serde_json::json;
+use surehook_app::endpoints;
+use surehook_testkit::receiver::Receiver;
+
+use super::{Site, changes};
+
+const PENDING: &str = "SELECT count(*) FROM outbox_status WHERE status = 'pending'";
+
+fn manifest(name: &str, receiver: &Receiver) -> String {
+    format!("[endpoints.{name}]\nurl = '{}'\naggregate_id = 'order-1'\nallow_private = true\n", receiver.url("/"))
+}
+
+/// The endpoint `old` has one webhook, and no worker runs.
+async fn site_with_waiting_webhook(receiver: &Receiver) -> Site {
+    let site = Site::new().await;
+    site.apply(&manifest("old", receiver), json!({})).await;
+    site.app.execute("SELECT outbox_enqueue('order.paid', 'order-1', '{}')").await;
+    site
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_endpoint_is_pruned_only_after_its_waiting_webhooks_have_arrived() {
+    let receiver = Receiver::accepting().await;
+    let site = site_with_waiting_webhook(&receiver).await;
+    let renamed = manifest("new", &receiver);
+    let before = site.export().await;
+    for dry_run in [true, false] {
+        let error = site.failure(&renamed, json!({ "prune": true, "dry_run": dry_run })).await;
+        assert!(error.contains("1 waiting webhook") && error.contains("surehook endpoint remove old"), "{error}");
+    }
+    assert_eq!(site.export().await, before);
+    assert_eq!(site.app.count(PENDING).await, 1);
+
+    let _worker = site.app.start_worker();
+    receiver.wait_for(1).await;
+    site.app.drained().await;
+    let applied = site.apply(&renamed, json!({ "prune": true })).await;
+    assert_eq!(changes(&applied), ["create endpoint new", "remove endpoint old"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_explicit_removal_cancels_the_webhooks_that_prevent_pruning() {
+    let receiver = Receiver::accepting().await;
+    let site = site_with_waiting_webhook(&receiver).await;
+    assert_eq!(endpoints::remove(&site.app.app, "old").await.unwrap().cancelled, 1);
+    let applied = site.apply(&manifest("new", &receiver), json!({ "prune": true })).await;
+    assert_eq!(changes(&applied), ["create endpoint new"]);
+}
