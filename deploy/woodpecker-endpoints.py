@@ -37,7 +37,6 @@ expect_status = "ci/woodpecker/pr/*"
 DEFAULT_SETTINGS = """
 send = "if-missing"
 expect_builds = "usual"
-expect_result_within_s = 3600
 allow_private = true
 """
 SHARED_KEYS = """

@@ -208,7 +208,9 @@ pub mod endpoints {
     pub use crate::model::scope::{MULTIPLE, SCOPES_MAX, Selector};
     pub use crate::model::send_mode::SendMode;
     pub use crate::model::setting_error::SettingError;
-    pub use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};
+    pub use crate::model::settings::{
+        Settings, SettingsChange, StoredEndpoint, default_result_within_s, endpoint_options,
+    };
     pub use crate::model::shared_failure::SharedFailure;
     pub use crate::store::endpoints::endpoint_failures::{shared_failure, with_owner};
     pub use crate::store::endpoints::endpoint_lists::{

@@ -121,6 +121,7 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "m0142_commit_search",
     "m0162_old_misses",
     "m0163_lost_history",
+    "m0217_result_deadlines",
 ];
 
 /// The tables of a server or worker. `surehook_server` must stay last: the migrations of the other sets read it to find

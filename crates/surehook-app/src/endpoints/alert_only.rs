@@ -10,8 +10,6 @@ use super::{CreateEndpoint, EndpointPatch};
 
 pub const EXPECT_STATUS: &str = "*";
 pub const EXPECT_BUILDS: &str = "usual";
-/// A job without a runner stays pending, which only this deadline detects.
-pub const EXPECT_RESULT_WITHIN_S: i32 = 3600;
 
 /// The forge's names for pushes and pull requests.
 pub fn event_types(kind: ForgeKind) -> Vec<String> {
@@ -28,7 +26,6 @@ pub fn request(connection: &str, kind: ForgeKind, org: &str) -> CreateEndpoint {
         send: Some(SendMode::Never.as_str().into()),
         expect_status: Some(EXPECT_STATUS.into()),
         expect_builds: Some(EXPECT_BUILDS.into()),
-        expect_result_within_s: Some(EXPECT_RESULT_WITHIN_S),
         ..EndpointPatch::default()
     };
     CreateEndpoint {
@@ -44,7 +41,7 @@ pub fn request(connection: &str, kind: ForgeKind, org: &str) -> CreateEndpoint {
 pub fn command(connection: &str, kind: ForgeKind, org: &str) -> String {
     format!(
         "surehook endpoint add {} --repo '{org}/*' --format {kind} --event-type {} --expect-status '{EXPECT_STATUS}' \
-         --expect-builds {EXPECT_BUILDS} --expect-result-within {EXPECT_RESULT_WITHIN_S}s",
+         --expect-builds {EXPECT_BUILDS}",
         name(connection),
         event_types(kind).join(",")
     )

@@ -58,13 +58,17 @@ pub(super) fn defaults() -> Values {
     values
 }
 
-/// The defaults that depend on whether an endpoint with these values has an owner.
-pub(super) fn owned_defaults(values: &Values) -> Values {
+/// The defaults that depend on an endpoint's other values: on its owner, and on the status that it expects.
+pub(super) fn dependent_defaults(values: &Values) -> Values {
     let has_owner = values.get("owner").is_some_and(|owner| !owner.is_null());
     let general = options(&Settings::default());
-    let mut owned = options(&Settings::owned_defaults());
-    owned.retain(|key, value| has_owner && general.get(key) != Some(value));
-    owned
+    let mut defaults = options(&Settings::owned_defaults());
+    defaults.retain(|key, value| has_owner && general.get(key) != Some(value));
+    if values.get("expect_status").and_then(Value::as_str).is_some_and(|glob| !glob.is_empty()) {
+        let within_s = values.get("expect_within_s").and_then(|seconds| seconds.as_i64()?.try_into().ok());
+        defaults.insert("expect_result_within_s".into(), rows::default_result_within_s(within_s).into());
+    }
+    defaults
 }
 
 /// Everything but the scopes.

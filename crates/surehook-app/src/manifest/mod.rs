@@ -223,7 +223,7 @@ impl Kind {
     fn defaults_for(self, values: &Values) -> Values {
         let mut defaults = self.defaults();
         if self == Self::Endpoint {
-            defaults.extend(endpoints::owned_defaults(values));
+            defaults.extend(endpoints::dependent_defaults(values));
         }
         defaults
     }

@@ -29,6 +29,8 @@ pub const CA_BYTES_MAX: usize = 1024 * 1024;
 /// A timeout adapts only while it has this value and was not set explicitly.
 const DEFAULT_TIMEOUT_MS: i32 = 10_000;
 
+const DEADLINE_MAX_S: i32 = 604_800;
+
 /// Calls the macro `$generate` with every option that is one plain column of `endpoints`.
 ///
 /// An option is `column(type in a change) -> stored type`. `parse` validates the first and converts it to the second.
@@ -76,7 +78,8 @@ macro_rules! __endpoint_options {
             expect_status(String) -> Option<String> { default: None, parse: context_glob, retries: false }
             /// The deadline for the first such status, from the delivery. Unset or 0 means 5 minutes.
             expect_within_s(i32) -> Option<i32> { default: None, parse: deadline, retries: false }
-            /// The deadline for a final status, from the delivery. Setting 0 removes it.
+            /// The deadline for a final status, from the delivery. It becomes one hour when `expect_status` is first set.
+            /// Setting 0 removes it.
             expect_result_within_s(i32) -> Option<i32> { default: None, parse: deadline, retries: false }
             /// The updates that must get that status: `all`, or the `usual` kinds, which their repository's CI server has built.
             expect_builds(String) -> String { default: "all".into(), parse: one_of(&["all", "usual"]), retries: false }
@@ -233,6 +236,10 @@ impl Settings {
         !self.timeout_fixed && self.timeout_ms == DEFAULT_TIMEOUT_MS
     }
 
+    fn default_result_within_s(&self) -> Option<i32> {
+        self.expect_status.is_some().then(|| default_result_within_s(self.expect_within_s))
+    }
+
     /// The option `send`.
     pub fn send_mode(&self) -> SendMode {
         SendMode::from_word(&self.send).unwrap_or(SendMode::Always)
@@ -329,7 +336,12 @@ impl SettingsChange {
         if settings.owner.is_none() && self.owner.is_some() {
             settings.use_owned_defaults();
         }
+        let has_default_result_deadline = self.expect_result_within_s.is_none()
+            && settings.expect_result_within_s == settings.default_result_within_s();
         self.apply_options(settings)?;
+        if has_default_result_deadline {
+            settings.expect_result_within_s = settings.default_result_within_s();
+        }
         if self.reset_timeout {
             settings.timeout_ms = DEFAULT_TIMEOUT_MS;
             settings.timeout_fixed = false;
@@ -362,6 +374,16 @@ impl SettingsChange {
         let ranges = parsed("allowed_ranges", self.allowed_ranges.as_deref(), AddressRanges::parse)?;
         set(&mut settings.allowed_ranges, ranges);
         Ok(())
+    }
+}
+
+/// The default deadline for a build's result: one hour. A job without a runner stays pending, which only this deadline
+/// detects. It applies to a build without a status too, so it follows a deadline for the first status that is as long.
+pub fn default_result_within_s(expect_within_s: Option<i32>) -> i32 {
+    const HOUR_S: i32 = 3600;
+    match expect_within_s {
+        Some(within_s) if within_s >= HOUR_S => within_s.saturating_add(HOUR_S).min(DEADLINE_MAX_S),
+        _ => HOUR_S,
     }
 }
 
@@ -419,7 +441,7 @@ fn context_glob(glob: String) -> Result<Option<String>, String> {
 }
 
 fn deadline(seconds: i32) -> Result<Option<i32>, String> {
-    (seconds != 0).then(|| between(1, 604_800)(seconds)).transpose()
+    (seconds != 0).then(|| between(1, DEADLINE_MAX_S)(seconds)).transpose()
 }
 
 fn disable_after(seconds: i32) -> Result<Option<i32>, String> {

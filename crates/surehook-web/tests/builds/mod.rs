@@ -11,6 +11,7 @@ mod pull_requests;
 mod queues;
 mod rescues;
 pub(crate) mod resending;
+mod result_deadline;
 mod runs;
 mod simulated_ci;
 mod statuses;

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use surehook_app::AppError;
 use surehook_app::endpoints::{EndpointPatch, EndpointView};
 use surehook_app::views::mask::HIDDEN;
+use surehook_outbox::internal::endpoints;
 
 use super::event_types;
 use crate::dashboard::params::Params;
@@ -49,6 +50,8 @@ pub(super) fn values(masked: &EndpointView) -> Params {
         "body_template": template.body,
         "content_type": template.content_type,
         "timeout_ms": (!record.options.adaptive_timeout).then_some(record.options.timeout_ms),
+        "expect_result_within_s":
+            record.options.expect_status.is_some().then_some(record.options.expect_result_within_s.unwrap_or(0)),
         "client_certificate": null,
         "client_subject": record.options.client_certificate.as_ref().map(ToString::to_string),
         "unordered": !record.options.ordered,
@@ -70,6 +73,12 @@ fn field_text(value: &Value) -> String {
         Value::Array(items) => Vec::from_iter(items.iter().map(field_text)).join("\n"),
         Value::Number(_) | Value::Object(_) => value.to_string(),
     }
+}
+
+/// The value of an emptied field for the result's deadline.
+fn default_result_within_s(form: &Params) -> Option<i32> {
+    let within_s = form.text("expect_within_s").parse().ok();
+    form.has("expect_status").then(|| endpoints::default_result_within_s(within_s))
 }
 
 /// The settings that differ from the form's `original` values. Lists every field, so that a forgotten one does not compile.
@@ -126,7 +135,11 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
         send: filled("send").filter(|send| send != "always" || form.has("url") || form.has("original")),
         expect_status: text("expect_status"),
         expect_within_s: number_or_zero("expect_within_s")?,
-        expect_result_within_s: number_or_zero("expect_result_within_s")?,
+        expect_result_within_s: if is_cleared("expect_result_within_s") {
+            default_result_within_s(form)
+        } else {
+            number("expect_result_within_s")?
+        },
         expect_pull_requests: text("expect_pull_requests"),
         expect_builds: text("expect_builds"),
         expect_build_per: text("expect_build_per"),
@@ -259,7 +272,7 @@ pub(super) fn build_rules(values: &Params) -> Markup {
         (expected.select(values.text("expect_builds"), EXPECTED_BUILDS))
         div.fields {
             (number("expect_within_s", "Seconds until the first status", "From the delivery. Leave empty for 300."))
-            (number("expect_result_within_s", "Seconds until the result", "Leave empty for no limit."))
+            (number("expect_result_within_s", "Seconds until the result", "Leave empty for an hour. 0 is no limit."))
             (pull_requests.select(values.text("expect_pull_requests"), PULL_REQUESTS))
             (build_per.select(values.text("expect_build_per"), BUILD_PER))
         }

@@ -99,9 +99,6 @@ fn fields_of_mode(mode: &str, given: &Params, forge: &ForgeView, scopes: &[Strin
     let mut advised = Params::default();
     advised.set("send", mode);
     advised.set("expect_builds", alert_only::EXPECT_BUILDS);
-    if !sends {
-        advised.set("expect_result_within_s", alert_only::EXPECT_RESULT_WITHIN_S.to_string());
-    }
     let chosen_format = if sends || given.has("format") { given.text("format") } else { forge.kind.as_str() };
     let format = Field::new("format", "Payload format").hint("The format that the CI expects. It cannot be changed.");
     html! {

@@ -124,7 +124,7 @@ pub(crate) struct OptionArgs {
     /// The time allowed for the first status, from the delivery; a queue that moves postpones it [default: 5m]
     #[arg(long, value_name = "TIME", value_parser = parse_deadline, help_heading = "Builds")]
     expect_within: Option<i32>,
-    /// The time allowed for the build's result, from the delivery; a queue that moves postpones it [default: none]
+    /// The time allowed for the build's result, from the delivery, or none; a queue that moves postpones it [default: 1h]
     #[arg(long, value_name = "TIME", value_parser = parse_deadline, help_heading = "Builds")]
     expect_result_within: Option<i32>,
     /// The delivered pull requests that need that status too; drafts never do [default: all]
@@ -250,6 +250,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     let yes_no = |value: bool| if value { "yes" } else { "no" }.to_owned();
     let current_timeout = format!("currently {} s, at most 60 s", f64::from(current_timeout_ms) / 1000.0);
     let expect_within = expect_status.as_ref().map(|_| expect_within_s.map_or("5 min".into(), seconds));
+    let expect_result_within = expect_status.as_ref().map(|_| expect_result_within_s.map_or("none".into(), seconds));
     let expect_pull_requests = expect_status.as_ref().map(|_| expect_pull_requests);
     let expect_builds = expect_status.as_ref().map(|_| expect_builds);
     let expect_build_per = expect_status.as_ref().map(|_| expect_build_per);
@@ -280,7 +281,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         ("expect status", expect_status.unwrap_or_default()),
         ("expect builds", expect_builds.unwrap_or_default()),
         ("expect within", expect_within.unwrap_or_default()),
-        ("expect result within", expect_result_within_s.map(seconds).unwrap_or_default()),
+        ("expect result within", expect_result_within.unwrap_or_default()),
         ("expect pull requests", expect_pull_requests.unwrap_or_default()),
         ("expect build per", expect_build_per.unwrap_or_default()),
         ("trusted certificates", cell(&ca_subjects.join("; "), 200)),
