@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use surehook_core::model::pushes::running::NotedPush;
-use surehook_core::text::Encoding;
 use surehook_store::forges::reports::captured::ReportedDetails;
 use uuid::Uuid;
 
@@ -45,11 +44,11 @@ impl<'n> Provenance<'n> {
         let from_push = push.and_then(|push| push.pusher.clone()).map(|name| Person { name, email: None });
         let from_hook = || {
             let record = hook.as_ref().map(|hook| hook.record).filter(|record| !record.pusher.is_empty())?;
-            let person = Person::decode(Encoding::Utf8, record.pusher.as_bytes(), record.email.as_bytes());
+            let person = Person::decode(record.pusher.as_bytes(), record.email.as_bytes());
             Some(Person { email: person.email.filter(|email| !email.is_empty()), ..person })
         };
         let from_reflog =
-            || transition.identity.as_ref().map(|who| Person::decode(Encoding::Utf8, &who.name, &who.email));
+            || transition.identity.as_ref().map(|who| Person::decode(&who.name, &who.email));
         let reconstructed = match transition.evidence {
             Evidence::Exact => false,
             Evidence::Reconstructed => true,

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use gix::ObjectId;
-use surehook_core::text::{Encoding, convert, shortened, text};
+use surehook_core::text::{convert, shortened, text};
 
 use super::known::KnownCommits;
 use super::object;
@@ -63,9 +63,9 @@ pub struct Person {
 }
 
 impl Person {
-    /// From bytes, in the given encoding.
-    pub fn decode(encoding: Encoding, name: &[u8], email: &[u8]) -> Self {
-        let short = |bytes: &[u8]| shortened(&encoding.decode(bytes), NAME_BYTES_MAX).0.to_owned();
+    /// From UTF-8, in which invalid sequences are replaced.
+    pub fn decode(name: &[u8], email: &[u8]) -> Self {
+        let short = |bytes: &[u8]| shortened(&text(bytes), NAME_BYTES_MAX).0.to_owned();
         Self { name: short(name), email: Some(short(email)) }
     }
 }
@@ -292,8 +292,8 @@ impl Reading<'_, '_> {
             message: message.to_owned(),
             message_truncated,
             timestamp: object::commit_date(&bytes).and_then(|(seconds, zone)| timestamp(seconds, zone)),
-            author: Person::decode(Encoding::Utf8, commit.author.name, commit.author.email),
-            committer: Person::decode(Encoding::Utf8, commit.committer.name, commit.committer.email),
+            author: Person::decode(commit.author.name, commit.author.email),
+            committer: Person::decode(commit.committer.name, commit.committer.email),
             added: paths(&changes.added),
             removed: paths(&changes.removed),
             modified: paths(&changes.modified),
