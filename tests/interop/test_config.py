@@ -4,7 +4,6 @@ import json
 import os
 import shlex
 import shutil
-import signal
 import subprocess
 import tempfile
 import tomllib
@@ -15,7 +14,7 @@ import pytest
 from harness.api import database_url
 from harness.directories import copy_cluster, public_directory
 from harness.network import certificate, tunneling_proxy
-from harness.processes import TIMEOUT_S, environment, free_port, run, server, wait_for
+from harness.processes import TIMEOUT_S, environment, free_port, server, wait_for
 from harness.surehook import Surehook
 
 pytestmark = pytest.mark.config
@@ -263,31 +262,6 @@ def test_a_new_key_belongs_to_the_owner_of_the_configured_data_directory(system)
     system.file.write_text(f'data_dir = "{data}"')
     system.run("key generate key")
     assert (system.root / "key").owner() == data.owner()
-
-
-def children(pid):
-    return [
-        int(word) for task in Path(f"/proc/{pid}/task").iterdir() for word in (task / "children").read_text().split()
-    ]
-
-
-def test_as_process_one_the_server_reaps_orphans_and_stops_on_a_signal(named):
-    named.wrapper = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"]
-    if subprocess.run([*named.wrapper, "true"], capture_output=True, check=False).returncode:
-        pytest.skip("needs root and PID namespaces")
-    port = free_port()
-    copy_cluster(named.file.parent / "data")
-    named.file.write_text(f'data_dir = "data"\nhttp.listen = "{port}"')
-    with named.start("serve", port) as container:
-        [init] = children(container.pid)
-        before = set(children(init))
-        run(["nsenter", f"--target={init}", "--pid", "sh", "-c", "sleep 600 >/dev/null 2>&1 &"])
-        [orphan] = set(children(init)) - before
-        os.kill(orphan, signal.SIGKILL)
-        wait_for("the orphan to be reaped", lambda: not Path(f"/proc/{orphan}").exists())
-        os.kill(init, signal.SIGTERM)
-        assert container.wait(TIMEOUT_S) == 0
-    assert "missing.toml" in named.run("serve --config missing.toml", 1)
 
 
 def test_the_default_key_is_used_and_an_unused_key_is_reported(named):

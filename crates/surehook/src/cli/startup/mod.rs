@@ -2,7 +2,6 @@
 
 mod allocator;
 mod ids;
-mod init;
 mod installation;
 mod load;
 mod select;
@@ -34,9 +33,6 @@ pub fn main() -> ExitCode {
         return code;
     }
     let (cli, abbreviated) = ids::parse();
-    if init::is_needed(&cli.command) {
-        return init::run();
-    }
     run(cli, abbreviated)
 }
 
@@ -75,11 +71,20 @@ fn run(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> ExitCode {
         }
     };
     // It is dropped after the last error has been reported, and also after a panic.
-    let _log_queue = if init::is_service(&cli.command) { LogQueue::start() } else { None };
+    let _log_queue = if is_service(&cli.command) { LogQueue::start() } else { None };
     let result = runtime.block_on(dispatch(cli, abbreviated));
     // The timeout keeps a thread that is blocked on terminal input from delaying the exit.
     runtime.shutdown_timeout(Duration::from_secs(1));
     exit_code(result)
+}
+
+/// Whether the command runs unattended until it is stopped.
+fn is_service(command: &Command) -> bool {
+    match command {
+        Command::Serve(_) | Command::Worker(_) => true,
+        Command::Receive(args) => args.command.is_none(),
+        _ => false,
+    }
 }
 
 fn exit_code(result: Result<ExitCode, CliError>) -> ExitCode {
