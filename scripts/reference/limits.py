@@ -283,7 +283,7 @@ def files() -> Rows:
         ("Manifest", f"{size(manifest)}; {text_file} per file that it refers to, and {size(request)} in all"),
         ("Secret or token file", size("core/config/input.rs:SECRET_FILE_BYTES_MAX")),
         ("Master key file", size("outbox/store/postgres/master_keys.rs:FILE_BYTES_MAX")),
-        ("TLS certificate or key file", size("core/listener/tls.rs:FILE_BYTES_MAX")),
+        ("TLS certificate or key file", text_file),
     ]
 
 

@@ -8,12 +8,13 @@ use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio::io::AsyncReadExt as _;
 use tokio_rustls::TlsAcceptor;
+
+use crate::blocking;
+use crate::config::input::read_text;
 
 /// Contents are compared, because renewal tools replace files, swap symbolic links and preserve modification times.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
-const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 pub struct Tls {
     cert_file: PathBuf,
@@ -87,12 +88,7 @@ async fn read_chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, String>
 }
 
 async fn read(path: &Path) -> Result<Vec<u8>, String> {
-    let mut bytes = Vec::new();
-    let read = async { tokio::fs::File::open(path).await?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).await };
-    read.await.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(format!("{} is larger than {FILE_BYTES_MAX} bytes", path.display()));
-    }
-    // The PEM parser would skip the block that follows a byte order mark.
-    Ok(encoding_rs::UTF_8.decode(&bytes).0.into_owned().into_bytes())
+    let file = path.to_owned();
+    let text = blocking::run(move || read_text(&file)).await.flatten();
+    text.map(String::into_bytes).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }

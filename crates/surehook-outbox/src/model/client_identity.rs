@@ -17,7 +17,7 @@ use super::setting_error::SettingError;
 use crate::tls;
 
 /// The most PEM text of a certificate chain, and of a key, in bytes.
-pub const IDENTITY_BYTES_MAX: usize = 64 * 1024;
+const IDENTITY_BYTES_MAX: usize = 64 * 1024;
 
 const CERTIFICATE: &str = "client_certificate";
 const KEY: &str = "client_key";

@@ -12,7 +12,8 @@ const URL: &str = "http://127.0.0.1:9/";
 async fn flags_set_the_format_event_types_and_templates() {
     let world = World::new().await;
     let file = world.data().join("body.j2");
-    std::fs::write(&file, "\u{feff}b={{ branch }}").unwrap();
+    let utf16 = Vec::from_iter("\u{feff}b={{ branch }}".encode_utf16().flat_map(u16::to_le_bytes));
+    std::fs::write(&file, utf16).unwrap();
     let template = ["--template-file", file.to_str().unwrap(), "--content-type", "text/plain"];
     world.endpoint("template", "*", URL, &[&template[..], &["--on-dead", "block"]].concat());
     let shown = world.json(&["endpoint", "show", "template"]);

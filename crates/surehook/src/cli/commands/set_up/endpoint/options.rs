@@ -1,18 +1,15 @@
 //! The options that `endpoint add` and `endpoint set` share, and their rows in `endpoint show`.
 
 use std::collections::BTreeSet;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::builder::PossibleValue;
 use surehook_app::endpoints::{EndpointPatch, OptionsView};
-use surehook_capture::payload::formats::template::SOURCE_BYTES_MAX;
-use surehook_core::config::input::displayed_secret_path;
+use surehook_core::config::input::{displayed_secret_path, read_text};
 use surehook_core::model::endpoints::filter::Pattern;
-use surehook_outbox::internal::endpoints::{IDENTITY_BYTES_MAX, SendMode};
+use surehook_outbox::internal::endpoints::SendMode;
 use surehook_outbox::model::endpoint::OnDead;
-use surehook_outbox::store::endpoints::options::CA_BYTES_MAX;
 
 use crate::cli::arguments::filter::RefFilterArgs;
 use crate::cli::arguments::inline_values;
@@ -325,30 +322,17 @@ fn parse_deadline(text: &str) -> Result<i32, String> {
 }
 
 fn read_certificates(path: &Path) -> Result<String, CliError> {
-    let decode = |bytes: Vec<u8>| Ok(String::from_utf8_lossy(&bytes).into_owned());
-    read_file(path, CA_BYTES_MAX, decode, "Give --ca-file a PEM certificate file.")
+    read_file(path, "Give --ca-file a PEM certificate file.")
 }
 
 fn read_identity(path: &Path) -> Result<String, CliError> {
-    let decode = |bytes: Vec<u8>| Ok(String::from_utf8_lossy(&bytes).into_owned());
-    read_file(path, IDENTITY_BYTES_MAX, decode, "Give --client-cert-file and --client-key-file PEM files.")
+    read_file(path, "Give --client-cert-file and --client-key-file PEM files.")
 }
 
 fn read_template(path: &Path) -> Result<String, CliError> {
-    let decode = |bytes: Vec<u8>| std::io::read_to_string(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes));
-    read_file(path, SOURCE_BYTES_MAX, decode, "Give --template-file a UTF-8 text file.")
+    read_file(path, "Give --template-file a text file.")
 }
 
-/// Reads past the limit, so that validation rejects an oversized file instead of accepting a truncated one.
-fn read_file(
-    path: &Path,
-    bytes_max: usize,
-    decode: impl FnOnce(Vec<u8>) -> std::io::Result<String>,
-    hint: &str,
-) -> Result<String, CliError> {
-    let mut bytes = Vec::new();
-    std::fs::File::open(path)
-        .and_then(|file| file.take(2 * bytes_max as u64).read_to_end(&mut bytes))
-        .and_then(|_| decode(bytes))
-        .map_err(|error| CliError::new(format!("Cannot read {}: {error}.", displayed_secret_path(path)), hint))
+fn read_file(path: &Path, hint: &str) -> Result<String, CliError> {
+    read_text(path).map_err(|error| CliError::new(format!("Cannot read {}: {error}.", displayed_secret_path(path)), hint))
 }
