@@ -1,4 +1,4 @@
-//! Stores the planner's decisions, and sends a page again if it became a dead letter.
+//! Stores the planner's decisions, and sends a page again if it became a dead letter or reached nobody.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -52,8 +52,12 @@ pub(crate) async fn update(transaction: &Transaction<'_>, mute: &[String]) -> Re
         pages::update(transaction, page).await?;
     }
 
+    // An earlier page is among these if it opened before the first alert endpoint was added, or its recipients are gone.
+    let unreceived = pages::address_unreceived(transaction).await?;
+    let repeated = Vec::from_iter(pages.iter().filter(|page| unreceived.contains(&page.id())).cloned());
+
     let follow_up = follow_ups::update(transaction, facts, pages, &mut plan).await?;
-    let pages = plan.opened.into_iter().chain(plan.resolved).map(|page| page.message).collect();
+    let pages = repeated.into_iter().chain(plan.opened).chain(plan.resolved).map(|page| page.message).collect();
     let is_alert_endpoint_failing = problems.iter().any(|open| open.problem.kind == Kind::AlertEndpointFailing);
     Ok(DueMessages { pages, updates: plan.updates, follow_up, is_alert_endpoint_failing })
 }

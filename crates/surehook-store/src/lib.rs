@@ -122,6 +122,7 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "m0162_old_misses",
     "m0163_lost_history",
     "m0217_result_deadlines",
+    "m0234_page_recipients",
 ];
 
 /// The tables of a server or worker. `surehook_server` must stay last: the migrations of the other sets read it to find

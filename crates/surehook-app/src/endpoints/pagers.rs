@@ -1,6 +1,5 @@
 //! Warns when a change of the alert endpoints leaves an open page without a receiver that has it.
 
-use jiff::SignedDuration;
 use secrecy::ExposeSecret as _;
 use surehook_capture::routing::configure::is_for_alerts;
 use surehook_outbox::internal::endpoints::{self, StoredEndpoint, alert_endpoints};
@@ -10,32 +9,32 @@ use surehook_store::alerts::pages;
 use crate::wording::count;
 use crate::{App, AppError};
 
-/// `is_replaced` selects the endpoints that are new, are about to be removed, or get another destination.
+/// `is_replaced` selects the endpoints that are about to be removed, or get another destination.
 pub(crate) async fn open_pages_warning(
     app: &App,
     is_replaced: impl Fn(&StoredEndpoint) -> bool,
 ) -> Result<Option<String>, AppError> {
     let session = app.database.session().await?;
-    let mut pages = pages::list_recent(&session, SignedDuration::ZERO).await?;
+    let mut pages = pages::open_recipients(&session).await?;
     if pages.is_empty() {
         return Ok(None);
     }
-    let mut is_any_replaced = false;
+    let mut replaced = Vec::new();
     for pager in alert_endpoints(&session).await? {
         let pager = endpoints::find_by_id(&session, pager.target.endpoint_id).await?;
         if is_replaced(&pager) {
-            is_any_replaced = true;
+            replaced.push(pager.endpoint_id);
         } else {
-            // It has received the later ones.
-            pages.retain(|page| page.opened_at() < pager.created_at);
+            pages.retain(|recipients| !recipients.contains(&pager.endpoint_id));
         }
     }
-    if !is_any_replaced || pages.is_empty() {
+    pages.retain(|recipients| recipients.iter().any(|id| replaced.contains(id)));
+    if pages.is_empty() {
         return Ok(None);
     }
     Ok(Some(format!(
-        "No other alert endpoint has received {}. A page is not repeated for a new destination, and stays open at the \
-         old one. Follow the incident with: surehook alert list",
+        "No other alert endpoint has received {}. A page stays open at the old destination, which gets no resolve. \
+         Follow the incident with: surehook alert list",
         count(pages.len(), "open page", "open pages")
     )))
 }

@@ -93,7 +93,6 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     transaction.commit().await?;
     drop(session);
 
-    warnings.extend(pagers::replacement_warning(app, &endpoint).await?.map(Warning::from));
     let secret = request.settings.secret.is_none().then(|| endpoint.settings.secret.expose_secret().to_owned());
     let backfill = match job {
         Some(job) => Some(jobs::started(app, job).await?),

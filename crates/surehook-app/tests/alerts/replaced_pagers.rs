@@ -1,9 +1,9 @@
-//! Replacing an alert endpoint warns if no other one has an open page.
+//! An open page is sent again if no alert endpoint has it. Replacing the last one that has it warns.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use surehook_app::endpoints;
 use surehook_test_app::{TestApp, request, view};
-use surehook_testkit::receiver::Receiver;
+use surehook_testkit::receiver::{Receiver, Request};
 
 #[tokio::test]
 async fn only_the_last_endpoint_that_has_an_open_page_warns() {
@@ -25,4 +25,38 @@ async fn only_the_last_endpoint_that_has_an_open_page_warns() {
     assert!(moving_warns("/second").await);
     test.add_endpoint("new", &host.url("/new"), json!({ "alerts": true })).await;
     assert!(removing_warns("old").await);
+}
+
+#[tokio::test]
+async fn an_open_page_that_no_present_endpoint_has_is_sent_once() {
+    let test = TestApp::new().await;
+    let _worker = test.start_worker();
+    let host = Receiver::accepting().await;
+    let received = async || {
+        for _ in 0..2 {
+            test.send_alerts().await;
+        }
+        test.drained().await;
+        let describe = |request: &Request| {
+            let body: Value = serde_json::from_slice(&request.body).unwrap();
+            format!("{} {} {}", request.path, body["kind"].as_str().unwrap(), body["state"].as_str().unwrap())
+        };
+        Vec::from_iter(host.requests().iter().map(describe))
+    };
+    for change in [
+        "INSERT INTO alerts (kind, subject, details) VALUES ('repository_unavailable', 'ended', 'test')",
+        "UPDATE alerts SET resolved_at = now()",
+        "INSERT INTO alerts (kind, subject, details) VALUES ('storage_unavailable', 'disk', 'test')",
+    ] {
+        test.execute(change).await;
+        test.send_alerts().await;
+    }
+    assert_eq!(test.count("SELECT count(*) FROM alert_pages").await, 2);
+
+    test.add_endpoint("first", &host.url("/first"), json!({ "alerts": true })).await;
+    assert_eq!(received().await, ["/first storage_unavailable open"]);
+    test.add_endpoint("second", &host.url("/second"), json!({ "alerts": true })).await;
+    assert_eq!(received().await.len(), 1, "the page has reached somebody");
+    endpoints::remove(&test.app, "first").await.unwrap();
+    assert_eq!(received().await[1..], ["/second storage_unavailable open"]);
 }

@@ -123,6 +123,22 @@ pub async fn update(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseE
     transaction.run(&UPDATE_PAGE, &[&page.id(), &named_json(page), &page.message.alert.resolved_at]).await.map(drop)
 }
 
+/// Records the present alert endpoints as the recipients of each open page that none of them has. Returns the ids of those
+/// pages, whose triggers the caller must enqueue in the same transaction.
+pub async fn address_unreceived(transaction: &impl Sql) -> Result<Vec<Uuid>, DatabaseError> {
+    statement!(ADDRESS_PAGES = include_str!("sql/pages_address.sql"));
+    transaction.fetch_all(&ADDRESS_PAGES, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// The recipients of each open page.
+pub async fn open_recipients(client: &impl Sql) -> Result<Vec<Vec<Uuid>>, DatabaseError> {
+    statement!(
+        LIST_OPEN_RECIPIENTS = "
+        SELECT recipients FROM alert_pages WHERE coalesce(resolved_at, 'infinity') = 'infinity' AND recipients IS NOT NULL"
+    );
+    client.fetch_all(&LIST_OPEN_RECIPIENTS, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
 /// Stores the builds that a page and its follow-ups have named.
 pub async fn save_builds(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseError> {
     statement!(SAVE_PAGE_BUILDS = "UPDATE alert_pages SET builds = $2::text::jsonb WHERE page_id = $1");
@@ -134,8 +150,9 @@ pub async fn insert(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseE
     statement!(
         INSERT_PAGE = "
         INSERT INTO alert_pages (page_id, alert_id, kind, subject, number, dedup_key, name, details, cause, scope,
-                                 members, subjects, named, failed_at, opened_at, delivery_id, builds)
-        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13::text::jsonb, $14, $15, $16, $17::text::jsonb)"
+                                 members, subjects, named, failed_at, opened_at, delivery_id, builds, recipients)
+        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13::text::jsonb, $14, $15, $16, $17::text::jsonb,
+                '{}')"
     );
     let PageMessage { alert, dedup_key, cause, delivery_id, members, subjects, builds } = &page.message;
     let cause = cause.to_string();
