@@ -162,11 +162,27 @@ class SinceFormat1:
             with self.subTest(line):
                 self.assert_contains(self.site.cli(line), expected, line)
 
-    def assert_rows_survive(self, upgrade: Callable[[], None]) -> None:
-        """`upgrade` opens both databases with the binary, which migrates them."""
+    def assert_only_migrate_upgrades(self, before: rows.Tables) -> None:
+        site = self.site
+        count_migrations = "SELECT count(*) FROM surehook_migrations"
+        applied = site.sql(count_migrations)
+        for line in ("endpoint list", "token create --admin", "doctor", "receive list"):
+            result = site.attempt(*site.command(line))
+            # The receiver's tables are the same in several formats.
+            if line != "receive list" or result.returncode != 0:
+                self.assertEqual(result.returncode, 1, line)
+                self.assertIn("surehook migrate", result.stdout + result.stderr)
+        released = json.loads((site.root / "backup/backup.json").read_text())
+        self.assertEqual(site.cli("backup unchanged")["repositories"], released["repositories"])
+        self.assertEqual(rows.Comparison(before, rows.read(site), []).losses, [])
+        self.assertEqual(site.sql(count_migrations), applied)
+
+    def assert_rows_survive(self, check_listings: Callable[[], None] = lambda: None) -> None:
         self.fixture.load()
         before = rows.read(self.site)
-        upgrade()
+        self.assert_only_migrate_upgrades(before)
+        self.fixture.migrate()
+        check_listings()
         comparison = rows.Comparison(before, rows.read(self.site), CONVERSIONS)
         for conversion, count in comparison.checked.items():
             print(f"{rows.describe(conversion)}: {count} rows")
@@ -216,11 +232,7 @@ class SinceFormat1:
     # A format that does not run whole runs these shorter forms of the tests of rows, pending work and backups.
 
     def check_rows_survive(self) -> None:
-        def open_databases() -> None:
-            for line in ("repo list", "receive list"):
-                self.site.cli(line)
-
-        self.assert_rows_survive(open_databases)
+        self.assert_rows_survive()
 
     def check_stored_data_survives(self):
         self.fixture.load()

@@ -201,9 +201,7 @@ pub mod paths {
 
 /// Endpoints with all their settings.
 pub mod endpoints {
-    pub use crate::model::client_identity::{
-        CertificateSummary, ClientIdentity, NewClientIdentity,
-    };
+    pub use crate::model::client_identity::{CertificateSummary, ClientIdentity, NewClientIdentity};
     pub use crate::model::owner::check_owner;
     pub use crate::model::scope::{MULTIPLE, SCOPES_MAX, Selector};
     pub use crate::model::send_mode::SendMode;

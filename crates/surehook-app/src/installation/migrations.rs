@@ -124,9 +124,28 @@ pub async fn is_uninstalled(database: &Database, role: Role) -> Result<bool, App
     Ok(true)
 }
 
-/// Whether an embedded cluster has only been opened by commands that stored nothing in it.
-pub async fn is_unused(database: &Database) -> Result<bool, AppError> {
-    Ok(store::installation::is_unused(database).await?)
+/// Whether an existing installation is that of an earlier release, so that migrating would upgrade it. Changes nothing.
+pub async fn is_of_earlier_release(database: &Database, role: Role) -> Result<bool, AppError> {
+    let applied = store::installation::applied_migrations(database).await;
+    let applied = applied.map_err(|error| AppError::of_database(error, database.settings()))?;
+    // A component without any migration is not older: a program that embeds the outbox installs only that one.
+    Ok(components(role).iter().any(|(component, migrations)| {
+        let Some(names) = applied.get(*component) else { return false };
+        migrations.iter().any(|migration| !names.contains(migration.name))
+    }))
+}
+
+/// The error of a command that finds such an installation. An upgrade locks its release out, so it is never a side effect.
+pub fn upgrade_required(database: &Database, role: Role) -> AppError {
+    let command = match role {
+        Role::Surehook => "surehook migrate",
+        Role::Receive => "surehook migrate --receiver",
+    };
+    let message = format!("The tables in {} are those of an earlier release.", database.settings());
+    AppError::conflict(message).hint(format!(
+        "Use that release's binary, or upgrade them with: {command}. The earlier release cannot start after that. See {}.",
+        surehook_core::manual::page("docs/guides/upgrading.md")
+    ))
 }
 
 /// A forgotten `--schema` would create a second installation among the application's tables.

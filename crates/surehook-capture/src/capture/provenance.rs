@@ -47,8 +47,7 @@ impl<'n> Provenance<'n> {
             let person = Person::decode(record.pusher.as_bytes(), record.email.as_bytes());
             Some(Person { email: person.email.filter(|email| !email.is_empty()), ..person })
         };
-        let from_reflog =
-            || transition.identity.as_ref().map(|who| Person::decode(&who.name, &who.email));
+        let from_reflog = || transition.identity.as_ref().map(|who| Person::decode(&who.name, &who.email));
         let reconstructed = match transition.evidence {
             Evidence::Exact => false,
             Evidence::Reconstructed => true,

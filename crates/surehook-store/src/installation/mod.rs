@@ -10,21 +10,30 @@ pub mod rewinds;
 pub mod self_checks;
 pub mod storages;
 
+use std::collections::{HashMap, HashSet};
+
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::monitoring::diagnostics;
 use surehook_outbox::store::{Database, DatabaseError};
+use tokio_postgres::error::SqlState;
 use uuid::Uuid;
 
-/// Whether an embedded cluster was only ever opened by commands that stored nothing in it.
-pub async fn is_unused(database: &Database) -> Result<bool, DatabaseError> {
-    statement!(
-        CHECK_UNUSED = "
-        SELECT NOT (EXISTS (SELECT FROM storages) OR EXISTS (SELECT FROM tokens)
-                 OR EXISTS (SELECT FROM pg_database WHERE datname = 'surehook_receive'))"
-    );
-    Ok(diagnostics::is_empty(database).await?
-        && database.session().await?.fetch_one(&CHECK_UNUSED, &[]).await?.try_get(0)?)
+/// The names of the applied migrations, by component.
+pub async fn applied_migrations(database: &Database) -> Result<HashMap<String, HashSet<String>>, DatabaseError> {
+    statement!(LIST_APPLIED_MIGRATIONS = "SELECT component, name FROM surehook_migrations");
+    let mut applied: HashMap<String, HashSet<String>> = HashMap::new();
+    for row in database.session().await?.fetch_all(&LIST_APPLIED_MIGRATIONS, &[]).await? {
+        applied.entry(row.try_get("component")?).or_default().insert(row.try_get("name")?);
+    }
+    Ok(applied)
+}
+
+/// Takes a table that the database's format does not have yet for an empty one. A backup reads every format.
+pub fn empty_if_undefined<T: Default>(read: Result<T, DatabaseError>) -> Result<T, DatabaseError> {
+    match read {
+        Err(error) if error.code() == Some(&SqlState::UNDEFINED_TABLE) => Ok(T::default()),
+        read => read,
+    }
 }
 
 pub async fn id(database: &Database) -> Result<Uuid, DatabaseError> {

@@ -83,6 +83,12 @@ pub async fn list(client: &impl Sql) -> Result<Vec<Watch>, DatabaseError> {
     client.fetch_all(&LIST_WATCHES, &[]).await?.iter().map(watch_from_row).collect()
 }
 
+/// The watched directories. It reads only what every format with watches has.
+pub async fn paths(client: &impl Sql) -> Result<Vec<PathBuf>, DatabaseError> {
+    statement!(LIST_WATCHED_PATHS = "SELECT path FROM watches ORDER BY path");
+    client.fetch_all(&LIST_WATCHED_PATHS, &[]).await?.iter().map(path_from_row).collect()
+}
+
 /// The watches of one storage, by path.
 pub async fn of_storage(database: &Database, storage_id: Uuid) -> Result<Vec<Watch>, DatabaseError> {
     let mut watches = list(&database.session().await?).await?;

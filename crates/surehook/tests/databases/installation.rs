@@ -19,13 +19,13 @@ async fn a_mistyped_data_directory_is_reported_and_pg_variables_do_not_affect_it
         exits(code, &mut command)
     };
     let missing = ["no surehook installation", typo.to_str().unwrap()];
-    for has_empty_cluster in [false, true] {
-        assert_mentions(&run(1, &["doctor"]), &missing);
-        assert_mentions(&run(1, &["backup", "backup"]), &missing);
-        assert_eq!((typo.exists(), backup.exists()), (has_empty_cluster, false));
-        assert_mentions(&run(0, &["alert", "list"]), &missing);
+    for arguments in
+        [&["doctor"][..], &["backup", "backup"], &["alert", "list", "--json"], &["job", "show", "abcdef12"]]
+    {
+        assert_mentions(&run(1, arguments), &missing);
+        assert!(!typo.exists() && !backup.exists());
     }
-    run(0, &["repo", "create", "app"]);
+    assert_mentions(&run(0, &["repo", "create", "app"]), &missing);
     run(0, &["doctor"]);
     assert!(!run(0, &["backup", "backups/nightly/1"]).contains("warning"));
     assert!(world.data().join("backups/nightly/1").is_dir(), "missing parents are created");
@@ -38,24 +38,33 @@ async fn a_command_beside_a_starting_server_does_not_report_a_missing_installati
     std::fs::set_permissions(world.data(), std::fs::Permissions::from_mode(0o755)).unwrap();
     let data = world.data().join("new");
     std::fs::create_dir(&data).unwrap();
-    let list = || {
-        exits(0, world.command("", &["repo", "list"]).env_remove("SUREHOOK_DATABASE_URL").env("SUREHOOK_DATA", &data))
+    let list = |code| {
+        exits(
+            code,
+            world.command("", &["repo", "list"]).env_remove("SUREHOOK_DATABASE_URL").env("SUREHOOK_DATA", &data),
+        )
     };
     // A server takes this lock before it creates the cluster.
     let server = std::fs::File::open(&data).unwrap();
     server.lock_shared().unwrap();
-    assert!(!list().contains("warning"));
+    assert!(!list(0).contains("warning"));
     server.unlock().unwrap();
-    assert_mentions(&list(), &["no surehook installation"]);
+    assert_mentions(&list(1), &["no surehook installation"]);
 }
 
 #[tokio::test]
 async fn an_empty_database_is_reported() {
     let (world, empty) = (World::new().await, postgres::empty_database().await);
-    for (code, arguments) in [(1, &["doctor"][..]), (1, &["backup", "backup"]), (0, &["alert", "list"])] {
-        let output = exits(code, world.command(empty.url(), arguments).current_dir(world.data()));
-        assert_mentions(&output, &["no surehook installation", empty.name()]);
+    let run = |code, arguments: &[&str]| exits(code, world.command(empty.url(), arguments).current_dir(world.data()));
+    let missing = ["no surehook installation", empty.name()];
+    for arguments in [&["doctor"][..], &["backup", "backup"], &["alert", "list"], &["export"], &["receive", "list"]] {
+        assert_mentions(&run(1, arguments), &missing);
     }
+    let tables = "SELECT FROM pg_tables WHERE schemaname = 'public'";
+    assert!(empty.client().await.query(tables, &[]).await.unwrap().is_empty());
+
+    assert_mentions(&run(0, &["token", "create", "--admin"]), &missing);
+    run(0, &["alert", "list"]);
 }
 
 #[tokio::test]

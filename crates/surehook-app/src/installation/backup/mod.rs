@@ -2,6 +2,8 @@
 //!
 //! The database is dumped first. After a restore, newer ref updates are captured again under their original ids. In
 //! the opposite order, the database would record pushes that the repositories lack.
+//!
+//! The database can be of any earlier format, and is copied as it is. So a backup reads only columns that its tables have always had.
 
 mod manifest;
 mod restore;
@@ -18,6 +20,7 @@ use surehook_git::owner::{Owner, hand_over};
 use surehook_outbox::store::installation::encryption;
 use surehook_outbox::store::operate::database_time;
 use surehook_outbox::{Database, Pooler, error_chain};
+use surehook_store::installation::empty_if_undefined;
 use surehook_store::postgres::{EmbeddedError, dump};
 use surehook_store::repositories::watches;
 use utoipa::ToSchema;
@@ -75,7 +78,7 @@ async fn write(database: &Database, from: &Path, to: &Path) -> Result<WithWarnin
     let expected = coverage::hosted(database).await?;
     let database_time = database_time(database).await?;
     let server = database.major_version().await?;
-    let master_key_id = encryption::key_id(&database.session().await?).await?;
+    let master_key_id = empty_if_undefined(encryption::key_id(&database.session().await?).await)?;
     let client = dump::dump_with(database.settings(), server, &to.join(DUMP)).await.map_err(program_error)?;
     let mut warnings = Vec::new();
     if client != server {
@@ -87,9 +90,9 @@ async fn write(database: &Database, from: &Path, to: &Path) -> Result<WithWarnin
             .into(),
         );
     }
-    let watched = watches::list(&database.session().await?).await?;
-    warnings.extend(watched.iter().map(|watch| {
-        format!("The backup has the settings and events of {}, but not its repositories.", watch.path.display()).into()
+    let watched = empty_if_undefined(watches::paths(&database.session().await?).await)?;
+    warnings.extend(watched.iter().map(|path| {
+        format!("The backup has the settings and events of {}, but not its repositories.", path.display()).into()
     }));
     let copy = to.join(REPOSITORIES);
     let Copied { repositories, files, bytes } =

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::forges::remotes;
+use surehook_store::installation::empty_if_undefined;
 use surehook_store::repositories::lookup::{self, Storage};
 use surehook_store::repositories::{self, Origin, Repository};
 
@@ -19,15 +20,15 @@ pub async fn storages_elsewhere(database: &Database, root: &Path) -> Result<Vec<
     {
         return Ok(Vec::new());
     }
-    lookup::storages(database).await
+    empty_if_undefined(lookup::storages(database).await)
 }
 
 /// The repositories that a complete backup contains. A server clones the mirrors that it lacks.
 pub async fn hosted(database: &Database) -> Result<Vec<Repository>, DatabaseError> {
-    let mut all = repositories::list(database).await?;
+    let mut all = empty_if_undefined(repositories::list(database).await)?;
     all.retain(|repository| repository.origin == Origin::Hosted && repository.state.is_followed());
     let ids = Vec::from_iter(all.iter().map(|repository| repository.repository_id));
-    let mirrors = remotes::mirrors_among(&database.session().await?, &ids).await?;
+    let mirrors = empty_if_undefined(remotes::mirrors_among(&database.session().await?, &ids).await)?;
     all.retain(|repository| !mirrors.contains(&repository.repository_id));
     Ok(all)
 }

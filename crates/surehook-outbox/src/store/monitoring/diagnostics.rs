@@ -45,12 +45,6 @@ pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
     }))
 }
 
-/// Whether the outbox has no endpoints and no recorded events.
-pub async fn is_empty(database: &Database) -> Result<bool, DatabaseError> {
-    statement!(IS_EMPTY = "SELECT NOT (EXISTS (SELECT FROM endpoints) OR EXISTS (SELECT FROM outbox_events))");
-    Ok(database.session().await?.fetch_one(&IS_EMPTY, &[]).await?.try_get(0)?)
-}
-
 /// Fails if privileges or a publication prevent the writes that delivery needs. Changes no row.
 pub async fn probe_writes(database: &Database) -> Result<(), DatabaseError> {
     statement!(

@@ -1,5 +1,6 @@
-//! Connects to the database that the global options select, and migrates it.
+//! Connects to the database that the global options select. Only services and `migrate` upgrade it.
 
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -35,9 +36,10 @@ pub(crate) struct Connected {
 const SESSIONS_MAX: usize = 3;
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Connects to the selected database and applies pending migrations. Fails if its master key is missing.
-pub(crate) async fn connect(globals: &Globals) -> Result<Connected, CliError> {
-    let connected = open_command(globals, Role::Surehook, IfMissing::Warn).await?;
+/// Connects to the selected database. Fails if its master key is missing. Only a set-up command creates an installation.
+async fn connect(globals: &Globals) -> Result<Connected, CliError> {
+    let if_missing = if globals.is_set_up_command { IfMissing::Warn } else { IfMissing::Fail };
+    let connected = open_command(globals, Role::Surehook, if_missing).await?;
     let checked = encryption::require_key(&connected.database).await;
     connected.close_on_error(checked).await
 }
@@ -47,7 +49,12 @@ pub(crate) async fn connect_existing(globals: &Globals) -> Result<Connected, Cli
     open_command(globals, Role::Surehook, IfMissing::Fail).await
 }
 
-/// Like [`connect`], for the receiver's tables. On the embedded server they are in the database `surehook_receive`.
+/// Like [`connect_existing`], but an installation of an earlier release is accepted as it is.
+pub(crate) async fn connect_any_format(globals: &Globals) -> Result<Connected, CliError> {
+    open_command(globals, Role::Surehook, IfMissing::FailUnlessOlder).await
+}
+
+/// Creates or upgrades the receiver's tables. On the embedded server they are in the database `surehook_receive`.
 pub(crate) async fn connect_receive(globals: &Globals) -> Result<Connected, CliError> {
     connect_with(globals, Role::Receive, &DatabaseConfig::default(), SESSIONS_MAX).await
 }
@@ -136,11 +143,15 @@ async fn open(
     let data = data_dir(globals);
     let data = std::path::absolute(&data).unwrap_or(data);
     let is_embedded = globals.database_url.is_none();
-    let is_new_cluster = is_embedded && surehook_store::postgres::is_absent(&data, role);
-    // A warning waits until the cluster is open, because a service may be creating it.
-    let warns = if_missing == IfMissing::Warn;
-    if is_new_cluster && !warns {
-        if_missing.report(&data.display())?;
+    let report_absence = |location: &dyn Display| {
+        // A service may be creating the installation right now.
+        if is_embedded && !if_missing.upgrades() && surehook_store::postgres::has_service(&data) {
+            return Ok(());
+        }
+        if_missing.report(location)
+    };
+    if if_missing.fails() && is_embedded && surehook_store::postgres::is_absent(&data, role) {
+        report_absence(&data.display())?;
     }
     let is_server = if_missing == IfMissing::CreateForDataDirectory;
     let is_service = is_embedded && (is_server || if_missing == IfMissing::Create);
@@ -149,13 +160,22 @@ async fn open(
     let database = &connected.database;
     let migrate = async {
         let is_new = migrations::is_uninstalled(database, role).await?;
-        if is_new && if_missing == IfMissing::Fail && (!is_embedded || globals.schema.is_some()) {
-            if_missing.report(database.settings())?;
-        }
         // An empty database stays empty, so that a backup can be restored into it.
         if is_server && is_new {
             installation::require_unused_directory(database, &data).await?;
         }
+        if is_new && is_embedded && globals.schema.is_none() {
+            report_absence(&data.display())?;
+        } else if is_new {
+            report_absence(database.settings())?;
+        }
+        if !is_new && !if_missing.upgrades() && migrations::is_of_earlier_release(database, role).await? {
+            if if_missing == IfMissing::FailUnlessOlder {
+                return Ok((AppliedMigrations::default(), Vec::new()));
+            }
+            return Err(migrations::upgrade_required(database, role).into());
+        }
+
         let started = Instant::now();
         let migrated = migrations::apply_and_report_waits(database, role, log_or_print).await?;
         let mut upgrade_warnings = Vec::new();
@@ -164,15 +184,6 @@ async fn open(
         }
         if is_server {
             installation::require_own_database(database, &data).await?;
-        }
-        if is_new && !is_embedded {
-            if_missing.report(database.settings())?;
-        }
-        // An earlier command with the same mistyped --data has left an empty cluster.
-        let is_unused =
-            is_embedded && !is_new_cluster && role == Role::Surehook && migrations::is_unused(database).await?;
-        if (is_unused || (is_new_cluster && warns)) && !(warns && surehook_store::postgres::has_service(&data)) {
-            if_missing.report(&data.display())?;
         }
         if is_new && database.settings().master_keys().is_some() {
             encryption::activate(database).await?;
@@ -304,7 +315,7 @@ pub(crate) async fn with_receiver_app<T>(
     globals: &Globals,
     work: impl AsyncFnOnce(&App) -> Result<T, CliError>,
 ) -> Result<T, CliError> {
-    let connected = open_command(globals, Role::Receive, IfMissing::Warn).await?;
+    let connected = open_command(globals, Role::Receive, IfMissing::Fail).await?;
     run_and_close(connected, async |database| work(&App::new(database.clone())).await).await
 }
 

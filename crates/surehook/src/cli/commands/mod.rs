@@ -156,13 +156,28 @@ pub(crate) enum Command {
     ManPages(shell::ManPagesArgs),
 }
 
+impl Command {
+    /// Whether a script can run it before the first `serve`: it adds something that needs nothing else to exist.
+    fn is_set_up(&self) -> bool {
+        match self {
+            Self::Apply(args) => !args.is_dry_run(),
+            Self::Endpoint(command) => matches!(**command, endpoint::EndpointCommand::Add(_)),
+            Self::Forge(command) => matches!(command, forge::ForgeCommand::Add(_)),
+            Self::Repo(command) => command.adds_repositories(),
+            Self::Token(command) => matches!(command, token::TokenCommand::Create { .. }),
+            _ => false,
+        }
+    }
+}
+
 /// The future of all commands is large, so callers get it boxed.
 pub(super) fn execute(cli: Cli) -> LocalBoxFuture<'static, Result<ExitCode, CliError>> {
     Box::pin(execute_command(cli))
 }
 
 async fn execute_command(cli: Cli) -> Result<ExitCode, CliError> {
-    let Cli { globals, command } = cli;
+    let Cli { mut globals, command } = cli;
+    globals.is_set_up_command = command.is_set_up();
     let out = Out::new(globals.json);
     match command {
         Command::Serve(args) => return services::serve(globals, args).await,

@@ -60,6 +60,9 @@ pub(crate) struct Globals {
     /// The settings that result from these options and the configuration file.
     #[arg(skip)]
     pub configuration: Configuration,
+    /// Whether the command creates an installation where there is none.
+    #[arg(skip)]
+    pub(crate) is_set_up_command: bool,
 }
 
 impl Globals {

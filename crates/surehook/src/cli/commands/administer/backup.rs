@@ -10,7 +10,7 @@ use surehook_app::wording::count;
 use surehook_git::owner::Owner;
 use surehook_store::postgres::{Role, data_directory};
 
-use crate::cli::client::connect::{connect_existing, connect_unmigrated, data_dir};
+use crate::cli::client::connect::{connect_any_format, connect_existing, connect_unmigrated, data_dir};
 use crate::cli::globals::Globals;
 use crate::cli::output::{CliError, Out};
 
@@ -45,7 +45,7 @@ pub(crate) struct RestoreArgs {
 
 pub(crate) async fn backup(globals: &Globals, args: BackupArgs, out: Out) -> Result<(), CliError> {
     let request = request(globals, &args)?;
-    let connected = connect_existing(globals).await?;
+    let connected = connect_any_format(globals).await?;
     let app = App::new(connected.database.clone()).with_data_directory(data_dir(globals));
     let created = backup::create(&app, request).await;
     connected.close().await;

@@ -17,7 +17,7 @@ use crate::cli::output::{CliError, Out, warn};
 #[command(after_help = format!("Examples:\n  \
     surehook migrate --database-url postgres://surehook@db/shop --schema surehook\n  \
     surehook migrate --print --schema surehook > surehook.sql\n\n\
-    Every other command also applies pending migrations. See {}.", manual::page("docs/guides/outbox.md#migrations")))]
+    Services also apply pending migrations when they start. See {}.", manual::page("docs/guides/outbox.md#migrations")))]
 pub(crate) struct MigrateArgs {
     /// Print an SQL script and change nothing: the pending migrations with --database-url, otherwise all of them
     #[arg(long)]
@@ -36,7 +36,7 @@ pub(crate) async fn run(globals: &Globals, args: MigrateArgs, out: Out) -> Resul
     let connected = connect::connect_to_migrate(globals, role).await?;
     let location = connected.database.settings().to_string();
     let migrated = connected.migrated;
-    // Any command warns when it applies migrations. This one also does if another has applied them.
+    // Connecting has warned if it applied migrations.
     if migrated.applied == 0 {
         warn_about_old_processes(&connected, role).await;
     }

@@ -43,7 +43,7 @@ pub(crate) struct ApplyArgs {
 }
 
 impl ApplyArgs {
-    fn is_dry_run(&self) -> bool {
+    pub(crate) fn is_dry_run(&self) -> bool {
         self.dry_run || self.offline
     }
 }

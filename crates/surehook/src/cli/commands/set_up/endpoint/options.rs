@@ -334,5 +334,6 @@ fn read_template(path: &Path) -> Result<String, CliError> {
 }
 
 fn read_file(path: &Path, hint: &str) -> Result<String, CliError> {
-    read_text(path).map_err(|error| CliError::new(format!("Cannot read {}: {error}.", displayed_secret_path(path)), hint))
+    read_text(path)
+        .map_err(|error| CliError::new(format!("Cannot read {}: {error}.", displayed_secret_path(path)), hint))
 }

@@ -201,6 +201,16 @@ fn parse_forge_id(text: &str) -> Result<i64, &'static str> {
     }
 }
 
+impl RepoCommand {
+    pub(crate) fn adds_repositories(&self) -> bool {
+        match self {
+            Self::Create { .. } | Self::Import(_) | Self::Watch(_) => true,
+            Self::Remote(command) => matches!(**command, FollowCommand::Follow(_)),
+            _ => false,
+        }
+    }
+}
+
 pub(crate) async fn run(globals: &Globals, command: RepoCommand, out: Out) -> Result<(), CliError> {
     with_client(globals, async |client| execute(client, command, out).await).await
 }
