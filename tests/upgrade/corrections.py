@@ -48,10 +48,17 @@ def name_the_forge_account(results):
             replace_text(body, "surehook pushed", f"{login} pushed")
 
 
+def link_to_the_runbook(results):
+    """Alerts linked to a page that only forwarded to the runbook."""
+    for alert in objects_with("runbook", results):
+        replace_text(alert, r"^docs/operating\b", "docs/runbook")
+
+
 # The formats to which each correction applies.
 CORRECTIONS = {
     show_pull_requests: (2,),
     name_the_forge_account: (3,),
+    link_to_the_runbook: (11,),
 }
 
 

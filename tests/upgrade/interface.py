@@ -1,22 +1,41 @@
-"""Describes a binary's external interface as lines of text. A later build may only add lines."""
+"""Describes a binary's external interface as lines of text."""
 
 import json
 import re
 
+import formats
 import openapi
 import sql_objects
-from installation import DATABASES
+from installation import Installation, http
+from scenario import Scenario
+from scenario_2 import WATCHED
+from scenario_6 import REPORTED
 
 WEBHOOK_ENDPOINTS = ("rotating", "alerts", "pager", "github", "gitea", "gitlab", "slack", "invoices", "notices")
-MIGRATIONS = "SELECT format('sql migration %s %s %s', component, name, text_hash) FROM surehook_migrations"
+# The kinds of lines that `declared` returns. The others come from `observed`.
+DECLARED_KINDS = ("cli ", "env ", "config ", "api ", "sql ")
+# The payloads of these events have fields that the newer ones on the first page lack.
+RARE_EVENTS = f"""
+SELECT event_id FROM outbox_events
+ WHERE starts_with(event_type, 'surehook.relay.') OR event_type = 'surehook.endpoint.disabled' OR is_erased
+    OR aggregate_name = '{REPORTED}'"""
 
 
-def describe(site, metrics):
-    """The interface that the scenario exercised in `site`."""
-    lines = {*command_line(site), *metric_names(metrics)}
-    lines.update(sql_objects.promised_by(sql_objects.read_catalog(site)).permanent)
-    for database in DATABASES:
-        lines.update(site.sql(MIGRATIONS, database).splitlines())
+def declared(site: Installation) -> set[str]:
+    """The help, the settings, the OpenAPI document and the SQL objects of a new installation."""
+    sql_objects.install(site)
+    lines = {*command_line(site), *sql_objects.read_catalog(site)}
+    for key, setting in site.cli("config show")["settings"].items():
+        lines.update(fields(f"config {key}", setting["value"]))
+    _, address = site.start("serve")
+    status, document, _ = http(f"http://{address}/api/v1/openapi.json")
+    assert status == 200, document
+    return lines | set(openapi.describe(json.loads(document)))
+
+
+def observed(site: Installation) -> set[str]:
+    """The JSON output, routes, webhooks and metrics that the newest scenario causes."""
+    lines = set(metric_names(exercise(site)))
     for line, output in site.outputs:
         lines.update(output_facts(line, output))
     for endpoint in WEBHOOK_ENDPOINTS:
@@ -26,16 +45,49 @@ def describe(site, metrics):
     return lines
 
 
+def exercise(site: Installation) -> str:
+    """Runs the newest scenario. Returns the metrics page."""
+    site.start_receiver()
+    scenario = Scenario(formats.numbers()[-1], site)
+    scenario.populate()
+    scenario.inspect()
+    # The entries of the earlier scenarios are no longer on the first page.
+    site.cli("audit list --limit 200")
+    watched_push = site.cli(f"event list --repo {WATCHED}")[0]
+    site.cli(f"event show {watched_push['event_id']}")
+    for event_id in site.sql(RARE_EVENTS).split():
+        site.cli(f"event show {event_id}")
+    server, address = scenario.drain()
+    # Only an alert has the field `alert`, and timing decides whether one is on an unfiltered first page.
+    page = site.cli("delivery list --event-type surehook.alert")[0]
+    assert isinstance(page["alert"], str)
+    site.cli(f"event list --aggregate {page['aggregate_id']}")
+    site.cli(f"event show {page['event_id']}")
+    # Not every page names repositories.
+    of_builds = "outbox_events WHERE starts_with(aggregate_id, 'surehook.alerts/build_missing/')"
+    site.cli("event show " + site.sql(f"SELECT event_id FROM {of_builds} ORDER BY created_at LIMIT 1"))
+    return scenario.operate(server, address)
+
+
+def is_documented(line: str, pages: list[str]) -> bool:
+    """Whether users are shown the line's name. The manual's `pages` show only some SQL objects and routes."""
+    match line.split():
+        case ["sql", _, name, *_]:
+            words = name.partition("(")[0].split(".")
+            # The other tables share their names with commands and settings.
+            has_own_name = words[0].startswith(("outbox_", "surehook_"))
+            return has_own_name and any(all(re.search(rf"\b{word}\b", page) for word in words) for page in pages)
+        case ["route", _, route, _]:
+            return any(route in page for page in pages)
+    return True
+
+
 def output_facts(line, output):
     match line.split():
-        case ["openapi"]:
-            return openapi.describe(output)
         case ["GET", route] if isinstance(output, int):
             return [f"route GET {route} {output}"]
         case ["config", "show", *_]:
-            settings = output["settings"]
-            keys = (fact for key, setting in settings.items() for fact in fields(f"config {key}", setting["value"]))
-            return [*keys, *fields("json config show $", output | {"settings": list(settings.values())})]
+            return fields("json config show $", output | {"settings": list(output["settings"].values())})
         case ["backup", *_]:
             return fields("json backup $", output)
         case words:
@@ -54,7 +106,7 @@ def is_still_available(site, line, current):
     # The variable of a global option applies to every command, although only the first page of the help lists it.
     if line.startswith("env "):
         return f"env {line.split()[-1]}" in current
-    # An alias or a deprecated name is accepted although the help no longer lists it.
+    # A name may still be accepted although the help no longer lists it.
     if line.startswith("cli "):
         words = line.split()[1:]
         if words[-1].endswith("="):

@@ -1,10 +1,9 @@
 """Records a format with its release's binary: record.py BINARY NUMBER
 
-It records the fixture with the interface snapshot, and then the behavior. A part that exists is kept.
+It records the fixture, and then the behavior. A part that exists is kept.
 
-The directory format-NUMBER must contain surehook.toml. Needs libfaketime, and the programs of the oldest supported
-PostgreSQL on PATH. The clock is set back five years, so every run of the gate also shows that the fixture's age does
-not matter.
+Needs libfaketime, and the programs of the oldest supported PostgreSQL on PATH. The clock is set back five years, so
+every run of the gate also shows that the fixture's age does not matter.
 """
 
 import json
@@ -13,10 +12,8 @@ from pathlib import Path
 
 import behavior
 import formats
-import interface
 import probe
 import recordings
-import sql_objects
 from fixture import INSTALLATION_ARCHIVE, Fixture, save
 from installation import Installation
 from scenario import Scenario
@@ -37,16 +34,13 @@ def five_years_ago():
 
 def record_fixture(binary, number):
     directory = formats.directory(number)
+    directory.mkdir(exist_ok=True)
     # A test cannot rewrite encrypted URLs, so it listens where they point. With its own address, a format's tests do
     # not wait for those of another.
     receiver = (f"127.83.72.{number}", RECEIVER_PORT)
     with Installation(binary, five_years_ago()) as site:
         site.start_receiver(receiver)
         scenario = Scenario(number, site)
-        settings = json.loads(site.run(site.binary, "config", "show", "--config", "surehook.toml", "--json"))
-        absent = [key for key, setting in settings["settings"].items() if setting["source"] == "default"]
-        assert not absent, f"surehook.toml lacks {absent}"
-
         scenario.populate()
         expected = {"root": str(site.root), "receiver": receiver, "tokens": site.credentials}
         expected["listings"] = scenario.inspect()
@@ -57,10 +51,7 @@ def record_fixture(binary, number):
         server = scenario.drain()
         expected["requests"] = site.receiver.requests[already_sent:]
         recordings.write(number, recordings.EXPECTED, expected)
-        lines = interface.describe(site, scenario.operate(*server))
-        formats.write_lines(number, "interface.txt", formats.additions(number, "interface.txt", lines))
-        internal = sql_objects.promised_by(sql_objects.read_catalog(site)).internal
-        formats.write_lines(number, sql_objects.INTERNAL_FILE, internal)
+        scenario.operate(*server)
 
 
 def record_probed_data(binary, number):

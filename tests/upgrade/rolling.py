@@ -280,7 +280,7 @@ def check_health(site, clients):
 def main(released_binary, new_binary):
     with Installation(released_binary) as site:
         site.start_receiver()
-        shutil.copy(formats.directory(formats.numbers()[-1]) / "surehook.toml", site.root)
+        shutil.copy(formats.CONFIG, site.root)
         clients = upgrade(site, new_binary)
         check_webhooks(site, clients)
         check_health(site, clients)

@@ -30,7 +30,7 @@ class Scenario:
         names = [f"scenario_{each}" for each in range(1, number + 1)]
         self.parts = [importlib.import_module(name) for name in names if (formats.ROOT / f"{name}.py").exists()]
         self.site = site
-        shutil.copy(formats.directory(number) / "surehook.toml", site.root)
+        shutil.copy(formats.CONFIG, site.root)
 
     def each(self, step, *arguments):
         return [getattr(part, step)(self.site, *arguments) for part in self.parts]

@@ -5,7 +5,7 @@ import json
 from installation import http, wait_for
 
 SECRET, NEXT_SECRET = "fixture-secret", "fixture-next-secret"
-RECEIVE = (f"receive --secret {SECRET} --accept-untimed", "--exec", 'echo "built $SUREHOOK_COMMIT"')
+RECEIVE = (f"receive --secret {SECRET} --allow-missing-timestamp", "--exec", 'echo "built $SUREHOOK_COMMIT"')
 CONTENTS = ("data", "backup", "imported.git", "detached.git")
 PUSHES = 5
 LISTINGS = (
@@ -45,7 +45,7 @@ def serve(site, address):
     add_endpoint(site, "healthy", "--repo *")
     add_endpoint(site, "rotating", "--repo * --header X-Team:blue --timeout 7s --rate-max 100")
     add_endpoint(site, "rejecting", "--repo team/app --max-attempts 1")
-    add_endpoint(site, "unavailable", "--repo team/* --retry-max-delay 1s --max-unanswered 1000")
+    add_endpoint(site, "unavailable", "--repo team/* --retry-max-delay 1s --max-transient-failures 1000")
     add_endpoint(site, "orders", "--aggregate order-1 --event-type OrderPaid --unordered")
     add_endpoint(site, "orphaned", "--repo detached")
     add_endpoint(site, "alerts", "--alerts")
@@ -75,7 +75,7 @@ def leave_pending(site):
     site.cli("endpoint backfill late --since 1d --dry-run")
     site.cli("endpoint backfill late --since 1d --detach")
     site.cli("dlq replay --all --dry-run")
-    site.cli("dlq replay --endpoint rejecting --anyway --detach")
+    site.cli("dlq replay --endpoint rejecting --force --detach")
     site.push(site.root / "imported.git", "uncaptured")
 
 

@@ -195,7 +195,6 @@ def resume(site, address):
 
 
 def operate(site, address):
-    site.outputs.append(("openapi", api(site, address, "openapi.json")))
     site.outputs += [(f"GET /api/v1/{route}", api(site, address, route)) for route in API_LISTS]
     site.outputs += [(f"GET /-/{page}", page_status(address, page, site.credentials["session"])) for page in PAGES]
     site.cli("endpoint test healthy")

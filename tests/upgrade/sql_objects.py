@@ -1,69 +1,40 @@
-"""Decides how long each table, view and function must stay: permanently, or for one release if it is internal."""
+"""Describes a database's migrations, functions and columns as lines of text."""
 
 import json
 import re
-from typing import NamedTuple
 
-import formats
-from installation import DATABASES
+from installation import DATABASES, Installation
 
-# The internal objects that a release uses. Only the last format's file is enforced.
-INTERNAL_FILE = "internal-sql.txt"
-# The beginnings of SQL comments. An unused object remains only for processes of the previous release.
-INTERNAL, UNUSED = "Internal.", "Internal. Unused"
-MANUAL = formats.ROOT.parents[1] / "docs"
-MANUAL_PAGES = ("*.md", "guides/**/*.md", "reference/**/*.md")
+# The start of the SQL comment of an object that remains only for processes of the previous release.
+UNUSED = re.compile(r"(Internal\. )?Unused(\.| since)")
+MIGRATIONS = "SELECT format('sql migration %s %s %s', component, name, text_hash) FROM surehook_migrations"
 CATALOG = """
 SELECT json_build_array(
            format('sql function %s(%s) returns %s', proname, pg_get_function_arguments(oid), pg_get_function_result(oid)),
-           coalesce(obj_description(oid, 'pg_proc'), ''))
+           array_remove(ARRAY[obj_description(oid, 'pg_proc')], NULL))
   FROM pg_proc WHERE pronamespace = 'public'::regnamespace;
 SELECT json_build_array(
            format('sql column %s.%s %s', relname, attname, format_type(atttypid, atttypmod)),
-           coalesce(obj_description(c.oid, 'pg_class'), ''))
+           array_remove(ARRAY[obj_description(c.oid, 'pg_class'), col_description(c.oid, attnum)], NULL))
   FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
  WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p', 'v', 'm') AND NOT relispartition
    AND attnum > 0 AND NOT attisdropped;
 """
-LINE = re.compile(r"sql (function|column) ([^.(]+)")
 
 
-class Promised(NamedTuple):
-    """The lines that all later releases must have, and those that the next one must have."""
-
-    permanent: set
-    internal: set
+def install(site: Installation) -> None:
+    site.cli("migrate")
+    site.cli("receive list")
 
 
-def read_catalog(site):
-    """Maps the line of each function and column to the comment of its function, table or view."""
+def migrations(site: Installation) -> set[str]:
+    return {line for database in DATABASES for line in site.sql(MIGRATIONS, database).splitlines()}
+
+
+def read_catalog(site: Installation) -> dict[str, list[str]]:
+    """Maps the line of each function and column to its comments, which for a column include that of its table."""
     return dict(json.loads(row) for database in DATABASES for row in site.sql(CATALOG, database).splitlines())
 
 
-def promised_by(catalog):
-    permanent = {line for line, comment in catalog.items() if not comment.startswith(INTERNAL)}
-    used = {line for line, comment in catalog.items() if not comment.startswith(UNUSED)}
-    return Promised(permanent, used - permanent)
-
-
-def released():
-    permanent = set(filter(LINE.match, formats.facts("interface.txt")))
-    return Promised(permanent, set(formats.read_lines(formats.numbers()[-1], INTERNAL_FILE)))
-
-
-def read_manual():
-    return "\n".join(page.read_text() for pattern in MANUAL_PAGES for page in MANUAL.glob(pattern))
-
-
-def violations(catalog, promised, manual):
-    """Describes each promised line that the catalog lacks, and each object whose comment is wrong."""
-    found = {f"removed or changed: {line}" for line in (promised.permanent | promised.internal) - catalog.keys()}
-    permanent_objects = {LINE.match(line).groups() for line in promised.permanent}
-    for line, comment in catalog.items():
-        kind, name = LINE.match(line).groups()
-        if (kind, name) in permanent_objects:
-            if comment.startswith(INTERNAL):
-                found.add(f"{name} is released, and cannot become internal")
-        elif not comment.startswith(INTERNAL) and not re.search(rf"`{re.escape(name)}[`(]", manual):
-            found.add(f"{name} is new: start its comment with '{INTERNAL}', or document it in the manual")
-    return sorted(found)
+def in_use(catalog: dict[str, list[str]]) -> set[str]:
+    return {line for line, comments in catalog.items() if not any(map(UNUSED.match, comments))}

@@ -1,20 +1,12 @@
-"""The binary in SUREHOOK_BINARY keeps each release's interface, and refuses the data of a later one."""
+"""The binary in SUREHOOK_BINARY keeps the names that the last release documents, and refuses the data of a later one."""
 
 import os
 import unittest
 
-import formats
+import breaks
 import interface
+import last_release
 from installation import Installation
-from scenario import Scenario
-from scenario_2 import WATCHED
-from scenario_6 import REPORTED
-
-# The payloads of these events have fields that the newer ones on the first page lack.
-RARE_EVENTS = f"""
-SELECT event_id FROM outbox_events
- WHERE starts_with(event_type, 'surehook.relay.') OR event_type = 'surehook.endpoint.disabled' OR is_erased
-    OR aggregate_name = '{REPORTED}'"""
 
 
 class Interface(unittest.TestCase):
@@ -38,27 +30,16 @@ class Interface(unittest.TestCase):
             self.assertRegex(result.stderr, "schema is newer.*99991231_future.*upgrade surehook")
             site.sql("DELETE FROM surehook_migrations WHERE name = '99991231_future'", database)
 
-    def test_interface_only_grows(self):
-        self.site.start_receiver()
-        scenario = Scenario(formats.numbers()[-1], self.site)
-        scenario.populate()
-        scenario.inspect()
-        # The entries of the earlier scenarios are no longer on the first page.
-        self.site.cli("audit list --limit 200")
-        watched_push = self.site.cli(f"event list --repo {WATCHED}")[0]
-        self.site.cli(f"event show {watched_push['event_id']}")
-        for event_id in self.site.sql(RARE_EVENTS).split():
-            self.site.cli(f"event show {event_id}")
-        server, address = scenario.drain()
-        # Only an alert has the field `alert`, and timing decides whether one is on an unfiltered first page.
-        page = self.site.cli("delivery list --event-type surehook.alert")[0]
-        self.assertIsInstance(page["alert"], str)
-        self.site.cli(f"event list --aggregate {page['aggregate_id']}")
-        self.site.cli(f"event show {page['event_id']}")
-        # Not every page names repositories.
-        of_builds = "outbox_events WHERE starts_with(aggregate_id, 'surehook.alerts/build_missing/')"
-        self.site.cli("event show " + self.site.sql(f"SELECT event_id FROM {of_builds} ORDER BY created_at LIMIT 1"))
-        current = interface.describe(self.site, scenario.operate(server, address))
-        released = formats.facts("interface.txt")
-        missing = formats.missing(released, lambda line: interface.is_still_available(self.site, line, current))
-        self.assertEqual(missing, [])
+    def assert_kept(self, released, current):
+        missing = [line for line in released if not interface.is_still_available(self.site, line, current)]
+        mentions = breaks.declared(breaks.CHANGELOG.read_text(), last_release.version())
+        self.assertEqual(breaks.undeclared(missing, current, mentions), [])
+
+    def test_commands_settings_api_and_sql_keep_their_names(self):
+        released = [line for line in last_release.read(last_release.NAMES) if line.startswith(interface.DECLARED_KINDS)]
+        self.assert_kept(released, interface.declared(self.site))
+
+    def test_output_webhooks_and_metrics_keep_their_names(self):
+        names = last_release.read(last_release.NAMES)
+        released = [line for line in names if not line.startswith(interface.DECLARED_KINDS)]
+        self.assert_kept(released, interface.observed(self.site))

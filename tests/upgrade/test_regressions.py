@@ -25,7 +25,7 @@ class WithServer(unittest.TestCase):
     def setUp(self) -> None:
         site = self.site = self.enterContext(Installation(os.environ["SUREHOOK_BINARY"]))
         site.start_receiver()
-        shutil.copy(formats.directory(8) / "surehook.toml", site.root)
+        shutil.copy(formats.CONFIG, site.root)
         self.address = site.start(SERVE)[1]
 
     def wait_for_result(self, commit: str) -> tuple[int, str]:

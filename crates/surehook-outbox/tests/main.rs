@@ -29,6 +29,7 @@ mod plans;
 mod pooled;
 mod publish;
 mod purges;
+mod readme;
 mod rejections;
 mod removal;
 mod renderings;

@@ -3,5 +3,6 @@
 
 #[cfg(feature = "postgres")]
 mod postgres_store;
+mod readme;
 mod receiver;
 mod standard_webhooks;
