@@ -125,7 +125,7 @@ def start_servers(binary: Path, root: Path) -> Iterator[Servers]:
         }}
     """)
     # Maintenance would repack only surehook's copy of a repository.
-    (root / "surehook.toml").write_text("[upkeep]\nevery_s = 86400\n")
+    (root / "surehook.toml").write_text("[maintenance]\nevery_s = 86400\n")
     url, options = f"http://127.0.0.1:{port}", [f"--listen=127.0.0.1:{port}", f"--config={root}/surehook.toml"]
     with (
         server(["lighttpd", "-D", "-f", root / "lighttpd.conf"], root / "lighttpd.log", "server started"),

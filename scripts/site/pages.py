@@ -11,12 +11,6 @@ ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 LINK = re.compile(r"\[(?P<text>[^\[\]]*)\]\((?P<path>[^():#\s]+)(?P<anchor>#[^)]*)?\)")
 IMAGES = {".png", ".svg"}
-# These only forward the links of earlier releases, so they are built but not listed in the navigation.
-FORWARDING_PAGES = """
-[Links in alerts](operating.md)
-[Links in alert rules](follow.md)
-[Links to the watchdog](reference/alerts.md)
-"""
 
 
 def from_root(path: Path) -> Path:
@@ -37,7 +31,7 @@ def read_summary() -> str:
     for record in sorted(DOCS.glob("adr/[0-9]*.md")):
         title = record.read_text().splitlines()[0].removeprefix("# ")
         entries.append(f"  - [{title}](adr/{record.name})")
-    summary = fill_entry((DOCS / "SUMMARY.md").read_text(), index, entries) + FORWARDING_PAGES
+    summary = fill_entry((DOCS / "SUMMARY.md").read_text(), index, entries)
     return LINK.sub(lambda link: f"[{link['text']}]({from_root(DOCS / link['path'])})", summary)
 
 

@@ -130,7 +130,7 @@ def test_the_watchdog_secret_is_still_found_in_the_working_directory(named):
         ('[database]\nurl = "password=a hunter2=b"', "database.url: unknown connection parameter"),
         ('[database]\nurl = "password=hunter2 sslmode=x"', "database.url: invalid value for sslmode"),
         ('[database]\nschema = "a b"', "database.schema"),
-        ("[database]\nsessions_max = 1", "database.connections_max must be at least 4"),
+        ("[database]\nconnections_max = 1", "database.connections_max must be at least 4"),
         ("[worker]\ncount = -1", "worker.count must be an integer from 0"),
         ("[worker]\npoll_ms = 1", "worker.poll_ms must be at least 10"),
         ("\nscan.every_s = 0", "scan.every_s must be at least 1"),

@@ -62,13 +62,6 @@ pub enum ErrorCode {
     Other,
 }
 
-impl ErrorCode {
-    /// The code of a message from a 0.3.0 server, which sends none. This reads that release's wording, so do not change it.
-    pub fn of_released_wording(message: &str) -> Self {
-        if message.starts_with("line ") { Self::InvalidManifest } else { Self::Other }
-    }
-}
-
 /// More names than this are not listed in a hint.
 const NAMES_LISTED_MAX: usize = 10;
 

@@ -98,7 +98,7 @@ async fn replay_suspects(stack: &Stack) -> anyhow::Result<HashSet<String>> {
     if suspects.is_empty() || others > 0 {
         return Ok(HashSet::new());
     }
-    stack.surehook(&["dlq", "replay", "--all", "--anyway"]).await?;
+    stack.surehook(&["dlq", "replay", "--all", "--force"]).await?;
     Ok(suspects)
 }
 

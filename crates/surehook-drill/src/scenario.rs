@@ -66,7 +66,7 @@ pub struct Shape {
 }
 
 const PATIENT: [&str; 8] =
-    ["--timeout", "2s", "--retry-max-delay", "2s", "--max-attempts", "1000", "--max-unanswered", "1000"];
+    ["--timeout", "2s", "--retry-max-delay", "2s", "--max-attempts", "1000", "--max-transient-failures", "1000"];
 
 impl Scenario {
     /// The scenarios that `all` runs.

@@ -28,7 +28,6 @@ pub struct Problem {
     pub hint: Option<String>,
     /// The cause, for programs: `invalid_setting`, `missing_setting`, `private_address`, `name_taken`, `unknown_name`,
     /// `invalid_manifest` or `other`. Later releases can add codes.
-    #[serde(default)]
     pub code: Box<str>,
     /// The setting that is at fault, such as `timeout_ms`, if it is known.
     pub setting: Option<Box<str>>,

@@ -27,7 +27,8 @@ const PROGRAM_CONNECTIONS: &str =
 
 /// Notifications wake the worker, so it rarely depends on a poll. Ten polls a second were a third of an idle server's
 /// CPU time.
-const SERVE_CONFIG: &str = "[stop]\ngrace_s = 2\n[scan]\nevery_s = 1\n[upkeep]\nevery_s = 1\n[worker]\npoll_ms = 500\n";
+const SERVE_CONFIG: &str =
+    "[shutdown]\ngrace_s = 2\n[scan]\nevery_s = 1\n[maintenance]\nevery_s = 1\n[worker]\npoll_ms = 500\n";
 
 /// The binary under test. `TEST_SUREHOOK` names another one, to check that a regression test fails on a release.
 pub(crate) fn program() -> &'static str {

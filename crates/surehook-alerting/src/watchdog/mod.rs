@@ -137,7 +137,7 @@ impl Watchdog {
             || !self.loops.liveness.failures().is_empty()
             || known.iter().any(|open| matches!(open.problem.kind, Kind::DatabaseUnwritable | Kind::WorkerStuck));
 
-        let outage_hold = Duration::from_secs(self.config.watchdog.database_away_s);
+        let outage_hold = Duration::from_secs(self.config.watchdog.database_unavailable_s);
         let confirmation_hold = every / 2;
         let alerting_delay = Duration::from_secs(self.config.alerts.every_s.max(1)).saturating_mul(2) + every;
         // A failing self-check has already lasted, and its cause may stop the outbox too.
@@ -229,7 +229,7 @@ impl Watchdog {
         let vitals = match vitals {
             Ok(vitals) => vitals,
             Err(Unreadable { reason, cause }) => {
-                let after = config.database_away_s;
+                let after = config.database_unavailable_s;
                 let details = format!("{name}: {reason}, for more than {after} s; pushes are refused, deliveries wait");
                 // The other kinds cannot be measured, so their pages neither open nor resolve.
                 let of_kind = |kind| Problem { is_tentative: kind != Kind::DatabaseAway, ..problem(kind, &details) };

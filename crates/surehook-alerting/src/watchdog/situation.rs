@@ -11,7 +11,7 @@ use surehook_core::model::alerts::problem::{Kind, OpenProblem, Problem};
 
 use crate::planner::{FLAPPING_QUIET, Facts};
 
-/// The quiet time after flapping is at most this multiple of `watchdog.database_away_s`.
+/// The quiet time after flapping is at most this multiple of `watchdog.database_unavailable_s`.
 const QUIET_FACTOR: u32 = 20;
 
 /// What the database held at the last reading.

@@ -28,7 +28,6 @@ pub struct CreateToken {
     /// The repositories that it can only read.
     pub read: Vec<String>,
     /// The repositories whose commit statuses it can report.
-    // An older server rejects a field that it does not know.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub status: Vec<String>,
     /// The owner whose endpoints and deliveries it can read. It can then have no other permission.

@@ -10,7 +10,7 @@
 //! A new kind of problem needs a row in core's `model/alerts/problem/kinds.rs`, a sample in
 //! `model/alerts/message/tests`, a check in `doctor/`, its time to a
 //! page in `doctor/kinds_table.rs`, and a case in the binary's `tests/health/cases.rs`. Give it a section in the
-//! runbook and a link in `docs/operating.md`, and run `UPDATE_DOCS=1 cargo test -p surehook-app kinds_table`.
+//! runbook, and run `UPDATE_DOCS=1 cargo test -p surehook-app kinds_table`.
 
 pub mod doctor;
 pub mod overview;

@@ -97,7 +97,6 @@ macro_rules! define_patch {
             pub content_type: Option<String>,
             $(
                 $(#[$doc])*
-                // An older server rejects a field that it does not know, even if it is null.
                 #[serde(skip_serializing_if = "Option::is_none")]
                 pub $name: Option<$input>,
             )*

@@ -76,25 +76,19 @@ macro_rules! define_view {
         /// Limits, and options that adapt delivery to a receiver.
         #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
         pub struct OptionsView {
-            // The defaults let `--server` read the response of an older server.
-            $($(#[$doc])* #[serde(default)] #[schema(required = true)] pub $name: $stored,)*
+            $($(#[$doc])* #[schema(required = true)] pub $name: $stored,)*
             /// The certificates that are trusted in addition to the system roots.
-            #[serde(default)] #[schema(required = true)]
             pub ca_subjects: Vec<String>,
             /// The certificate that is presented to the receiver.
             #[serde(default)]
             pub client_certificate: Option<ClientCertificateView>,
             /// Private networks that the URL may resolve to without `allow_private`.
-            #[serde(default)] #[schema(required = true)]
             pub allowed_ranges: Vec<String>,
             /// Whether the URL was given with credentials.
-            #[serde(default)] #[schema(required = true)]
             pub basic_auth: bool,
             /// Whether the timeout grows when the receiver is slow.
-            #[serde(default)] #[schema(required = true)]
             pub adaptive_timeout: bool,
             /// The timeout of the next attempt.
-            #[serde(default)] #[schema(required = true)]
             pub current_timeout_ms: i32,
         }
 

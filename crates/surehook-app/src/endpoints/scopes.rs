@@ -8,7 +8,7 @@ use super::EndpointPatch;
 use crate::{App, AppError, ErrorKind, repositories};
 
 impl EndpointPatch {
-    /// Sets the scopes. One is sent as `repository`, which older servers also accept.
+    /// Sets the scopes. A single one becomes `repository`, and several become `repositories`.
     pub fn with_repositories(self, mut names: Vec<String>) -> Self {
         match names.len() {
             0 | 1 => Self { repository: names.pop(), ..self },

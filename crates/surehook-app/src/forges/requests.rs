@@ -31,7 +31,6 @@ pub struct AddForge {
     /// An access token that can list and clone the repositories. Required unless the connection uses a GitHub App.
     pub token: Option<String>,
     /// The id of a GitHub App that is installed in the organization.
-    // An older server rejects a field that it does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app_id: Option<i64>,
     /// That app's private key, as PEM.
@@ -40,7 +39,6 @@ pub struct AddForge {
     /// The time between polls of each repository. The default is 0, which leaves it to the request budget.
     pub interval_s: Option<i32>,
     /// Globs of the only repositories to follow, with or without the organization. The default is all.
-    // An older server rejects a field that it does not know.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub includes: Vec<String>,
     /// Globs of the repositories to leave out, with or without the organization.
@@ -51,7 +49,6 @@ pub struct AddForge {
     /// Certificate authorities to trust, as PEM.
     pub ca_certificates: Option<String>,
     /// The source of `clone_url` in payloads; `forge` by default.
-    // An older server rejects a field that it does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clone_url_from: Option<CloneUrlFrom>,
     /// Adds it without polling.
@@ -68,7 +65,6 @@ pub struct UpdateForge {
     /// Replaces the token or the GitHub App.
     pub token: Option<String>,
     /// Replaces the token or the GitHub App with this app. It needs `app_key`.
-    // An older server rejects a field that it does not know.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub app_id: Option<i64>,
     /// A private key of the app, as PEM.
@@ -77,7 +73,6 @@ pub struct UpdateForge {
     /// The time between polls of each repository. 0 leaves it to the request budget.
     pub interval_s: Option<i32>,
     /// Replaces the globs of the only repositories to follow. An empty list selects all.
-    // An older server rejects a field that it does not know.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub includes: Option<Vec<String>>,
     /// Replaces all globs.
@@ -86,7 +81,6 @@ pub struct UpdateForge {
     /// An empty string removes them.
     pub ca_certificates: Option<String>,
     /// The source of `clone_url` in payloads.
-    // An older server rejects a field that it does not know.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clone_url_from: Option<CloneUrlFrom>,
     /// Suspends or resumes listings and polls.

@@ -21,7 +21,6 @@ pub struct AlertView {
     /// The subject's name, or empty.
     pub name: String,
     /// What is wrong and where, in at most 160 characters.
-    #[serde(default)]
     pub title: String,
     /// A description of the problem.
     pub details: String,

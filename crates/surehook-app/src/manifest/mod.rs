@@ -56,7 +56,6 @@ pub struct ApplyManifest {
     #[serde(default)]
     pub dry_run: bool,
     /// A dry run that needs no references and contacts no forge or remote, for a manifest that is not trusted.
-    // An older server rejects a field that it does not know.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub offline: bool,
     /// Also removes the endpoints, forges and remotes that the manifest lacks. Their repositories remain.

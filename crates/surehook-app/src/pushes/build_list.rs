@@ -119,7 +119,6 @@ row_view! {
         /// Redeliver this to request the build again.
         pub delivery_id: Uuid,
         /// False if the endpoint has no URL, or the delivery has expired.
-        #[serde(default = "default_true")]
         pub can_redeliver: bool = deadline.is_some_and(|deadline| deadline.has_url),
         pub repository: String,
         /// For a pull request, `refs/pull/N/head` or `refs/merge-requests/N/head`.
@@ -138,7 +137,6 @@ row_view! {
         /// When its webhook was delivered. Without `is_sent`, when it was withheld.
         pub delivered_at: Timestamp,
         /// Whether surehook has delivered its webhook.
-        #[serde(default = "default_true")]
         pub is_sent: bool,
         /// When `if-missing` queued its webhook.
         #[serde(default)]
@@ -359,9 +357,4 @@ async fn events_of_commit(app: &App, commit: &str, repository_id: Option<Uuid>) 
     let filter = PushFilter { commit: Some(commit), ..PushFilter::default() };
     let pushes = search::keys(&app.database, &filter, &EventSelection::new(ids, PUSHES_MAX)).await?;
     Ok(pushes.into_iter().map(|(_, event_id)| event_id).chain(heads.iter().map(|head| head.event_id)).collect())
-}
-
-/// For the fields that an older server omits.
-fn default_true() -> bool {
-    true
 }

@@ -54,8 +54,7 @@ row_view! {
         pub state: OpenEnum<RepositoryStatus> = RepositoryStatus::from(repository.state).into(),
         /// Why it is unavailable or held.
         pub state_reason: Option<String>,
-        /// Whether its pushes are captured, and their webhooks arrive and are built. Null from an older server.
-        #[serde(default)]
+        /// Whether its pushes are captured, and their webhooks arrive and are built.
         pub health: Option<HealthState> = Some(assessment.health),
         /// The problems from which `health` is derived, worst first.
         #[serde(default)]

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use surehook_app::forges::{self, remotes};
 use surehook_app::installation::storages as storage_views;
-use surehook_app::{ErrorCode, repositories as views};
+use surehook_app::repositories as views;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::forges::remote::PollError;
 use surehook_core::model::message::ReasonCode;
@@ -107,12 +107,6 @@ async fn a_pause_for_410_is_recognized_in_any_wording_until_another_pause_replac
         test.send_alerts().await;
         assert_eq!(open_kinds(&test).await.contains(&"endpoint_gone".into()), expected, "{change}");
     }
-}
-
-#[test]
-fn a_manifest_error_of_a_released_server_is_recognized() {
-    assert_eq!(ErrorCode::of_released_wording("line 3: Unknown key.\nline 9: No URL."), ErrorCode::InvalidManifest);
-    assert_eq!(ErrorCode::of_released_wording("The manifest declares nothing."), ErrorCode::Other);
 }
 
 /// Reads `json` as `--server` does, after a newer server has put an unknown value in `field`.

@@ -8,20 +8,8 @@ use super::file::{Config, ConfigError, reference};
 use super::input::read_text;
 use super::validate::InvalidKey;
 
-/// A known key within this edit distance is suggested for an unknown one.
+/// A known key within this edit distance is suggested for an unknown one, if it keeps at least half of its letters.
 const TYPO_DISTANCE_MAX: usize = 3;
-
-/// The former and current names of sections and keys.
-const RENAMED: [(&str, &str); 8] = [
-    ("upkeep", "maintenance"),
-    ("stop", "shutdown"),
-    ("window_start", "initial_concurrency"),
-    ("still_after_s", "stall_timeout_s"),
-    ("sessions_max", "connections_max"),
-    ("whole_every_days", "full_repack_days"),
-    ("log_days", "reflog_days"),
-    ("database_away_s", "database_unavailable_s"),
-];
 
 /// A configuration file that has been read but not validated.
 #[derive(Clone)]
@@ -33,7 +21,7 @@ pub struct Document {
 
 #[derive(Clone)]
 struct Key {
-    /// The current name, with its section: `http.listen`.
+    /// The name, with its section: `http.listen`.
     name: String,
     offset: usize,
     is_section: bool,
@@ -115,11 +103,11 @@ fn keys(text: &str) -> Vec<Key> {
     let (table, _) = DeTable::parse_recoverable(text);
     let mut keys = Vec::new();
     for (outer, value) in table.get_ref() {
-        let name = current_name(outer.get_ref());
+        let name: &str = outer.get_ref();
         let section = value.get_ref().as_table();
         keys.push(Key { name: name.into(), offset: outer.span().start, is_section: section.is_some() });
         keys.extend(section.into_iter().flatten().map(|(inner, _)| Key {
-            name: format!("{name}.{}", current_name(inner.get_ref())),
+            name: format!("{name}.{}", inner.get_ref()),
             offset: inner.span().start,
             is_section: false,
         }));
@@ -128,21 +116,19 @@ fn keys(text: &str) -> Vec<Key> {
     keys
 }
 
-fn current_name(name: &str) -> &str {
-    RENAMED.iter().find(|(former, _)| *former == name).map_or(name, |(_, current)| current)
-}
-
 fn unknown_key(name: &str) -> String {
     let known = keys(&reference());
     let distance = |key: &&Key| strsim::levenshtein(&key.name, &name.to_ascii_lowercase());
-    let misspelled = known.iter().min_by_key(distance).filter(|key| distance(key) <= TYPO_DISTANCE_MAX);
+    let distance_max = TYPO_DISTANCE_MAX.min(name.len() / 2);
+    let misspelled = known.iter().min_by_key(distance).filter(|key| distance(key) <= distance_max);
     let misplaced = known.iter().find(|key| key.name.rsplit('.').next() == name.rsplit('.').next());
     let hint = misspelled.or(misplaced).map(|key| match key.name.split_once('.') {
         Some((section, key)) => format!(" (did you mean {key} in [{section}]?)"),
         None if key.is_section => format!(" (did you mean [{}]?)", key.name),
         None => format!(" (did you mean {}, before the first section?)", key.name),
     });
-    format!("unknown key {name}{}", hint.unwrap_or_default())
+    let hint = hint.unwrap_or_else(|| format!("; see {}", crate::manual::page("docs/reference/configuration.md")));
+    format!("unknown key {name}{hint}")
 }
 
 /// Rewrites a message of serde, which quotes the value before it states what it expected.
@@ -157,7 +143,6 @@ pub fn invalid_value(name: &str, message: &str) -> String {
         Some("a sequence") => "an array, such as [\"a\", \"b\"]",
         Some(other) if other.starts_with("struct ") => "a section",
         Some(other) => other,
-        None if message.starts_with("duplicate field") => return format!("{message}; remove its former name"),
         None => return format!("{name} has an invalid value"),
     };
     format!("{name} must be {expected}")
@@ -168,21 +153,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn renamed_keys_accept_their_former_names() {
-        for (former, current) in [
-            ("worker.window_start", "worker.initial_concurrency"),
-            ("worker.still_after_s", "worker.stall_timeout_s"),
-            ("database.sessions_max", "database.connections_max"),
-            ("upkeep.whole_every_days", "maintenance.full_repack_days"),
-            ("upkeep.log_days", "maintenance.reflog_days"),
-            ("stop.grace_s", "shutdown.grace_s"),
-            ("watchdog.database_away_s", "watchdog.database_unavailable_s"),
-        ] {
-            let document = |key| Document::new(Path::new("test.toml"), format!("\n{key} = 99"));
-            assert_eq!(document(former).parse().unwrap(), document(current).parse().unwrap());
-            assert_ne!(document(current).parse().unwrap(), Config::default());
-            assert_eq!(document(former).line_of(current), Some(2));
-        }
+    fn an_unknown_key_gets_a_similar_one_or_the_reference() {
+        assert_eq!(unknown_key("wokrer"), "unknown key wokrer (did you mean [worker]?)");
+        // Three edits would make this `scan`, `http` or `git`.
+        let unrelated = unknown_key("stop");
+        assert!(
+            unrelated.starts_with("unknown key stop; see ") && unrelated.contains("configuration.md"),
+            "{unrelated}"
+        );
     }
 
     #[test]

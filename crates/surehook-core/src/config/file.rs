@@ -42,8 +42,7 @@ pub struct Config {
     /// Polling of followed repositories.
     pub follow: FollowConfig,
     /// Maintenance of hosted repositories.
-    #[serde(rename = "maintenance", alias = "upkeep")]
-    pub upkeep: MaintenanceConfig,
+    pub maintenance: MaintenanceConfig,
     /// Retention of finished events and deliveries.
     pub retention: RetentionConfig,
     /// Alert thresholds.
@@ -51,8 +50,7 @@ pub struct Config {
     /// Alerts that are sent without the database.
     pub watchdog: WatchdogConfig,
     /// Graceful shutdown.
-    #[serde(rename = "shutdown", alias = "stop")]
-    pub stop: StopConfig,
+    pub shutdown: StopConfig,
 }
 
 section! {
@@ -71,11 +69,9 @@ section! {
         /// The most lanes held at once.
         pub lanes_in_flight_max: usize = 2048,
         /// An endpoint's initial concurrency limit.
-        #[serde(rename = "initial_concurrency", alias = "window_start")]
-        pub window_start: usize = 8,
+        pub initial_concurrency: usize = 8,
         /// Seconds until a stalled worker is replaced. A stalled job alerts after ten times as long.
-        #[serde(rename = "stall_timeout_s", alias = "still_after_s")]
-        pub still_after_s: u64 = 60,
+        pub stall_timeout_s: u64 = 60,
     }
 }
 
@@ -103,8 +99,7 @@ section! {
         /// The schema of surehook's tables. Empty: the search path.
         pub schema: String = String::new(),
         /// The connection pool's size, at least 4.
-        #[serde(rename = "connections_max", alias = "sessions_max")]
-        pub sessions_max: usize = 16,
+        pub connections_max: usize = 16,
         /// Set to `transaction` behind a transaction pooler.
         pub pooler: PoolerKind = PoolerKind::None,
     }
@@ -159,13 +154,11 @@ section! {
         /// Loose objects are packed above this number.
         pub loose_objects_max: usize = 6700,
         /// Days between full repacks of a changed repository.
-        #[serde(rename = "full_repack_days", alias = "whole_every_days")]
-        pub whole_every_days: u16 = 7,
+        pub full_repack_days: u16 = 7,
         /// Days to keep unreachable objects.
         pub unreachable_days: u16 = 14,
         /// Days to keep captured reflog entries.
-        #[serde(rename = "reflog_days", alias = "log_days")]
-        pub log_days: u16 = 30,
+        pub reflog_days: u16 = 30,
     }
 }
 
@@ -234,7 +227,7 @@ impl Config {
 
     /// The grace period of a shutdown.
     pub fn grace(&self) -> Duration {
-        Duration::from_secs(self.stop.grace_s)
+        Duration::from_secs(self.shutdown.grace_s)
     }
 }
 

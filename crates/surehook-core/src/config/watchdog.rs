@@ -33,8 +33,7 @@ section! {
         /// Seconds between checks.
         pub every_s: u64 = 5,
         /// Seconds until an unavailable database causes an alert.
-        #[serde(rename = "database_unavailable_s", alias = "database_away_s")]
-        pub database_away_s: u64 = 30,
+        pub database_unavailable_s: u64 = 30,
         /// Seconds until a stalled loop causes an alert.
         pub worker_stuck_s: u64 = 60,
         /// Seconds until a pending delivery causes an alert.

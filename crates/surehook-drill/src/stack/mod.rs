@@ -35,7 +35,7 @@ const SECRET: &str = "the drill_s secret, long enough for everybody";
 const BACK_WITHIN: Duration = Duration::from_secs(120);
 const BETWEEN_STARTS: Duration = Duration::from_millis(200);
 /// Scans are often enough to be seen within a run, the grace short enough for many restarts.
-const CONFIG: &str = "[stop]\ngrace_s = 2\n[scan]\nevery_s = 5\n[alerts]\nevery_s = 5\n";
+const CONFIG: &str = "[shutdown]\ngrace_s = 2\n[scan]\nevery_s = 5\n[alerts]\nevery_s = 5\n";
 const REFUSING_HOOK: &str = "#!/bin/sh\ncase $1 in refs/heads/refused-*) exit 1 ;; esac\n";
 
 /// A repository that is pushed to.

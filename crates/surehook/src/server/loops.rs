@@ -174,21 +174,21 @@ impl StorageContext {
             storage_id: self.storage.storage_id,
             storage_root: self.storage.root.clone(),
             git: self.git.clone(),
-            config: self.config.upkeep.clone(),
+            config: self.config.maintenance.clone(),
             give_way: self.preemption.clone(),
             observer: Arc::new(move |task, ended| metrics.observe_upkeep(task, ended)),
         };
-        MaintenanceService { maintenance, every: Duration::from_secs(self.config.upkeep.every_s) }
+        MaintenanceService { maintenance, every: Duration::from_secs(self.config.maintenance.every_s) }
     }
 
     fn cleanup(&self) -> StorageCleanup {
-        StorageCleanup { storage: self.storage.clone(), every: Duration::from_secs(self.config.upkeep.every_s) }
+        StorageCleanup { storage: self.storage.clone(), every: Duration::from_secs(self.config.maintenance.every_s) }
     }
 }
 
 /// A multiple of `worker.stall_timeout_s`.
 pub(super) fn stall_timeouts(config: &Config, count: u32) -> Duration {
-    Duration::from_secs(config.worker.still_after_s).saturating_mul(count)
+    Duration::from_secs(config.worker.stall_timeout_s).saturating_mul(count)
 }
 
 fn start<Context: Send + Sync + 'static, Task: PeriodicTask + 'static>(

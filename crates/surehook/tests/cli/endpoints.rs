@@ -161,17 +161,13 @@ async fn a_generated_secret_replaces_the_old_one_when_the_rotation_finishes() {
 }
 
 #[tokio::test]
-async fn renamed_options_keep_their_old_names() {
+async fn options_set_the_json_fields_that_have_other_names() {
     let world = world().await;
-    for options in [
-        ["old", "--max-unanswered=3", "--count-every-silence", "--conflict=strike"],
-        ["new", "--max-transient-failures=3", "--count-all-failures", "--conflict=reject"],
-    ] {
-        let added = world.json(&[["endpoint", "add", "--repo=*", "--url=https://ci.example.com/"], options].concat());
-        assert_eq!(added["max_unanswered"], 3);
-        assert_eq!(added["count_every_silence"], true);
-        assert_eq!(added["conflict"], "strike");
-    }
+    let options = ["ci", "--max-transient-failures=3", "--count-all-failures", "--conflict=reject"];
+    let added = world.json(&[["endpoint", "add", "--repo=*", "--url=https://ci.example.com/"], options].concat());
+    assert_eq!(added["max_unanswered"], 3);
+    assert_eq!(added["count_every_silence"], true);
+    assert_eq!(added["conflict"], "strike");
 }
 
 #[tokio::test]

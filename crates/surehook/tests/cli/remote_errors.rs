@@ -1,4 +1,7 @@
-//! A command prints the same errors and warnings with `--server` as without it.
+//! A command prints the same errors and warnings with `--server` as without it, and refuses an older server.
+
+use serde_json::json;
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use crate::world::World;
 
@@ -41,5 +44,23 @@ async fn errors_and_warnings_have_the_same_text_through_a_server() {
         let remote = String::from_utf8(remote.output().unwrap().stderr).unwrap();
         // A suggested command repeats the option.
         assert_eq!(remote.replace(&format!("--server {server_url} "), ""), local);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_server_is_refused_before_it_gets_the_command() {
+    let world = World::new().await;
+    let this_release = format!("{}.{}.0", env!("CARGO_PKG_VERSION_MAJOR"), env!("CARGO_PKG_VERSION_MINOR"));
+    for (version, is_refused) in [("0.9.0", true), ("0.11.7", true), (&*this_release, false), ("100.0.0", false)] {
+        let body = json!({ "version": version, "items": [], "next_cursor": null }).to_string().into_bytes();
+        let server = Receiver::with_responses([], MockResponse::Status { code: 200, headers: Vec::new(), body }).await;
+        let mut command = world.command(&world.database_url, &["token", "list", "--json", "--server", &server.url("")]);
+        command.env_remove("SUREHOOK_DATA").env_remove("SUREHOOK_DATABASE_URL").env("SUREHOOK_TOKEN", "token");
+        let output = command.output().unwrap();
+
+        let errors = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(errors.contains(&format!("runs surehook {version}, which is older")), is_refused, "{errors}");
+        assert_eq!(output.status.code(), Some(i32::from(is_refused)), "{errors}");
+        assert_eq!(server.requests().len() == 1, is_refused, "{version}");
     }
 }

@@ -21,7 +21,7 @@ async fn a_new_endpoint_shows_only_the_settings_that_were_chosen() {
     let world = world().await;
     world.repository("app").await;
     let settings = |name: &str, options: &[&str]| {
-        let output = world.run(&[&["endpoint", "create", name, "--repo", "app", "--url", URL], options].concat());
+        let output = world.run(&[&["endpoint", "add", name, "--repo", "app", "--url", URL], options].concat());
         // The check of an expected status warns that this repository has no files.
         assert!(
             output.status.success() && output.stderr.is_empty() != options.contains(&"--expect-status"),
@@ -36,7 +36,7 @@ async fn a_new_endpoint_shows_only_the_settings_that_were_chosen() {
     assert_eq!(chosen[2..], ["format github", "max attempts 9", "expect status ci/*"]);
     assert_eq!(settings("pushes", &["--event-type", "push"])[2..], ["event types push"]);
     assert!(lines(&world.text(&["endpoint", "show", "plain"])).contains(&"max attempts 5".to_owned()));
-    world.text(&["endpoint", "delete", "plain"]);
+    world.text(&["endpoint", "remove", "plain"]);
     assert_eq!(world.json(&["endpoint", "list"]).as_array().unwrap().len(), 2);
 }
 

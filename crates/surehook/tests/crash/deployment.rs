@@ -60,9 +60,14 @@ impl Deployment {
         }
         deployment.token = deployment.world.json(&["token", "create", "--admin"])["token"].as_str().unwrap().to_owned();
         let url = deployment.receiver_url();
-        let many_retries = ["--retry-max-delay", "200ms", "--max-attempts", "1000", "--max-unanswered", "1000"];
+        let many_retries = ["--retry-max-delay", "200ms", "--max-attempts", "1000", "--max-transient-failures", "1000"];
         deployment.world.endpoint(APP, APP, &url, &many_retries);
-        deployment.world.endpoint(LATE, LATE, &url, &["--retry-max-delay", "200ms", "--max-unanswered", "1000"]);
+        deployment.world.endpoint(
+            LATE,
+            LATE,
+            &url,
+            &["--retry-max-delay", "200ms", "--max-transient-failures", "1000"],
+        );
         deployment
     }
 

@@ -14,8 +14,8 @@ use super::{is_root, kill, make_old};
 use crate::world::{DEADLINE, NEVER, Running, World, descendants, script};
 
 fn serve(world: &World, settings: &str) -> Running {
-    let config = world.data().join("upkeep.toml");
-    let text = format!("[stop]\ngrace_s = 2\n[scan]\nevery_s = 1\n[upkeep]\nevery_s = 1\n{settings}\n");
+    let config = world.data().join("maintenance.toml");
+    let text = format!("[shutdown]\ngrace_s = 2\n[scan]\nevery_s = 1\n[maintenance]\nevery_s = 1\n{settings}\n");
     std::fs::write(&config, text).unwrap();
     world.start_with(&world.database_url, &["serve", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()])
 }

@@ -1,7 +1,6 @@
 //! Checks the manual against the product: its examples run, and its alerts match the code.
 
 mod references;
-mod released;
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -17,7 +16,6 @@ use surehook_webhook::{Secret, Secrets, Verifier};
 
 const BUILD_RULES: &str = include_str!("../../../../docs/reference/builds.md");
 const CONFIGURATION: &str = include_str!("../../../../docs/reference/configuration.md");
-const OPERATING: &str = include_str!("../../../../docs/operating.md");
 const RUNBOOK: &str = include_str!("../../../../docs/runbook.md");
 
 /// A secret of each form.
@@ -106,14 +104,11 @@ fn every_alert_kind_is_documented() {
     kinds.sort_unstable();
     assert_eq!(sections, kinds);
     for (kind, name) in KINDS {
-        assert_eq!(runbook::link("", kind), format!("docs/operating.md#{name}"));
+        assert_eq!(runbook::link("", kind), format!("docs/runbook.md#{name}"));
     }
     for name in kind_names() {
         let start = format!("### {name}\n\n> **{}**", runbook::Entry::of(name, "").unwrap().severity.as_str());
         assert!(alerts.contains(&start), "docs/runbook.md lacks {start}");
-    }
-    for anchor in kinds {
-        assert!(references::has_anchor(OPERATING, anchor), "docs/operating.md lacks #{anchor}");
     }
 }
 

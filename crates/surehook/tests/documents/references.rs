@@ -41,7 +41,7 @@ fn code_spans(page: &str) -> Vec<String> {
 }
 
 /// Whether the page has this anchor, explicitly or as the slug of a heading.
-pub(super) fn has_anchor(page: &str, anchor: &str) -> bool {
+fn has_anchor(page: &str, anchor: &str) -> bool {
     let slug = |heading: &str| {
         let text = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
         text.replace(|c: char| !(c.is_alphanumeric() || "-_".contains(c)), "")
@@ -50,7 +50,7 @@ pub(super) fn has_anchor(page: &str, anchor: &str) -> bool {
         || prose(page).lines().any(|line| line.starts_with('#') && slug(line) == anchor)
 }
 
-pub(super) fn resolves(page: &Path, link: &str) -> bool {
+fn resolves(page: &Path, link: &str) -> bool {
     let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
     let target = if path.is_empty() { page.to_owned() } else { page.parent().unwrap().join(path) };
     target.exists() && (anchor.is_empty() || has_anchor(&read_to_string(target).unwrap(), anchor))

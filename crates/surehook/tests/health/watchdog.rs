@@ -11,7 +11,8 @@ use crate::world::{Running, SECRET, World, payloads};
 /// Writes a configuration with short intervals, and returns the arguments of `serve`. `more` continues `[alerts]`.
 fn arguments(world: &World, more: &str, watchdog: &str) -> [String; 3] {
     let path = world.data().join("health.toml");
-    let text = format!("[watchdog]\nevery_s = 1\ndatabase_away_s = 2\n{watchdog}\n[alerts]\nevery_s = 1\n{more}");
+    let text =
+        format!("[watchdog]\nevery_s = 1\ndatabase_unavailable_s = 2\n{watchdog}\n[alerts]\nevery_s = 1\n{more}");
     std::fs::write(&path, text).unwrap();
     ["serve".into(), "--listen=127.0.0.1:0".into(), format!("--config={}", path.display())]
 }

@@ -10,7 +10,7 @@ use surehook_testkit::git::Checkout;
 use crate::world::{Running, World};
 
 /// Scans so rarely that only a hook notification can explain an event.
-const NO_SCAN: &str = "[stop]\ngrace_s = 2\n[scan]\nevery_s = 3600\n[worker]\npoll_ms = 100\n";
+const NO_SCAN: &str = "[shutdown]\ngrace_s = 2\n[scan]\nevery_s = 3600\n[worker]\npoll_ms = 100\n";
 
 /// A world with a directory of external repositories.
 pub(crate) struct Fixture {

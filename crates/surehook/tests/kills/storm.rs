@@ -99,7 +99,7 @@ async fn storm(kills: usize) {
         std::fs::create_dir_all(&hooks).unwrap();
         script(&hooks, "update", "#!/bin/sh\ncase $1 in refs/heads/refused-*) exit 1 ;; esac\n");
     }
-    let many_retries = ["--retry-max-delay", "100ms", "--max-attempts", "1000", "--max-unanswered", "1000"];
+    let many_retries = ["--retry-max-delay", "100ms", "--max-attempts", "1000", "--max-transient-failures", "1000"];
     world.endpoint("ci", "*", &receiver.url("/"), &many_retries);
     let state = Storm {
         address: Mutex::new(server.address.clone()),
@@ -226,7 +226,7 @@ async fn replay_the_suspects(world: &World) -> HashSet<String> {
     }
     if !suspects.is_empty() {
         println!("{} deliveries were suspected and replayed", suspects.len());
-        world.run(&["dlq", "replay", "--all", "--anyway"]);
+        world.run(&["dlq", "replay", "--all", "--force"]);
     }
     suspects
 }

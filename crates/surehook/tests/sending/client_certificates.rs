@@ -182,7 +182,7 @@ async fn the_watchdog_presents_the_certificate_of_an_alert_endpoint() {
     }
     let config = world.data().join("watchdog.toml");
     let destination = format!("url = '{url}/both'\nsecret = '{SECRET}'\nallow_private = true");
-    std::fs::write(&config, format!("[watchdog]\nevery_s = 1\ndatabase_away_s = 2\n{destination}")).unwrap();
+    std::fs::write(&config, format!("[watchdog]\nevery_s = 1\ndatabase_unavailable_s = 2\n{destination}")).unwrap();
     let arguments = ["serve", "--listen=127.0.0.1:0", "--config", config.to_str().unwrap()];
     let _server = world.start_with(&world.database_url, &arguments);
     world.run_loop("watchdog").await;

@@ -102,7 +102,7 @@ async fn five_rejections_make_a_dead_letter_whose_outdated_replay_needs_force() 
     let output = world.command(world.database.url(), &["dlq", "replay", id]).output().unwrap();
     assert_eq!(output.status.code(), Some(1), "refused: {}", String::from_utf8_lossy(&output.stdout));
     assert_eq!(receiver.requests().len(), 6);
-    world.run(&["dlq", "replay", id, "--anyway"]);
+    world.run(&["dlq", "replay", id, "--force"]);
     let last = receiver.wait_for(7).await.remove(6);
     assert_eq!((last.header("x-webhook-id"), &last.body), (refused[0].header("x-webhook-id"), &refused[0].body));
     world.until("the delivered letter", "SELECT count(*) FROM outbox_dlq WHERE state = 'delivered'").await;

@@ -26,7 +26,7 @@ async fn stopped_under_load(rounds: usize) {
     const HALF: usize = 10;
     let world = World::new().await;
     let config = world.data().join("load.toml");
-    let settings = format!("[stop]\ngrace_s = 600\n[worker]\nwindow_start = {}\n", 2 * HALF);
+    let settings = format!("[shutdown]\ngrace_s = 600\n[worker]\ninitial_concurrency = {}\n", 2 * HALF);
     std::fs::write(&config, settings).unwrap();
     let arguments = ["serve", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()];
     let mut server = world.start_with(world.database.url(), &arguments);

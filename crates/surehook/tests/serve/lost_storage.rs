@@ -10,7 +10,8 @@ use surehook_testkit::{DEADLINE, eventually};
 
 use crate::world::{Running, World, payloads};
 
-const CONFIG: &str = "[scan]\nevery_s = 1\n[upkeep]\nevery_s = 1\n[worker]\npoll_ms = 100\n[alerts]\nevery_s = 1\n";
+const CONFIG: &str =
+    "[scan]\nevery_s = 1\n[maintenance]\nevery_s = 1\n[worker]\npoll_ms = 100\n[alerts]\nevery_s = 1\n";
 const ZERO: &str = "0000000000000000000000000000000000000000";
 
 fn text(path: &Path) -> &str {

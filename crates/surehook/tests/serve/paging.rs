@@ -13,7 +13,7 @@ use crate::world::{DEADLINE, Running, World};
 fn config(world: &World, more: &str) -> PathBuf {
     let path = world.data().join("paging.toml");
     let text =
-        format!("[stop]\ngrace_s = 2\n[scan]\nevery_s = 1\n[worker]\npoll_ms = 100\n[alerts]\nevery_s = 1\n{more}");
+        format!("[shutdown]\ngrace_s = 2\n[scan]\nevery_s = 1\n[worker]\npoll_ms = 100\n[alerts]\nevery_s = 1\n{more}");
     std::fs::write(&path, text).unwrap();
     path
 }

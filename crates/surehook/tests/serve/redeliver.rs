@@ -21,7 +21,7 @@ async fn an_outdated_redelivery_fails_without_anyway_and_can_get_a_new_id() {
     let refused = world.command(&world.database_url, &["delivery", "redeliver", old]).output().unwrap();
     assert_eq!(refused.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&refused.stderr).contains(new), "{refused:?}");
-    let queued = world.json(&["delivery", "redeliver", old, "--anyway", "--new-id"]);
+    let queued = world.json(&["delivery", "redeliver", old, "--force", "--new-id"]);
     assert_eq!(queued["redelivery_of"], old);
     assert_ne!(queued["delivery_id"], old);
 }

@@ -13,7 +13,7 @@ async fn fifty_hanging_receivers_hold_no_connections_or_transactions() {
     let world = World::new().await;
     let config = world.data().join("small.toml");
     let settings =
-        format!("[database]\nsessions_max = {CONNECTIONS_MAX}\n[worker]\npoll_ms = 100\n[stop]\ngrace_s = 2\n");
+        format!("[database]\nconnections_max = {CONNECTIONS_MAX}\n[worker]\npoll_ms = 100\n[shutdown]\ngrace_s = 2\n");
     std::fs::write(&config, settings).unwrap();
     let listen = ["serve", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()];
     let server = world.start_with(&world.database_url, &listen);

@@ -16,7 +16,7 @@ const KEY: &str = "surehook:watchdog:";
 fn serve(world: &World, pager: &Pager, more: &str, environment: &[(&str, &str)]) -> Running {
     let watchdog = format!(
         "url = \"{}\"\nformat = \"pagerduty\"\nsecret = \"{ROUTING_KEY}\"\nallow_private = true\nname = \"node-1\"\n\
-         every_s = 1\ndatabase_away_s = 2\n{more}",
+         every_s = 1\ndatabase_unavailable_s = 2\n{more}",
         pager.url()
     );
     serve_with(world, &watchdog, environment)
@@ -24,7 +24,7 @@ fn serve(world: &World, pager: &Pager, more: &str, environment: &[(&str, &str)])
 
 fn serve_with(world: &World, watchdog: &str, environment: &[(&str, &str)]) -> Running {
     let config: PathBuf = world.data().join("watchdog.toml");
-    let text = format!("[stop]\ngrace_s = 2\n[scan]\nevery_s = 1\n[worker]\npoll_ms = 100\n[watchdog]\n{watchdog}");
+    let text = format!("[shutdown]\ngrace_s = 2\n[scan]\nevery_s = 1\n[worker]\npoll_ms = 100\n[watchdog]\n{watchdog}");
     std::fs::write(&config, text).unwrap();
     let arguments = ["serve", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()];
     world.start_in(&world.database_url, &arguments, environment)

@@ -53,7 +53,7 @@ impl Fleet {
         let config = self.world.data().join("worker.toml");
         std::fs::write(
             &config,
-            "[stop]\ngrace_s = 60\n[worker]\npoll_ms = 100\nlanes_per_claim = 64\nwindow_start = 256\n",
+            "[shutdown]\ngrace_s = 60\n[worker]\npoll_ms = 100\nlanes_per_claim = 64\ninitial_concurrency = 256\n",
         )
         .unwrap();
         let arguments = ["worker", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()];
@@ -63,7 +63,7 @@ impl Fleet {
     /// A worker with these settings under `[worker]`.
     pub(crate) fn worker_set(&self, settings: &str) -> Running {
         let config = self.world.data().join("worker-set.toml");
-        std::fs::write(&config, format!("[stop]\ngrace_s = 2\n[worker]\n{settings}\n")).unwrap();
+        std::fs::write(&config, format!("[shutdown]\ngrace_s = 2\n[worker]\n{settings}\n")).unwrap();
         let arguments = ["worker", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()];
         self.world.start_with(&self.url, &arguments)
     }

@@ -16,7 +16,7 @@ fn worker(fleet: &Fleet, stalled_after_s: u32) -> (Running, PathBuf) {
     let config = fleet.world.data().join("loops.toml");
     std::fs::write(
         &config,
-        format!("[stop]\ngrace_s = 2\n[worker]\npoll_ms = 100\nstill_after_s = {stalled_after_s}\n"),
+        format!("[shutdown]\ngrace_s = 2\n[worker]\npoll_ms = 100\nstall_timeout_s = {stalled_after_s}\n"),
     )
     .unwrap();
     let arguments = ["worker", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()];

@@ -109,7 +109,7 @@ impl Waits {
             Kind::FilesInaccessible => (SERVER, WATCH_TEST_EVERY_S + disk_stall + health, ""),
             Kind::StorageUnavailable => (SERVER, scan + alert, ""),
             Kind::StorageUnserved => (SERVER, 2 * MINUTE_S + health, "its lease expires"),
-            Kind::DatabaseAway => (DATABASE, config.watchdog.database_away_s + 2 * config.watchdog.every_s, ""),
+            Kind::DatabaseAway => (DATABASE, config.watchdog.database_unavailable_s + 2 * config.watchdog.every_s, ""),
             Kind::DatabaseUnwritable => (DATABASE, health + watchdog, ""),
             Kind::DatabaseRewound | Kind::DatabasePrivileges | Kind::PartitionsMissing => (DATABASE, health, ""),
             Kind::RetentionFailing => (DATABASE, Timings::DEFAULT.retention_catch_up.as_secs() + health, ""),

@@ -139,7 +139,6 @@ impl BuildCheck {
         let place = head.pull_request.map_or_else(|| branch.clone(), |number| format!("pull request {number}"));
         let mut text = format!("{repository}, {place}, {commit:.7}");
 
-        // An older server gives neither a time nor a title.
         if let Some(age) = self.age_of(head.changed_at) {
             text += &format!(", {age} ago: \"{title}\"");
         }

@@ -75,8 +75,6 @@ pub struct PushProgress {
     pub pushed_at: Timestamp,
     #[serde(flatten)]
     pub push: PushSummary,
-    /// Absent from the responses of older servers.
-    #[serde(default)]
     pub outcome: Option<PushOutcome>,
     /// The endpoints that subscribe to the repository's pushes.
     pub endpoints: Vec<EndpointProgress>,

@@ -19,8 +19,7 @@ pub struct PushOutcome {
     pub result: OpenEnum<PushResult>,
     /// The result that people are shown. It is `covered` where `result` is that of a later commit, `cancelled` where
     /// `result` is `failed` because of a cancelled build, and `no_build` for a closed pull request whose commit has
-    /// passed on a branch. Absent from the responses of older servers.
-    #[serde(default)]
+    /// passed on a branch.
     #[schema(value_type = Option<String>)]
     pub own_result: Option<OpenEnum<PushResult>>,
     /// A later commit that contains this one, and was built instead.

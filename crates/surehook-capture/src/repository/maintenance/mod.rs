@@ -205,7 +205,7 @@ impl Maintenance {
         interrupt: &CancellationToken,
     ) -> Result<Ended, TaskError> {
         let older_than_s =
-            database_time(&self.database).await?.as_second() - i64::from(self.config.log_days) * 24 * 60 * 60;
+            database_time(&self.database).await?.as_second() - i64::from(self.config.reflog_days) * 24 * 60 * 60;
         let session = self.database.session().await?;
         let rows = read_refs(&session, repository.repository_id).await?;
         drop(session);

@@ -85,7 +85,7 @@ pub(super) fn renew_packs(git_dir: &Path) -> io::Result<()> {
 
 /// The tasks that are due, in execution order.
 pub(super) fn plan(counts: &Counts, config: &MaintenanceConfig) -> Vec<Task> {
-    let whole_every = DAY * u32::from(config.whole_every_days);
+    let whole_every = DAY * u32::from(config.full_repack_days);
     let whole = counts.changed_since && counts.since_full_repack.is_some_and(|ago| ago >= whole_every);
     let many = counts.packs > config.packs_max || counts.loose_objects > config.loose_objects_max;
     let mut tasks = Vec::new();

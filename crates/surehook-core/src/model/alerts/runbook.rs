@@ -51,6 +51,6 @@ pub fn link(base: &str, kind: AlertKind) -> String {
 /// Like [`link`], for a section name.
 pub fn link_to(base: &str, section: &str) -> String {
     let base = base.trim();
-    let base = if base.is_empty() { "docs/operating.md" } else { base };
+    let base = if base.is_empty() { "docs/runbook.md" } else { base };
     format!("{base}#{section}")
 }

@@ -1,6 +1,5 @@
 //! The values and options that several commands take, the help, and the hints for mistakes.
 
-pub(super) mod aliases;
 pub(super) mod filter;
 pub(super) mod help;
 pub(super) mod hints;

@@ -73,7 +73,7 @@ pub(crate) async fn open_service(
     if_missing: IfMissing,
 ) -> Result<Connected, CliError> {
     let connected =
-        open(globals, Role::Surehook, config, Sessions::with_worker(config.sessions_max), if_missing).await?;
+        open(globals, Role::Surehook, config, Sessions::with_worker(config.connections_max), if_missing).await?;
     for warning in &connected.upgrade_warnings {
         tracing::warn!("{warning}");
     }

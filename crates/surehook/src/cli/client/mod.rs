@@ -58,7 +58,7 @@ impl<'a> Client<'a> {
                 if let Ok(check) = remote.call(call.clone().body(serde_json::json!({ "complete": true }))).await {
                     return Ok(check);
                 }
-                // A proxy may end a long request, and an older server has only the brief check.
+                // A proxy may end a long request.
                 let mut check: BuildCheck = remote.call(call).await?;
                 if check.has_ended_early {
                     check.warnings.push("The request for the complete check failed, so run it on the server.".into());

@@ -14,8 +14,8 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use secrecy::{ExposeSecret as _, SecretString};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use surehook_app::{AppError, ErrorCode};
 use surehook_outbox::error_chain;
@@ -28,6 +28,7 @@ use crate::cli::arguments::inline_values;
 use crate::cli::arguments::values::read_secret_file;
 use crate::cli::output::CliError;
 
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Long, because the server may be waiting for running pushes or for the receiver of a test.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -42,6 +43,13 @@ pub(crate) struct Remote {
     base_url: String,
     authorization: Option<HeaderValue>,
     http: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    version_check: OnceCell<()>,
+}
+
+/// The part of `/me` that every release sends.
+#[derive(Deserialize)]
+struct ServerVersion {
+    version: String,
 }
 
 /// A request, relative to the API's prefix.
@@ -108,11 +116,29 @@ impl Remote {
         let tls = HttpsConnectorBuilder::new().with_tls_config(surehook_outbox::http::tls_config());
         #[expect(clippy::disallowed_methods, reason = "the user names this server, so no address needs to be checked")]
         let http = Client::builder(TokioExecutor::new()).build(tls.https_or_http().enable_http1().wrap_connector(tcp));
-        Self { base_url, authorization: None, http }
+        Self { base_url, authorization: None, http, version_check: OnceCell::new() }
     }
 
     /// The error is `Unavailable` if the same request may succeed later.
     pub(super) async fn call<T: DeserializeOwned>(&self, call: Call) -> Result<T, AppError> {
+        self.version_check.get_or_try_init(|| self.refuse_older_server()).await?;
+        self.send(call).await
+    }
+
+    /// An older server can lack an option, or give it another default. A newer one keeps the documented API.
+    async fn refuse_older_server(&self) -> Result<(), AppError> {
+        let ServerVersion { version } = self.send(Call::new(Method::GET, &[&"me"])).await?;
+        if release_of(&version) >= release_of(VERSION) {
+            return Ok(());
+        }
+        let server = &self.base_url;
+        Err(AppError::invalid(format!(
+            "{server} runs surehook {version}, which is older than this program, {VERSION}."
+        ))
+        .hint(format!("Upgrade the server, or use surehook {version} here.")))
+    }
+
+    async fn send<T: DeserializeOwned>(&self, call: Call) -> Result<T, AppError> {
         let server = &self.base_url;
         let exchanged = tokio::time::timeout(RESPONSE_TIMEOUT, self.exchange(call)).await;
         let (status, body) = exchanged.map_err(|error| self.no_response(&error))??;
@@ -165,11 +191,8 @@ impl Remote {
             return error(format!("{} responded with HTTP {status}, but not from surehook's API.", self.base_url))
                 .hint("Check the URL, any proxy, and the server's version. Redirects are not followed.");
         };
-        let code = match &*code {
-            "" => ErrorCode::of_released_wording(&detail),
-            // A newer server may send an unknown code.
-            name => name.parse().unwrap_or(ErrorCode::Other),
-        };
+        // A newer server may send an unknown code.
+        let code = code.parse().unwrap_or(ErrorCode::Other);
         AppError { code, hint: hint.map(Into::into), ..error(detail) }
     }
 
@@ -177,6 +200,12 @@ impl Remote {
         AppError::unavailable(format!("No complete response from {}: {}.", self.base_url, error_chain(cause)))
             .hint("A change may have taken effect. Check with: surehook audit list")
     }
+}
+
+/// The major and minor version. A patch release changes no interface.
+fn release_of(version: &str) -> Option<(u32, u32)> {
+    let mut numbers = version.split('.');
+    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
 fn parse_base_url(text: &str) -> Result<String, CliError> {

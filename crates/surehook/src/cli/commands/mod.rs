@@ -20,7 +20,7 @@ use self::run::demo::{self, DemoArgs};
 use self::run::receive::{self, ReceiveArgs};
 use self::run::services::{self, ServeArgs, WorkerArgs};
 use self::set_up::{endpoint, forge, repo, token};
-use crate::cli::arguments::{aliases, help};
+use crate::cli::arguments::help;
 use crate::cli::globals::Globals;
 use crate::cli::output::{CliError, Out};
 
@@ -45,8 +45,7 @@ use crate::cli::output::{CliError, Out};
                   surehook doctor                                        diagnose problems\n\n\
                   Exit codes: 0 success, 1 failure, 2 usage error, 130 interrupted.",
     propagate_version = true,
-    max_term_width = help::WIDTH_MAX,
-    mut_subcommands = aliases::add
+    max_term_width = help::WIDTH_MAX
 )]
 pub struct Cli {
     /// Options shared by all commands.

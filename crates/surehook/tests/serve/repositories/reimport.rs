@@ -29,7 +29,7 @@ async fn sending_existing_refs_again_uses_new_event_ids() {
     let path = test.import().await;
     test.push(&path).await;
     test.world.run(&["repo", "detach", "app"]);
-    assert_eq!(test.world.json(&["repo", "import", &path, "--name", "renamed", "--announce"])["resumed"], true);
+    assert_eq!(test.world.json(&["repo", "import", &path, "--name", "renamed", "--send-existing"])["resumed"], true);
     let (first, second) = (test.webhook(1).await, test.webhook(2).await);
     assert_eq!((&first["before"], &first["after"]), (&second["before"], &second["after"]));
     assert_ne!(first["event_id"], second["event_id"]);

@@ -66,20 +66,15 @@ fn print_list(page: &Page<AlertView>, all: bool, out: Out) -> Result<(), CliErro
             ("KIND", alert.kind.clone()),
             ("OPENED", when(alert.opened_at, alert.as_of)),
             ("RESOLVED", when_or(alert.resolved_at, alert.as_of, "-")),
-            ("TITLE", cell(title(alert), title::CHARS_MAX)),
+            ("TITLE", cell(&alert.title, title::CHARS_MAX)),
         ]
     })
-}
-
-/// A server of an earlier release sends none.
-fn title(alert: &AlertView) -> &str {
-    if alert.title.is_empty() { &alert.details } else { &alert.title }
 }
 
 fn describe(alert: &AlertView) -> String {
     let mut rows = vec![
         ("id", alert.alert_id.to_string()),
-        ("title", title(alert).to_owned()),
+        ("title", alert.title.clone()),
         ("kind", alert.kind.clone()),
         ("severity", alert.severity.as_deref().unwrap_or("unknown").to_owned()),
         ("details", alert.details.clone()),

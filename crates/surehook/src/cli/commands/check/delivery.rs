@@ -122,7 +122,7 @@ pub(crate) enum DeliveryCommand {
         #[arg(long)]
         new_id: bool,
         /// Send it even if it is outdated by a newer event of its ref or pull request
-        #[arg(long = "force", alias = "anyway")]
+        #[arg(long = "force")]
         anyway: bool,
     },
 }

@@ -3,13 +3,12 @@
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use surehook_app::pushes::events::{EventDetail, EventOutcome, EventQuery, EventView};
-use surehook_app::{AppError, ErrorKind, Page, PageRequest};
 use surehook_core::model::state::delivery_word;
 use uuid::Uuid;
 
 use crate::cli::arguments::revisions::resolve_commit_option;
 use crate::cli::arguments::values::{Since, parse_id, parse_since};
-use crate::cli::client::{Client, with_client};
+use crate::cli::client::with_client;
 use crate::cli::globals::Globals;
 use crate::cli::output::explain::{LINE_CHARS_MAX, commit_cell, ref_cell, source_text};
 use crate::cli::output::{CliError, Out, Row, cell, page_request, properties, suggestions, table, trimmed, when};
@@ -79,11 +78,12 @@ pub(crate) async fn run(globals: &Globals, command: EventCommand, out: Out) -> R
                 ref_name,
                 since,
                 until: until.map(Into::into),
+                outcomes: true,
                 ..EventQuery::default()
             };
             let page = page_request(limit, cursor);
             let (page, now) =
-                with_client(globals, async |client| Ok((list(client, query, page).await?, client.now().await?)))
+                with_client(globals, async |client| Ok((client.list_events(query, page).await?, client.now().await?)))
                     .await?;
             out.page(&page, "No events found.", |event| list_row(event, now))?;
         }
@@ -99,14 +99,6 @@ pub(crate) async fn run(globals: &Globals, command: EventCommand, out: Out) -> R
         }
     }
     Ok(())
-}
-
-async fn list(client: Client<'_>, query: EventQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
-    match client.list_events(EventQuery { outcomes: true, ..query.clone() }, page.clone()).await {
-        // An older server rejects that parameter.
-        Err(error) if error.kind != ErrorKind::Unavailable => client.list_events(query, page).await,
-        listed => listed,
-    }
 }
 
 fn list_row(event: &EventView, now: Timestamp) -> Row {

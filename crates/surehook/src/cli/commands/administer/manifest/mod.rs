@@ -103,7 +103,7 @@ async fn apply_and_print(
             let hint = "The changes that are listed were made. Apply the file again for the rest.";
             let code = match applied.error_line {
                 Some(_) => ErrorCode::InvalidManifest,
-                None => ErrorCode::of_released_wording(&error),
+                None => ErrorCode::Other,
             };
             return Err(in_file(&label, AppError::invalid(error).code(code).hint(hint)));
         }

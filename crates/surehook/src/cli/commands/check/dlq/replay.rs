@@ -24,7 +24,7 @@ pub(crate) struct ReplayArgs {
     #[command(flatten)]
     chosen: ChosenArgs,
     /// Replay even if it is outdated by a newer event of its ref or pull request, or an earlier replay was delivered
-    #[arg(long, alias = "anyway")]
+    #[arg(long)]
     force: bool,
     /// Use a new delivery id, so that a receiver that drops duplicates builds again
     #[arg(long)]

@@ -75,7 +75,7 @@ pub(crate) struct ReceiveArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_age)]
     prune_after: Option<Duration>,
     /// Accept requests signed only with X-Signature, which covers neither a timestamp nor the id and can be replayed
-    #[arg(long = "allow-missing-timestamp", alias = "accept-untimed")]
+    #[arg(long = "allow-missing-timestamp")]
     pub accept_untimed: bool,
     #[command(flatten)]
     filter: RefFilterArgs,

@@ -44,7 +44,7 @@ pub(crate) struct AddArgs {
     unordered: bool,
     /// Make timeouts and connection failures count towards --max-transient-failures even while the whole endpoint is
     /// down
-    #[arg(long, alias = "count-every-silence", help_heading = "Retries and order")]
+    #[arg(long, help_heading = "Retries and order")]
     count_all_failures: bool,
     /// First deliver past events since this time: an age such as 7d, or a timestamp
     #[arg(long, value_name = "TIME", value_parser = parse_since, conflicts_with = "alerts")]

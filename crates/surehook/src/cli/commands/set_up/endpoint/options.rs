@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use clap::builder::PossibleValue;
 use surehook_app::endpoints::{EndpointPatch, OptionsView};
 use surehook_core::config::input::{displayed_secret_path, read_text};
 use surehook_core::model::endpoints::filter::Pattern;
@@ -33,7 +32,7 @@ pub(crate) struct OptionArgs {
     max_attempts: Option<i32>,
     /// Timeouts or connection failures after which a delivery becomes a dead letter. They count only while other
     /// deliveries to the endpoint succeed [default: 20]
-    #[arg(long, alias = "max-unanswered", value_name = "N", help_heading = "Retries and order")]
+    #[arg(long, value_name = "N", help_heading = "Retries and order")]
     max_transient_failures: Option<i32>,
     /// How long a delivery is retried before it becomes a dead letter [default: 3d]
     #[arg(long, value_name = "TIME", value_parser = parse_s, help_heading = "Retries and order")]
@@ -51,8 +50,7 @@ pub(crate) struct OptionArgs {
     #[arg(long, value_name = "MODE", value_parser = OnDead::WORDS.to_vec(), help_heading = "Retries and order")]
     on_dead: Option<String>,
     /// How a 409 response counts. auto accepts it if the delivery may be a duplicate [default: auto]
-    #[arg(long, value_name = "MODE", help_heading = "Requests and responses")]
-    #[arg(value_parser = ["auto".into(), "success".into(), PossibleValue::new("reject").alias("strike")])]
+    #[arg(long, value_name = "MODE", value_parser = ["auto", "success", "reject"], help_heading = "Requests and responses")]
     conflict: Option<String>,
     /// How a 404 counts: auto retries it as an outage if the URL has worked, and reject never does [default: auto]
     #[arg(long, value_name = "MODE", value_parser = ["auto", "reject"], help_heading = "Requests and responses")]
@@ -131,7 +129,7 @@ pub(crate) struct OptionArgs {
     #[arg(long, value_name = "UNIT", value_parser = ["ref", "commit"], help_heading = "Builds")]
     expect_build_per: Option<String>,
     /// A Jinja template for the request body, such as '{"commit": "{{ after }}"}'
-    #[arg(long, alias = "body-template", value_name = "TEXT", help_heading = "Templates")]
+    #[arg(long, value_name = "TEXT", help_heading = "Templates")]
     template: Option<String>,
     /// Read the body template from this file
     #[arg(long, value_name = "FILE", conflicts_with = "template", help_heading = "Templates")]

@@ -21,7 +21,7 @@ pub(crate) struct ImportArgs {
     #[arg(long)]
     pub name: Option<String>,
     /// Also send a webhook for each existing ref, as if it had just been created
-    #[arg(long = "send-existing", alias = "announce")]
+    #[arg(long = "send-existing")]
     pub announce: bool,
 }
 

@@ -38,8 +38,7 @@ pub(super) fn confirmed(confirmed: &ConfirmedRepository) -> String {
     if *skipped_refs > 0 {
         lines.push(format!("Skipped {}; later updates send webhooks.", count(*skipped_refs, "ref", "refs")));
     }
-    // An older server sends no explanation.
-    lines.join("\n").trim_start().to_owned()
+    lines.join("\n")
 }
 
 pub(super) fn confirmation_preview(preview: &ConfirmationPreview, skip: bool) -> String {
