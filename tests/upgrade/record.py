@@ -6,7 +6,6 @@ Needs libfaketime, and the programs of the oldest supported PostgreSQL on PATH. 
 every run of the gate also shows that the fixture's age does not matter.
 """
 
-import json
 import sys
 from pathlib import Path
 
