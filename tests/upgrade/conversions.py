@@ -30,6 +30,9 @@ def keeps_retained_settings(old: Row, new: Row, _tables: Tables) -> bool:
 
 
 CONVERSIONS: list[Conversion] = [
+    DroppedTable("build_alerts", reason="Nothing has read it since 0.5.0. The alerts themselves stay."),
+    DroppedTable("missing_builds", reason="Nothing has read it since 0.5.0, which derives it from expected_builds."),
+    DroppedTable("forge_pushers", reason="Rows lasted a day. 0.6.0 copies the uncaptured ones to forge_reports."),
     # Releases up to 0.11.0 add retained settings when they change a default.
     ChangedColumns("endpoints", ["retained_settings"], check=keeps_retained_settings),
     ChangedColumns("forges", ["retained_settings"], check=keeps_retained_settings),

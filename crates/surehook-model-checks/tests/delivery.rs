@@ -156,7 +156,7 @@ fn without_sequential_sends_the_order_is_lost() {
 }
 
 #[test]
-fn producer_claiming_an_owned_lane_makes_two_workers_send() {
+fn batch_claiming_an_owned_lane_makes_two_workers_send() {
     breaks("not idle", ONE, with(|b| (b.deliveries, b.later) = (1, 1)), |g| g.idle = false);
 }
 

@@ -69,7 +69,7 @@ fn delivery_model_steps_name_product_functions() {
         (Step::OwnedLanes(0), "surehook-outbox/src/store/lanes/workers.rs"),
         (Step::GiveBack(0), "surehook-outbox/src/store/lanes/workers.rs"),
         (Step::Open(0), "surehook-outbox/src/worker/handover.rs"),
-        (Step::EnqueueAndClaim(0, 0, true), "surehook-outbox/src/store/publishing/enqueue.rs"),
+        (Step::FanOut(0, 0, true), "surehook-outbox/src/store/publishing/staged/mod.rs"),
         (Step::MaySend(0, 0), "surehook-outbox/src/worker/lane/sending.rs"),
         (Step::Send(0, 0, Response::Ok), "surehook-outbox/src/worker/lane/sending.rs"),
         (Step::Record(0, 0, true), "surehook-outbox/src/store/lanes/record.rs"),

@@ -5,16 +5,18 @@
 -- holder reads the events from outbox_events. A lane of size 0 is held from now on.
 --
 -- For each lane, last_seqs has the number before its new deliveries, or NULL if it gets none.
+--
+-- It claims nothing. `worker` and the parameters and results about claims remain because release 0.11.0 passes them.
 CREATE OR REPLACE FUNCTION outbox_extend_lanes(endpoints uuid[], keys text[], sizes integer[], event_ids uuid[],
-    worker uuid, claim_endpoints uuid[], claim_leases_ms integer[], OUT at timestamptz, OUT lane_ids bigint[],
-    OUT last_seqs bigint[], OUT claimed outbox_lanes[], OUT claimed_lanes integer[], OUT has_unclaimed boolean)
+    worker uuid DEFAULT NULL, claim_endpoints uuid[] DEFAULT NULL, claim_leases_ms integer[] DEFAULT NULL,
+    OUT at timestamptz, OUT lane_ids bigint[], OUT last_seqs bigint[], OUT claimed outbox_lanes[],
+    OUT claimed_lanes integer[], OUT has_unclaimed boolean)
 RETURNS record
 LANGUAGE plpgsql
 SET search_path FROM CURRENT
 AS $$
 DECLARE
     places tid[];
-    leases interval[];
     lane record;
 BEGIN
     <<attempt>>
@@ -28,35 +30,25 @@ BEGIN
         END IF;
         places := array_fill(NULL::tid, ARRAY[cardinality(endpoints)]);
         last_seqs := array_fill(NULL::bigint, ARRAY[cardinality(endpoints)]);
-        leases := array_fill(NULL::interval, ARRAY[cardinality(endpoints)]);
         FOR lane IN SELECT w.i, l.* FROM (SELECT i FROM generate_subscripts(lane_ids, 1) AS i ORDER BY lane_ids[i]) AS w
-                      LEFT JOIN LATERAL (SELECT x.ctid AS place, x.held_since, x.ready_at, x.last_seq FROM outbox_lanes AS x
+                      LEFT JOIN LATERAL (SELECT x.ctid AS place, x.held_since, x.last_seq FROM outbox_lanes AS x
                                           WHERE x.lane_id = lane_ids[w.i] ORDER BY x.turn DESC LIMIT 1 FOR UPDATE) AS l ON true LOOP
             -- Retention deleted an idle lane in between.
             CONTINUE attempt WHEN lane.place IS NULL;
             places[lane.i] := lane.place;
             CONTINUE WHEN lane.held_since IS NOT NULL OR sizes[lane.i] = 0;
             last_seqs[lane.i] := lane.last_seq;
-            CONTINUE WHEN lane.ready_at IS NOT NULL;
-            leases[lane.i] := claim_leases_ms[array_position(claim_endpoints, endpoints[lane.i])] * interval '1 millisecond';
         END LOOP;
         EXIT;
     END LOOP;
     at := clock_timestamp();
-    has_unclaimed := array_position(leases, NULL) IS NOT NULL;
-    WITH updated AS (
-        UPDATE outbox_lanes AS l
-           SET last_seq = l.last_seq + sizes[i],
-               held_since = CASE WHEN sizes[i] = 0 THEN at END,
-               ready_at = coalesce(l.ready_at, at + leases[i], CASE WHEN sizes[i] > 0 THEN at END),
-               leased_until = coalesce(l.leased_until, at + leases[i]),
-               owner = CASE WHEN leases[i] IS NULL THEN l.owner ELSE worker END,
-               epoch = l.epoch + (leases[i] IS NOT NULL)::integer
-          FROM unnest(places) WITH ORDINALITY AS u (place, i)
-         WHERE l.ctid = u.place AND l.held_since IS NULL
-        RETURNING l AS version, i::integer
-    )
-    SELECT array_agg(version), array_agg(i) INTO claimed, claimed_lanes FROM updated WHERE leases[i] IS NOT NULL;
+    has_unclaimed := coalesce(cardinality(endpoints), 0) > 0;
+    UPDATE outbox_lanes AS l
+       SET last_seq = l.last_seq + sizes[i],
+           held_since = CASE WHEN sizes[i] = 0 THEN at END,
+           ready_at = coalesce(l.ready_at, CASE WHEN sizes[i] > 0 THEN at END)
+      FROM unnest(places) WITH ORDINALITY AS u (place, i)
+     WHERE l.ctid = u.place AND l.held_since IS NULL;
 END $$;
 COMMENT ON FUNCTION outbox_extend_lanes IS
     'Creates and locks lanes, and reserves the numbers of their new deliveries. Internal.';

@@ -127,14 +127,15 @@ SET search_path FROM CURRENT
 AS $$
 BEGIN
     RETURN QUERY SELECT u.i::integer, u.id, u.done
-                   FROM outbox_record_events($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, NULL, NULL, NULL) AS r,
+                   FROM outbox_record_events($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14) AS r,
                         unnest(r.ids, r.done) WITH ORDINALITY AS u (id, done, i);
 END $$;
 COMMENT ON FUNCTION outbox_fan_out IS
     'Records events and their deliveries. Producers call outbox_enqueue or outbox_enqueue_many.';
 
 -- The first 14 parameters are those of outbox_fan_out. For each event, `ids` has its id, and `done` whether its
--- idempotency key was known, so that nothing was recorded.
+-- idempotency key was known, so that nothing was recorded. The other parameters and results are unused. They remain
+-- because a call that runs during an upgrade from release 0.11.0 must still find this signature.
 --
 -- Without the planner settings, every call is planned again, which costs more than running it, and a plan that was made
 -- while a table was empty reads all of it later.
@@ -144,9 +145,9 @@ COMMENT ON FUNCTION outbox_fan_out IS
 CREATE OR REPLACE FUNCTION outbox_record_events(event_types text[], aggregate_ids text[], payloads bytea[],
     event_ids uuid[], aggregate_names text[], ordering_keys text[], idempotency_keys text[], rendered_formats text[],
     body_positions integer[], body_formats text[], body_webhook_names text[], body_headers text[], body_bytes bytea[],
-    decisions jsonb, worker uuid, claim_endpoints uuid[], claim_leases_ms integer[], OUT ids uuid[],
-    OUT done boolean[], OUT at timestamptz, OUT claimed outbox_lanes[], OUT claimed_heads integer[],
-    OUT has_unclaimed boolean, OUT needs_router boolean)
+    decisions jsonb, worker uuid DEFAULT NULL, claim_endpoints uuid[] DEFAULT NULL,
+    claim_leases_ms integer[] DEFAULT NULL, OUT ids uuid[], OUT done boolean[], OUT at timestamptz,
+    OUT claimed outbox_lanes[], OUT claimed_heads integer[], OUT has_unclaimed boolean, OUT needs_router boolean)
 RETURNS record
 LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan
@@ -184,7 +185,7 @@ BEGIN
                  GROUP BY pos, format) AS g;
     END IF;
     matched := outbox_match_events(ids, event_types, aggregate_ids, aggregate_names, ordering_keys, done, rendered_formats, body_names, decisions);
-    lanes := outbox_extend_lanes(matched.endpoints, matched.keys, matched.sizes, ids, worker, claim_endpoints, claim_leases_ms);
+    lanes := outbox_extend_lanes(matched.endpoints, matched.keys, matched.sizes, ids);
     at := lanes.at;
     places := outbox_insert_events(ids, event_types, aggregate_ids, aggregate_names, ordering_keys, payloads, done, decisions, at);
     IF cardinality(body_positions) > 0 THEN
@@ -195,12 +196,6 @@ BEGIN
     END IF;
     unused := outbox_insert_deliveries(ids, aggregate_ids, places, matched.positions, matched.webhooks,
                                        matched.endpoints, matched.starts, matched.sizes, lanes.lane_ids, lanes.last_seqs, at);
-    claimed := lanes.claimed;
-    FOR c IN 1..coalesce(cardinality(claimed), 0) LOOP
-        claimed_heads[c] := matched.positions[matched.starts[lanes.claimed_lanes[c]]];
-    END LOOP;
-    has_unclaimed := lanes.has_unclaimed;
-    needs_router := matched.needs_router;
 END $$;
 COMMENT ON FUNCTION outbox_record_events IS
     'Records events and their deliveries. Internal: producers call outbox_publish or outbox_enqueue.';

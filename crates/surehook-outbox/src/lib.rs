@@ -43,5 +43,5 @@ pub use {
     store::publishing::enqueue::{Enqueued, NewEvent, Rendering, enqueue, enqueue_many},
     store::{Sessions, Sql},
     supervision::{liveness::Liveness, loops::Loops},
-    worker::{Handover, SupervisedWorker, Worker, WorkerSettings, subscriber::Subscribers, wake::Wake},
+    worker::{SupervisedWorker, Worker, WorkerSettings, subscriber::Subscribers, wake::Wake},
 };

@@ -16,7 +16,6 @@ mod examples;
 mod fairness;
 mod faults;
 mod functions;
-mod handover;
 mod idle;
 mod job_turns;
 mod jobs;

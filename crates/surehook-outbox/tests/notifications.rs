@@ -126,7 +126,6 @@ async fn enqueue_transaction_sends_no_notification() {
     outbox.record_without_wake("a", b"{}").await;
     // What it wakes is its own process, where nobody carries that on.
     outbox.record_event("b", "{}").await;
-    crate::handover::hand_over(&outbox, "c", "{}").await;
     outbox.sql.batch_execute("NOTIFY surehook_work, 'the first word'").await.unwrap();
     assert_eq!(tokio::time::timeout(DEADLINE, received.recv()).await.unwrap().unwrap(), "the first word");
     let node = Node::start(&outbox).await;

@@ -191,32 +191,6 @@ async fn plans_made_on_empty_tables_use_no_sequential_scan() {
     assert_eq!(outbox.count(SEQUENTIAL_SCANS).await, before);
 }
 
-/// Producers' sessions live for long as well, and plan when they first enqueue.
-#[tokio::test]
-async fn handover_cost_does_not_grow_with_other_lanes() {
-    let outbox = Outbox::isolated().await;
-    let endpoint = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
-    outbox.sql.batch_execute("VACUUM ANALYZE").await.unwrap();
-    let hand_over = async || {
-        let sql = format!(
-            "EXPLAIN (ANALYZE, BUFFERS, TIMING off, SUMMARY off)
-             SELECT * FROM outbox_enqueue_and_claim('Happened', gen_random_uuid()::text, 'x', NULL, NULL, NULL, NULL, gen_random_uuid(),
-                 ARRAY['{endpoint}'::uuid], ARRAY(SELECT updated_at FROM endpoints), ARRAY[1000])"
-        );
-        let rows = outbox.sql.query(&sql, &[]).await.unwrap();
-        buffers(&rows.iter().map(|row| row.get::<_, String>(0)).collect::<Vec<_>>().join("\n"))
-    };
-    for _ in 0..3 {
-        hand_over().await;
-    }
-    let (among_few, claimed) = (hand_over().await, "SELECT count(*) FROM outbox_lanes WHERE owner IS NOT NULL");
-    assert_eq!(outbox.count(claimed).await, 4);
-    outbox.sql.execute(FILL, &[&5_000]).await.unwrap();
-    let among_many = hand_over().await;
-    // Higher trees; all lanes would be hundreds.
-    assert!(among_many < among_few * 4, "{among_many} pages instead of {among_few}");
-}
-
 /// Pages that were touched of lanes and events by all who have told, and how many lanes they changed meanwhile.
 const TOUCHED: &str = "
     SELECT sum(s.heap_blks_hit + s.heap_blks_read + s.idx_blks_hit + s.idx_blks_read)::bigint,

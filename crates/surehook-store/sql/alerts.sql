@@ -13,17 +13,3 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION surehook_record_alert_monitor IS 'Records that a process of a release checks for alerts.';
-
-CREATE OR REPLACE FUNCTION surehook_skip_further_build_alert()
-RETURNS trigger
-LANGUAGE plpgsql
-SET search_path FROM CURRENT
-AS $$
-BEGIN
-    IF EXISTS (SELECT FROM alerts WHERE kind = NEW.kind AND subject = split_part(NEW.subject, ':', 1)
-                                    AND resolved_at IS NULL AND cause IS NOT NULL) THEN
-        RETURN NULL;
-    END IF;
-    RETURN NEW;
-END $$;
-COMMENT ON FUNCTION surehook_skip_further_build_alert IS 'Unused.';

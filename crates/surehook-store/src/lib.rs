@@ -106,6 +106,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0194_unbuilt_heads",
     "m0195_workflow_triggers",
     "m0196_published_releases",
+    "m0201_unused_tables",
     "m0216_forge_push_bodies",
 ];
 

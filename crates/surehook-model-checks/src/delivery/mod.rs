@@ -88,7 +88,7 @@ pub struct Guards {
     pub rows_first: bool,
     /// A due lane can be claimed even if it still has an owner.
     pub orphans: bool,
-    /// A producer's transaction claims a lane only if it is idle.
+    /// A batch of the fan-out claims a lane only if it is idle.
     pub idle: bool,
     /// `Waiting::add` prefers the report of the newer claim to the report that arrived later.
     pub newer_report: bool,
@@ -161,10 +161,10 @@ pub enum Step {
     OwnedLanes(usize),
     /// `workers::give_back` releases them.
     GiveBack(usize),
-    /// An in-process producer finds the worker ready.
+    /// The fan-out finds the worker ready.
     Open(usize),
-    /// `enqueue::enqueue_and_claim` and its commit, which the lane's lock makes atomic. `false`: the response is lost.
-    EnqueueAndClaim(usize, usize, bool),
+    /// `staged::fan_out` and its commit, which the lane's lock makes atomic. `false`: the response is lost.
+    FanOut(usize, usize, bool),
     /// `LaneRun::may_send`, or an earlier exit of the task.
     MaySend(usize, usize),
     /// `LaneRun::send`, and the report of its outcome.
@@ -259,20 +259,20 @@ impl Delivery {
         }
         if used.later < self.bounds.later {
             steps.extend((0..state.lanes.len()).map(Step::Enqueue));
-            self.producers(state, steps);
+            self.batches(state, steps);
         }
     }
 }
 
 impl Delivery {
-    /// Appends the steps of in-process producers.
-    fn producers(&self, state: &State, steps: &mut Vec<Step>) {
+    /// Appends the steps of batches that claim lanes for their worker.
+    fn batches(&self, state: &State, steps: &mut Vec<Step>) {
         for (index, worker) in state.workers.iter().enumerate() {
             if worker.power != Power::Running || state.database != Database::Up {
                 continue;
             }
             if worker.opened.is_some() {
-                steps.extend((0..state.lanes.len()).map(|lane| Step::EnqueueAndClaim(index, lane, true)));
+                steps.extend((0..state.lanes.len()).map(|lane| Step::FanOut(index, lane, true)));
             } else if worker.is_fence_open(self.guards) {
                 steps.push(Step::Open(index));
             }
@@ -299,8 +299,8 @@ impl Model for Delivery {
                 Step::Claim(worker, true) if state.used.lost_responses < self.bounds.lost_responses => {
                     steps.push(Step::Claim(worker, false));
                 }
-                Step::EnqueueAndClaim(worker, lane, true) if state.used.lost_responses < self.bounds.lost_responses => {
-                    steps.push(Step::EnqueueAndClaim(worker, lane, false));
+                Step::FanOut(worker, lane, true) if state.used.lost_responses < self.bounds.lost_responses => {
+                    steps.push(Step::FanOut(worker, lane, false));
                 }
                 Step::Record(worker, lane, true) if state.used.lost_responses < self.bounds.lost_responses => {
                     steps.push(Step::Record(worker, lane, false));

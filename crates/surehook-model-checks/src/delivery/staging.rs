@@ -1,7 +1,7 @@
 //! The first stage of delivery: producers publish on one ordering key, and two workers fan the events out into a lane.
 //!
 //! Worker 0 leads: it uses the wake-up lock and the floor, and never polls while it sleeps. Worker 1 stands for a standby or
-//! for the retry of a deferred key. A committed batch is the parent model's `Enqueue` or `EnqueueAndClaim`. Lane locks are
+//! for the retry of a deferred key. A committed batch is the parent model's `Enqueue` or `FanOut`. Lane locks are
 //! left out; a timeout on one is an `Abort`.
 
 use stateright::{Model, Property};

@@ -166,7 +166,7 @@ pub struct Worker {
     pub chosen: bool,
     /// It was declared dead after that.
     pub chosen_in_old_life: bool,
-    /// A producer in its process has found it ready and is about to enqueue; true: it was declared dead after that.
+    /// Its fan-out has found it ready and is about to run a batch; true: it was declared dead after that.
     pub opened: Option<bool>,
     /// The response to a claim was lost.
     pub orphan_scan: bool,

@@ -18,7 +18,7 @@ pub fn take(state: &mut State, step: Step, model: &Delivery) {
                 for worker in &mut state.workers {
                     worker.seen.fill(None);
                     worker.doomed = None;
-                    // The transaction of the producer goes with its connection.
+                    // The transaction of the batch goes with its connection.
                     worker.opened = None;
                 }
             }
@@ -51,7 +51,7 @@ pub fn take(state: &mut State, step: Step, model: &Delivery) {
         Step::OwnedLanes(index) => owned_lanes(state, index, guards),
         Step::GiveBack(index) => give_back(state, index, guards),
         Step::Open(index) => state.workers[index].opened = Some(false),
-        Step::EnqueueAndClaim(index, lane, has_response) => enqueue_and_claim(state, index, lane, has_response, model),
+        Step::FanOut(index, lane, has_response) => fan_out(state, index, lane, has_response, model),
         Step::MaySend(index, run) => may_send(state, index, run, guards),
         Step::Send(index, run, response) => send(state, index, run, response, guards),
         Step::Record(index, lane, has_response) => record(state, index, lane, has_response, model),
@@ -188,7 +188,7 @@ fn begin(
     }
 }
 
-fn enqueue_and_claim(state: &mut State, index: usize, number: usize, has_response: bool, model: &Delivery) {
+fn fan_out(state: &mut State, index: usize, number: usize, has_response: bool, model: &Delivery) {
     let (worker, lane) = (&mut state.workers[index], &mut state.lanes[number]);
     state.used.later += 1;
     let old_life = worker.opened.take() == Some(true);

@@ -1,7 +1,6 @@
-//! Handover: a producer in the worker's process claims idle lanes in its own transaction. This saves a separate claim,
-//! and its disk flush, before the request.
+//! Handover: starts lanes that were claimed outside the claim loop, by a batch of the fan-out or for a starved lane.
 //!
-//! The lanes then run like any others. If the producer drops its [`Handover`], it may or may not have committed, so the
+//! The lanes then run like any others. If a [`Handover`] is dropped, its claim may or may not have committed, so the
 //! claim loop scans for orphaned claims.
 
 use std::sync::{Arc, Weak};
@@ -15,12 +14,9 @@ use super::fence::Generation;
 use super::lane::HeldLane;
 use super::poller::PolledEndpoint;
 use super::reports::{Report, Reports, WeakReports};
-use super::signals::Signals;
 use crate::model::target::{NATIVE, Target};
 use crate::store::lanes::claim::ClaimedLane;
-use crate::store::publishing::enqueue::{self, Enqueued, NewEvent, enqueue_and_claim};
 use crate::store::publishing::staged::Offer;
-use crate::store::{DatabaseError, Sql};
 
 /// The maximum number of endpoints offered at once. The claim loop serves the rest.
 const TARGETS_MAX: usize = 64;
@@ -37,10 +33,7 @@ pub(super) struct WorkerLink {
 
 /// The lanes that a transaction has claimed for the worker in its process.
 #[must_use = "call `committed` after the commit to start sending"]
-#[derive(Debug)]
-pub struct Handover {
-    wake: Arc<Signals>,
-    more_is_due: bool,
+pub(super) struct Handover {
     lanes: Vec<HeldLane>,
     worker: Option<Open>,
 }
@@ -53,12 +46,6 @@ pub(super) struct Open {
     feed: WeakFeed,
     generation: Generation,
     targets: Vec<(Arc<Target>, Timestamp)>,
-}
-
-impl std::fmt::Debug for Open {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Open").field("worker", &self.shared.id).finish_non_exhaustive()
-    }
 }
 
 impl WorkerLink {
@@ -127,13 +114,13 @@ impl Open {
             Some(HeldLane { target: Arc::clone(target), lane, lease, generation: self.generation })
         };
         let lanes = lanes.into_iter().filter_map(hand).collect();
-        Handover { wake: self.shared.wake.clone(), more_is_due: false, lanes, worker: Some(self) }
+        Handover { lanes, worker: Some(self) }
     }
 }
 
 impl Handover {
-    /// Call this after the commit. Starts the claimed lanes and wakes workers for the rest.
-    pub fn committed(self) {
+    /// Call this after the commit. Starts the claimed lanes.
+    pub(super) fn committed(self) {
         self.start(false);
     }
 
@@ -143,9 +130,6 @@ impl Handover {
     }
 
     fn start(mut self, waits_for_slot: bool) {
-        if self.more_is_due {
-            self.wake.wake();
-        }
         let Some(worker) = self.worker.take() else { return };
         for held in self.lanes.drain(..) {
             if let Some(feed) = worker.feed.upgrade().filter(|_| worker.shared.has_capacity()) {
@@ -178,27 +162,6 @@ impl Drop for Handover {
             worker.shared.held.forget(lane.lane.lane_id, &lane.lease);
         }
         worker.shared.orphans.scan(self.lanes.iter().map(|held| held.lane.lane_id));
-        self.wake.wake_here();
+        worker.shared.wake.wake_here();
     }
-}
-
-/// Records an event, and claims its idle lanes if a worker accepts them.
-pub(super) async fn enqueue(
-    worker: Option<Open>,
-    signals: &Arc<Signals>,
-    transaction: &impl Sql,
-    event: &NewEvent<'_>,
-) -> Result<(Enqueued, Handover), DatabaseError> {
-    let Some(open) = worker else {
-        let enqueued = enqueue::enqueue(transaction, event).await?;
-        return Ok((
-            enqueued,
-            Handover { wake: Arc::clone(signals), more_is_due: true, lanes: Vec::new(), worker: None },
-        ));
-    };
-    let claimed_at = Instant::now();
-    let claimed = enqueue_and_claim(transaction, event, open.shared.id, &open.targets).await?;
-    let mut handover = open.hold(claimed.lanes, claimed_at);
-    handover.more_is_due = claimed.more_is_due;
-    Ok((claimed.enqueued, handover))
 }

@@ -48,7 +48,6 @@ use std::time::Duration;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-pub use self::handover::Handover;
 use self::handover::WorkerLink;
 use self::progress::WorkerProgress;
 pub use self::settings::{ObservedAttempt, Observer, WorkerSettings};
@@ -90,8 +89,7 @@ impl Worker {
         spawn(&tasks, &shared, "feed", feed::run(Arc::clone(&shared), requests));
         let link = WorkerLink::new(&shared, &reports, &feed);
         spawn(&tasks, &shared, "fan_out", Box::pin(fan_out::run(Arc::clone(&shared), link.clone())));
-        spawn(&tasks, &shared, "claims", Box::pin(contended::run(Arc::clone(&shared), link.clone())));
-        wake.register(link);
+        spawn(&tasks, &shared, "claims", Box::pin(contended::run(Arc::clone(&shared), link)));
         spawn(&tasks, &shared, "claims", claims::run(Arc::clone(&shared), reports, feed));
         tasks.close();
         Self {

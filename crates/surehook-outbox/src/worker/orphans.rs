@@ -1,7 +1,6 @@
 //! Releases orphaned claims: lanes that this worker owns in the database but has no task for.
 //!
-//! They arise when the response to a claim is lost, or a producer drops its handover. Releasing them counts no attempt
-//! or crash.
+//! They arise when the response to a claim is lost, or a handover is dropped. Releasing them counts no attempt or crash.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};

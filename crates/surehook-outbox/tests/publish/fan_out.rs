@@ -141,29 +141,3 @@ async fn publishing_needs_no_partition_and_the_worker_creates_them() {
     assert_eq!(bodies(&receiver, 1).await, ["1"]);
     outbox.drained().await;
 }
-
-#[tokio::test]
-async fn the_function_for_older_workers_leaves_every_other_case_unchanged() {
-    let (outbox, _receiver) = outbox_with_receiver().await;
-    let single = "SELECT count(f.last_id) FROM (SELECT endpoint_id, updated_at FROM endpoints ORDER BY created_at LIMIT 1) AS e,
-                         outbox_fan_out_single(0, gen_random_uuid(), ARRAY[e.endpoint_id], ARRAY[e.updated_at], '{1000}') AS f";
-    let rows = "SELECT (SELECT count(*) FROM outbox_staged_events) * 100 + (SELECT count(*) FROM outbox_lanes)";
-    publish(&outbox.sql, "a", "1").await;
-    for case in [
-        "SELECT outbox_publish('Happened', 'b', '2')",
-        "SELECT outbox_enqueue('Happened', 'a', '0')",
-        "INSERT INTO endpoints (name, url, secret) SELECT 'second', url, secret FROM endpoints",
-        "UPDATE endpoints SET state = 'paused'",
-        "UPDATE endpoints SET routing = '{}'",
-        "UPDATE endpoints SET event_types = '{Other}'",
-    ] {
-        outbox.sql.batch_execute(&format!("BEGIN; {case}")).await.unwrap();
-        let before = outbox.count(rows).await;
-        assert_eq!((outbox.count(single).await, outbox.count(rows).await), (0, before), "{case}");
-        outbox.sql.batch_execute("ROLLBACK").await.unwrap();
-    }
-    assert_eq!((outbox.count(single).await, outbox.count(rows).await), (1, 1));
-    let claimed = "SELECT count(*) FROM outbox_deliveries JOIN outbox_lanes USING (lane_id)
-                    WHERE owner IS NOT NULL AND delivery_id = outbox_delivery_id(endpoint_id, event_id, 'Happened')";
-    assert_eq!(outbox.count(claimed).await, 1);
-}

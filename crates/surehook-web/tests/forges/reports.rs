@@ -270,6 +270,9 @@ async fn a_relayed_event_is_sent_although_its_push_is_never_fetched() {
 async fn a_pusher_that_an_old_release_stored_counts_only_if_its_ref_was_not_captured_since() {
     let reports = ReportSite::new(&[]).await;
     let site = &reports.site;
+    let dropped_table = "CREATE TABLE forge_pushers (connection_id uuid, upstream_id bigint, ref bytea, value bytea,
+                                                     name text, received_at timestamptz DEFAULT clock_timestamp())";
+    site.test.execute(dropped_table).await;
     let store_pusher = async |name: &str, commit: &str| {
         let sql = format!(
             "INSERT INTO forge_pushers (connection_id, upstream_id, ref, value, name)

@@ -41,11 +41,10 @@ const HARMLESS: &[(&str, &str)] = &[
         "outbox_idempotency_keys.created_at outbox_jobs.ended_at outbox_partition_notes.leaving_since
          outbox_partition_notes.answers_removed_at outbox_partition_notes.compacted_at dashboard_links.expires_at
          dashboard_sessions.expires_at pushes.noted_at repositories.purge_after storages.updated_at tokens.expires_at
-         inbox_builds.finished_at inbox_reports.failing_since forge_pull_requests.recorded_at forge_pushers.received_at
+         inbox_builds.finished_at inbox_reports.failing_since forge_pull_requests.recorded_at
          alert_page_numbers.used_at outbox_unmatched_events.last_at tokens.last_push_at
          forge_captured_updates.captured_at",
     ),
-    ("it is unused", "missing_builds.missed_at build_alerts.missed_at build_alerts.shared_at"),
     (
         "it is compared with the forge's clock",
         "forge_hooks.changed_at forge_hooks.sent_at forge_recovery.repointed_at forge_recovery.listed_until

@@ -33,7 +33,7 @@ pub struct Migration {
 
 /// The outbox's migrations, in application order. The repository's `schema.sql` shows the result.
 pub const OUTBOX: &[Migration] = migrations![
-    functions: ["publish", "batches", "fan_out", "match", "lanes", "failures", "events", "maintenance", "unused"];
+    functions: ["publish", "batches", "fan_out", "match", "lanes", "failures", "events", "maintenance"];
     "20261202_outbox",
     "20261202_windows",
     "20261202_retention",
@@ -113,6 +113,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0185_short_fan_out",
     "m0186_partition_grants",
     "m0192_alert_updates",
+    "m0200_unused_functions",
     "m0215_escaped_templates",
 ];
 

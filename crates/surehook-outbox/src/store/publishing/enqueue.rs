@@ -3,19 +3,10 @@
 //! Unlike `publish`, this numbers the deliveries at once. If transaction A enqueues delivery 8 of a lane, the lane stays
 //! locked until A ends. Transaction B waits, and then gets number 9, or 8 if A has rolled back.
 
-use std::sync::Arc;
-
-use bytes::{Bytes, BytesMut};
-use jiff::Timestamp;
-use tokio_postgres::Row;
+use bytes::BytesMut;
 use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
 use uuid::Uuid;
 
-use crate::model::clock::milliseconds;
-use crate::model::delivery::Delivery;
-use crate::model::retry::Head;
-use crate::model::target::Target;
-use crate::store::lanes::claim::{ClaimedLane, READ_BYTES_MAX, lease};
 use crate::store::postgres::session::{LARGE_MESSAGE_BYTES, Params, expect_large_message};
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Sql, column};
@@ -189,106 +180,6 @@ pub(super) async fn fan_out(
 
     let rows = transaction.fetch_all(statement, params).await?;
     Ok(rows.iter().map(|row| Enqueued::of(row.get(0), row.get(1))).collect())
-}
-
-/// A recorded event and the lanes claimed with it.
-#[derive(Debug)]
-pub(crate) struct Claimed {
-    pub(crate) enqueued: Enqueued,
-    /// The lanes that were idle, each with the new delivery. The worker holds them once the transaction commits.
-    pub(crate) lanes: Vec<ClaimedLane>,
-    /// Some of its deliveries were not claimed.
-    pub(crate) more_is_due: bool,
-}
-
-/// Like [`enqueue`], and claims idle lanes for `worker`, which runs in this process. Claims only for `targets` whose
-/// settings have not changed.
-pub(crate) async fn enqueue_and_claim(
-    transaction: &impl Sql,
-    event: &NewEvent<'_>,
-    worker: Uuid,
-    targets: &[(Arc<Target>, Timestamp)],
-) -> Result<Claimed, DatabaseError> {
-    statement!(
-        ENQUEUE_AND_CLAIM = "
-        SELECT enqueued_id, already, lane_id, seq, delivery_id, created_at, endpoint_id, epoch, others
-          FROM outbox_enqueue_and_claim($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
-    );
-    let rows = transaction
-        .fetch_all(
-            &ENQUEUE_AND_CLAIM,
-            &[
-                &event.event_type,
-                &event.aggregate_id,
-                &event.payload,
-                &event.event_id,
-                &event.aggregate_name,
-                &event.ordering_key,
-                &event.idempotency_key,
-                &worker,
-                &column(targets, |(target, _)| target.endpoint_id),
-                &column(targets, |(_, version)| *version),
-                &column(targets, |(target, _)| i64::from(milliseconds(lease(target.timeout, 1)))),
-            ],
-        )
-        .await?;
-
-    let first =
-        rows.first().ok_or_else(|| DatabaseError::Unsuitable("outbox_enqueue_and_claim returned no row".into()))?;
-    let event_id: Uuid = first.get("enqueued_id");
-    let enqueued = Enqueued::of(event_id, first.get("already"));
-
-    let mut claimed = Claimed { enqueued, lanes: Vec::new(), more_is_due: false };
-    let body = handed_over(event.payload);
-    for row in &rows {
-        let Some(lane_id) = row.get::<_, Option<i64>>("lane_id") else { continue };
-        let endpoint_id: Option<Uuid> = row.get("endpoint_id");
-        match targets.iter().find(|(target, _)| Some(target.endpoint_id) == endpoint_id) {
-            Some((target, _)) => {
-                let delivery = new_delivery(row, event_id, event, body.clone());
-                claimed.lanes.push(claimed_lane(row, lane_id, target, delivery));
-            }
-            None => claimed.more_is_due = true,
-        }
-    }
-    Ok(claimed)
-}
-
-/// Builds the delivery from the caller's event, which saves reading it back.
-fn new_delivery(row: &Row, event_id: Uuid, event: &NewEvent<'_>, body: Option<Bytes>) -> Delivery {
-    Delivery {
-        seq: row.get("seq"),
-        delivery_id: row.get("delivery_id"),
-        event_id,
-        event_type: event.event_type.into(),
-        aggregate_id: event.aggregate_id.into(),
-        aggregate_name: event.aggregate_name.unwrap_or(event.aggregate_id).into(),
-        webhook_name: event.event_type.into(),
-        replay: false,
-        event_created_at: row.get("created_at"),
-        headers: "{}".into(),
-        body,
-    }
-}
-
-/// The lane was idle, so `delivery` is its only pending one.
-fn claimed_lane(row: &Row, lane_id: i64, target: &Target, delivery: Delivery) -> ClaimedLane {
-    ClaimedLane {
-        lane_id,
-        endpoint_id: target.endpoint_id,
-        epoch: row.get("epoch"),
-        done_seq: delivery.seq - 1,
-        last_seq: delivery.seq,
-        head: Head { others_got_through: row.get("others"), ..Head::default() },
-        crashes: 0,
-        lease: lease(target.timeout, 1),
-        deliveries: vec![delivery],
-    }
-}
-
-/// The copy of a payload that the claimed lanes share. They load a large one within the memory budget instead.
-fn handed_over(payload: &[u8]) -> Option<Bytes> {
-    i64::try_from(payload.len()).is_ok_and(|bytes| bytes <= READ_BYTES_MAX).then(|| Bytes::copy_from_slice(payload))
 }
 
 statement!(
