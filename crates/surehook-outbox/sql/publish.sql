@@ -4,18 +4,22 @@
 --   1936223001  wake-up: exclusive while a worker sleeps, shared by producers that did not notify
 --   1936223002  held by the one worker that uses the wake-up lock
 --   1936223003  held during a batch
+--
+-- A sequential scan of the idempotency keys would take a predicate lock on all of them.
 CREATE OR REPLACE FUNCTION outbox_publish(event_type text, aggregate_id text, payload jsonb,
     event_id uuid DEFAULT NULL, ordering_key text DEFAULT NULL, idempotency_key text DEFAULT NULL,
     aggregate_name text DEFAULT NULL)
 RETURNS uuid
 LANGUAGE plpgsql SECURITY DEFINER
+SET enable_seqscan = off
 SET search_path FROM CURRENT
 AS $$
 DECLARE
     body bytea := convert_to(payload::text, 'UTF8');
     id uuid := coalesce(event_id, outbox_uuid_v7());
-    first_use record;
-    fingerprint bigint;
+    first_id uuid;
+    scope bigint;
+    scoped_key text;
     problem text := CASE
         WHEN coalesce(octet_length(event_type), 0) NOT BETWEEN 1 AND 200 THEN 'event_type must be 1 to 200 bytes long'
         WHEN coalesce(octet_length(aggregate_id), 0) NOT BETWEEN 1 AND 500 THEN 'aggregate_id must be 1 to 500 bytes long'
@@ -32,20 +36,27 @@ BEGIN
             MESSAGE = format('outbox_publish: the payload is %s bytes of JSON text; the limit is 1048576 (1 MiB)', octet_length(body)),
             HINT = 'Store large data elsewhere and publish a reference to it.';
     END IF;
-    -- A new key is never read, so it takes no predicate lock. The loop repeats if retention deletes a known key in between.
-    WHILE idempotency_key IS NOT NULL LOOP
-        fingerprint := outbox_fingerprint(event_type, aggregate_id, aggregate_name);
-        INSERT INTO outbox_idempotency_keys (idempotency_key, event_id, fingerprint)
-        VALUES (outbox_publish.idempotency_key, id, fingerprint) ON CONFLICT DO NOTHING;
-        EXIT WHEN FOUND;
-        SELECT k.event_id, k.fingerprint INTO first_use FROM outbox_idempotency_keys AS k WHERE k.idempotency_key = outbox_publish.idempotency_key;
-        IF FOUND THEN
-            IF first_use.fingerprint <> fingerprint THEN
-                PERFORM outbox_warn_of_reused_key(idempotency_key, first_use.event_id, event_type, aggregate_id);
-            END IF;
-            RETURN first_use.event_id;
+
+    -- A key identifies an event within its type and aggregate. outbox_store_idempotency_keys does the same for a batch.
+    IF idempotency_key IS NOT NULL THEN
+        scope := outbox_fingerprint(event_type, aggregate_id, aggregate_name);
+        scoped_key := idempotency_key || ' ' || lpad(to_hex(scope), 16, '0');
+        SELECT k.event_id INTO first_id FROM outbox_idempotency_keys AS k
+         WHERE NOT k.is_scoped AND k.idempotency_key COLLATE "C" = outbox_publish.idempotency_key
+           AND coalesce(k.fingerprint, scope) = scope;
+
+        -- A new key is never read, so it takes no predicate lock. The loop repeats if retention deletes a known key in between.
+        WHILE first_id IS NULL LOOP
+            INSERT INTO outbox_idempotency_keys (idempotency_key, event_id, is_scoped)
+            VALUES (scoped_key, id, true) ON CONFLICT DO NOTHING;
+            EXIT WHEN FOUND;
+            SELECT k.event_id INTO first_id FROM outbox_idempotency_keys AS k WHERE k.idempotency_key = scoped_key;
+        END LOOP;
+        IF first_id IS NOT NULL THEN
+            RETURN first_id;
         END IF;
-    END LOOP;
+    END IF;
+
     INSERT INTO outbox_staged_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload)
     VALUES (id, event_type, aggregate_id, coalesce(aggregate_name, aggregate_id), coalesce(ordering_key, aggregate_id), body);
     -- Transactions that notify commit one at a time, so notify only a sleeping worker. Otherwise the shared lock keeps the
@@ -232,33 +243,41 @@ LANGUAGE plpgsql
 SET search_path FROM CURRENT
 AS $$
 DECLARE
-    fingerprints bigint[] := ARRAY(SELECT outbox_fingerprint(event_types[i], aggregate_ids[i], aggregate_names[i])
-                                     FROM generate_subscripts(ids, 1) AS i);
-    stored record;
+    -- For each event: its key as it is stored, and the event that used the key before keys had a scope.
+    scoped_keys text[];
+    earlier_ids uuid[];
 BEGIN
+    SELECT array_agg(e.key || ' ' || lpad(to_hex(e.scope), 16, '0') ORDER BY e.i),
+           array_agg((SELECT k.event_id FROM outbox_idempotency_keys AS k
+                       WHERE NOT k.is_scoped AND k.idempotency_key COLLATE "C" = e.key
+                         AND coalesce(k.fingerprint, e.scope) = e.scope) ORDER BY e.i)
+      INTO scoped_keys, earlier_ids
+      FROM (SELECT u.i, u.key, outbox_fingerprint(u.type, u.aggregate, u.name) AS scope
+              FROM unnest(idempotency_keys, event_types, aggregate_ids, aggregate_names) WITH ORDINALITY AS u (key, type, aggregate, name, i)
+             WHERE u.i <= cardinality(ids)) AS e;
+
     WITH first_use AS (
-        INSERT INTO outbox_idempotency_keys AS keys (idempotency_key, event_id, fingerprint)
-        SELECT DISTINCT ON (k) k, ids[i], fingerprints[i] FROM unnest(idempotency_keys) WITH ORDINALITY AS u (k, i)
-         WHERE k IS NOT NULL ORDER BY k, i
+        INSERT INTO outbox_idempotency_keys AS keys (idempotency_key, event_id, is_scoped)
+        SELECT DISTINCT ON (k) k, ids[i], true FROM unnest(scoped_keys, earlier_ids) WITH ORDINALITY AS u (k, earlier_id, i)
+         WHERE k IS NOT NULL AND earlier_id IS NULL ORDER BY k, i
         ON CONFLICT (idempotency_key) DO NOTHING
         RETURNING keys.idempotency_key, keys.event_id
     )
-    SELECT array_agg(idempotency_keys[i] IS NOT NULL AND f.event_id IS DISTINCT FROM ids[i] ORDER BY i) INTO is_known
-      FROM generate_subscripts(ids, 1) AS i LEFT JOIN first_use AS f ON f.idempotency_key = idempotency_keys[i];
+    SELECT array_agg(scoped_keys[i] IS NOT NULL AND f.event_id IS DISTINCT FROM ids[i] ORDER BY i) INTO is_known
+      FROM generate_subscripts(ids, 1) AS i LEFT JOIN first_use AS f ON f.idempotency_key = scoped_keys[i];
+
     FOR i IN 1..cardinality(ids) LOOP
         CONTINUE WHEN NOT is_known[i];
         -- A statement of its own: it sees what a concurrent first use has committed.
-        SELECT k.event_id, k.fingerprint INTO stored FROM outbox_idempotency_keys AS k WHERE k.idempotency_key = idempotency_keys[i];
-        ids[i] := stored.event_id;
-        IF stored.fingerprint <> fingerprints[i] THEN
-            PERFORM outbox_warn_of_reused_key(idempotency_keys[i], ids[i], event_types[i], aggregate_ids[i]);
-        END IF;
+        ids[i] := coalesce(earlier_ids[i],
+                           (SELECT k.event_id FROM outbox_idempotency_keys AS k WHERE k.idempotency_key = scoped_keys[i]));
     END LOOP;
 END $$;
 COMMENT ON FUNCTION outbox_store_idempotency_keys IS
-    'Stores new idempotency keys. An event with a known key gets the id that first used it. Internal.';
+    'Stores new idempotency keys. An event whose key, type and aggregate are known gets the first id. Internal.';
 
 -- The payload is left out, because a retry often has a new timestamp in it.
+-- Stored keys contain this value, so it must never change.
 CREATE OR REPLACE FUNCTION outbox_fingerprint(event_type text, aggregate_id text, aggregate_name text)
 RETURNS bigint
 LANGUAGE sql IMMUTABLE
@@ -267,20 +286,6 @@ AS $$
 $$;
 COMMENT ON FUNCTION outbox_fingerprint IS
     'A hash of the values that decide which endpoints receive an event. Internal.';
-
-CREATE OR REPLACE FUNCTION outbox_warn_of_reused_key(idempotency_key text, first_id uuid, event_type text,
-    aggregate_id text)
-RETURNS void
-LANGUAGE plpgsql
-SET search_path FROM CURRENT
-AS $$
-BEGIN
-    RAISE WARNING 'idempotency key "%" belongs to a different event, so the % event of % was not published', idempotency_key, event_type, aggregate_id
-        USING DETAIL = format('The key was first used by event %s, which has another type or aggregate.', first_id),
-              HINT = 'Idempotency keys are global. Include the customer and everything else that identifies the event.';
-END $$;
-COMMENT ON FUNCTION outbox_warn_of_reused_key IS
-    'Warns that an event was dropped for the idempotency key of another. Internal.';
 
 -- Ids that are drawn together are adjacent in every index, and are read together when their events are delivered. In a
 -- large table, each random id would cost a page from the disk.

@@ -120,6 +120,7 @@ def test_an_idempotency_key_publishes_once(api, shop):
             pool.map(lambda _: api("POST", "/events", EVENT | {"payload": payload}, key)["event_id"], range(8))
         )
     api.send("POST", "/events", EVENT, key).assert_problem(409)
+    assert api("POST", "/events", EVENT | {"aggregate_id": "another-order"}, key)["event_id"] != event
 
     # An aggregate's events arrive in order, so a duplicate would precede this marker.
     api("POST", "/events", EVENT | {"payload": "marker"})

@@ -35,11 +35,12 @@ pub struct PublishEvent {
 /// An event that has been committed.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct PublishedEvent {
-    /// The same for every request with one idempotency key.
+    /// The same for every request with one idempotency key, event type and aggregate.
     event_id: Uuid,
 }
 
-/// Commits an event. A repeated key returns the first event's id, or fails if that event was different.
+/// Commits an event. A key that is repeated for its type and aggregate returns the first event's id, or fails if that
+/// event was different.
 pub async fn publish(app: &App, request: PublishEvent, key: Option<&str>) -> Result<PublishedEvent, AppError> {
     if request.event_type == EVENT_TYPE || request.event_type.starts_with("surehook.") {
         return Err(AppError::invalid(format!("The event type {} is reserved.", request.event_type))

@@ -9,9 +9,9 @@ use crate::store::publishing::publish::stage;
 use crate::store::{Schema, Transaction};
 
 /// Publishes an event, which is delivered if and only if the transaction commits. Returns its id, or the id of the event
-/// that first used its idempotency key.
+/// of the same type and aggregate that first used its idempotency key.
 ///
-/// It waits for no other transaction, unless both use the same idempotency key. A worker in any process picks the event up.
+/// It waits for no other transaction, unless both publish the same event with an idempotency key. A worker in any process picks the event up.
 /// The outbox must be on the transaction's search path; otherwise use [`Outbox::publish`](crate::Outbox::publish).
 ///
 /// ```
@@ -93,7 +93,7 @@ impl Event {
         Self { ordering_key: Some(key.into()), ..self }
     }
 
-    /// Only the first event with this key is published, within the retention period.
+    /// Only the first event with this key, type and aggregate is published, within the retention period.
     pub fn idempotency_key(self, key: impl Into<String>) -> Self {
         Self { idempotency_key: Some(key.into()), ..self }
     }

@@ -1,64 +1,15 @@
-//! Events that reach nobody leave a trace: a warning for a reused idempotency key, and a count if no endpoint matches.
-
-use std::future::poll_fn;
+//! Events that no endpoint matches are counted.
 
 use surehook_outbox::internal::unmatched_events;
 use surehook_outbox::maintenance::sweep::sweep;
-use tokio_postgres::{AsyncMessage, NoTls};
 
 use super::backlog::fan_out;
 use super::client_after;
 use crate::common::Outbox;
 
-/// Runs statements on a new connection, and returns the warnings that they raise.
-async fn warnings(outbox: &Outbox, sql: &str) -> Vec<String> {
-    let (client, mut connection) = tokio_postgres::connect(outbox.test_database.url(), NoTls).await.unwrap();
-    let run = async move { client.batch_execute(sql).await.unwrap() };
-    let collect = async {
-        let mut warnings = Vec::new();
-        while let Some(message) = poll_fn(|context| connection.poll_message(context)).await {
-            if let AsyncMessage::Notice(notice) = message.unwrap() {
-                warnings.push(format!("{}: {}", notice.severity(), notice.message()));
-            }
-        }
-        warnings
-    };
-    tokio::join!(run, collect).1
-}
-
 async fn counts(outbox: &Outbox) -> Vec<String> {
     let counts = unmatched_events(&outbox.database.session().await.unwrap()).await.unwrap();
     counts.iter().map(|(event_type, events)| format!("{event_type} {events}")).collect()
-}
-
-#[tokio::test]
-async fn only_the_key_of_a_different_event_raises_a_warning() {
-    let outbox = Outbox::new().await;
-    for first in ["publish", "enqueue"] {
-        let call = |function: &str, arguments: &str| {
-            format!("SELECT outbox_{function}({arguments}, idempotency_key => '{first}')")
-        };
-        assert!(warnings(&outbox, &call(first, "'Paid', 'acme/1', '1'")).await.is_empty());
-        for second in ["publish", "enqueue"] {
-            assert!(warnings(&outbox, &call(second, "'Paid', 'acme/1', '2'")).await.is_empty(), "a retry");
-            for (event_type, aggregate) in [("Paid", "globex/1"), ("Sent", "acme/1")] {
-                let expected = format!(
-                    r#"WARNING: idempotency key "{first}" belongs to a different event, so the {event_type} event of {aggregate} was not published"#
-                );
-                let sql = call(second, &format!("'{event_type}', '{aggregate}', '1'"));
-                assert_eq!(warnings(&outbox, &sql).await, [expected]);
-            }
-        }
-        let other_name = call("publish", "'Paid', 'acme/1', '1', aggregate_name => 'globex/1'");
-        assert_eq!(warnings(&outbox, &other_name).await.len(), 1);
-    }
-    assert_eq!(outbox.count("SELECT count(*) FROM outbox_published_events").await, 2);
-
-    let one_call = "SELECT outbox_enqueue_many('{T,T,T}', '{a,a,b}', '{1,1,1}', idempotency_keys => '{k,k,k}')";
-    assert_eq!(warnings(&outbox, one_call).await.len(), 1);
-    let released_key = "INSERT INTO outbox_idempotency_keys (idempotency_key, event_id) VALUES ('old', gen_random_uuid());
-                        SELECT outbox_publish('T', 'a', '1', idempotency_key => 'old'), outbox_enqueue('T', 'a', '1', idempotency_key => 'old')";
-    assert!(warnings(&outbox, released_key).await.is_empty());
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ mod cost;
 mod direct_inserts;
 mod dropped;
 mod fan_out;
+mod keys;
 mod producers;
 mod sharing;
 mod short_path;

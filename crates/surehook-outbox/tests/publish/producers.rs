@@ -43,7 +43,9 @@ async fn opposite_orders_neither_wait_nor_abort_at_any_isolation_level() {
             let sql = "SELECT outbox_publish('Happened', $1, '1', idempotency_key => gen_random_uuid()::text)";
             client.execute(sql, &[&aggregate]).await.unwrap();
         }
-        let predicate_locks = "SELECT FROM pg_locks WHERE mode = 'SIReadLock' AND pid = pg_backend_pid()";
+        // No producer writes to this index, so a lock on it conflicts with none.
+        let predicate_locks = "SELECT FROM pg_locks WHERE mode = 'SIReadLock' AND pid = pg_backend_pid()
+                                  AND relation <> 'outbox_idempotency_keys_unscoped'::regclass";
         assert!(one.query(predicate_locks, &[]).await.unwrap().is_empty());
         two.batch_execute("COMMIT").await.unwrap();
         one.batch_execute("COMMIT").await.unwrap();

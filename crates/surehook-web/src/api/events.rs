@@ -54,8 +54,8 @@ async fn pull_events(caller: Caller, Path(name): Path<String>, Query(query): Que
 
 /// Publish an event
 ///
-/// The event is committed before the response is sent. A request that repeats an idempotency key publishes nothing: it
-/// gets the first response again, or 409 if its event differs.
+/// The event is committed before the response is sent. A request that repeats an idempotency key for the same event
+/// type and aggregate publishes nothing: it gets the first response again, or 409 if its payload or ordering key differs.
 #[utoipa::path(post, path = "/events", request_body = PublishEvent,
     params(("Idempotency-Key" = Option<String>, Header, description = "1 to 500 ASCII characters.")),
     responses((status = 201, body = PublishedEvent)))]

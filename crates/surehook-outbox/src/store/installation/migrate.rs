@@ -114,6 +114,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0186_partition_grants",
     "m0192_alert_updates",
     "m0200_unused_functions",
+    "m0202_scoped_keys",
     "m0215_escaped_templates",
 ];
 

@@ -26,7 +26,7 @@ pub struct NewEvent<'a> {
     pub aggregate_name: Option<&'a str>,
     /// Default: the aggregate id.
     pub ordering_key: Option<&'a str>,
-    /// A second event with this key is not recorded; default: none.
+    /// A second event with this key, type and aggregate is not recorded; default: none.
     pub idempotency_key: Option<&'a str>,
 }
 
