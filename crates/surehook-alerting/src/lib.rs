@@ -25,29 +25,12 @@ use std::time::Duration;
 
 use surehook_core::config::file::AlertsConfig;
 use surehook_core::model::alerts::message::{Origin, render};
-use surehook_outbox::internal::periodic::{
-    LoopProgress, NextRun, OnStall, OnStop, PeriodicTask, TaskSpec, run_unsupervised,
-};
+use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, OnStop, PeriodicTask, TaskSpec};
 use surehook_outbox::supervision::liveness::LoopLiveness;
 use surehook_outbox::{Database, DatabaseError, Wake};
 use surehook_store::alerts::outages;
-use tokio_util::sync::CancellationToken;
 
 use self::monitor::WatchSettings;
-
-/// Runs the monitor until stopped. `node` identifies this process in alerts.
-pub async fn run(
-    database: Database,
-    wake: Wake,
-    node: String,
-    config: AlertsConfig,
-    beat: LoopLiveness,
-    stop: CancellationToken,
-) {
-    let origin = Origin { node, runbook_url: config.runbook_url.clone(), public_url: String::new() };
-    let task = AlertingTask { origin, database, wake, config, beat };
-    run_unsupervised(task, LoopProgress::default(), stop).await;
-}
 
 /// Runs the monitor at intervals.
 pub struct AlertingTask {

@@ -10,7 +10,7 @@ pub use surehook_core::model::alerts::message::RenderedAlert;
 use surehook_core::model::alerts::message::{Origin, render_follow_up, updates};
 use surehook_core::model::alerts::problem::page::{PageMessage, PageUpdate, UpdateTopic};
 use surehook_core::model::alerts::problem::{Kind, Problem, subject_id};
-use surehook_core::model::alerts::{Alert, FOLLOW_UP_EVENT, UPDATE_EVENT};
+use surehook_core::model::alerts::{FOLLOW_UP_EVENT, UPDATE_EVENT};
 use surehook_outbox::internal::endpoints::{self, EndpointError};
 use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::monitoring::monitor::{self, Progress};
@@ -24,7 +24,7 @@ use crate::pages::{self, DueMessages};
 use crate::planner::HISTORY;
 use crate::{members, stale_pages};
 
-/// The kinds that [`watch`] opens and resolves. The others are opened where they are detected.
+/// The kinds that [`check`] opens and resolves. The others are opened where they are detected.
 const WATCHED: [Kind; 6] = [
     Kind::DeadLetters,
     Kind::EndpointGone,
@@ -67,19 +67,8 @@ pub struct Vitals {
     pub is_work_without_workers: bool,
 }
 
-/// Runs one check. Does nothing while another process is checking, or while an earlier release
-/// is running. Idempotent.
-///
-/// `render` gets each page as an alert. The trigger and the resolve of a page have the same `alert_id`.
-pub async fn watch(
-    database: &Database,
-    settings: &WatchSettings,
-    render: impl Fn(&Alert) -> RenderedAlert,
-) -> Result<Watched, DatabaseError> {
-    check(database, settings, &Origin::default(), move |page| render(&page.alert)).await
-}
-
-pub(super) async fn check(
+/// Runs one check. Does nothing while another process is checking, or while an earlier release is running. Idempotent.
+pub async fn check(
     database: &Database,
     settings: &WatchSettings,
     origin: &Origin,

@@ -178,7 +178,7 @@ pub async fn list(app: &App, query: JobQuery, page: PageRequest) -> Result<Page<
     let mut rows: Vec<JobView> = if query.purges {
         purges::list(database, query.state, limit, after).await?.into_iter().map(JobView::from).collect()
     } else {
-        jobs::list_after(database, query.state, limit, after).await?.into_iter().map(JobView::from).collect()
+        jobs::list(database, query.state, limit, after).await?.into_iter().map(JobView::from).collect()
     };
     rows.retain(|job| Some(job.created_at) >= since);
     Ok(page.page(rows, |last| (last.created_at, last.job_id)))
@@ -220,7 +220,7 @@ pub async fn advance(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
     let wait = match purges::step(&app.database, Some(job_id), &process).await? {
         PurgeStep::Advanced => None,
         PurgeStep::Idle => {
-            match jobs::step_routed(&app.database, Some(job_id), subject_of, &process, Some(&EventRouter)).await? {
+            match jobs::step(&app.database, Some(job_id), subject_of, &process, Some(&EventRouter)).await? {
                 Stepped::Did { .. } => None,
                 Stepped::Nothing { due_in } => Some(due_in.unwrap_or_default().clamp(POLL_MIN, POLL_MAX)),
                 Stepped::Failed { .. } => Some(POLL_MIN),

@@ -12,7 +12,8 @@ use gix::ObjectId;
 use jiff::Timestamp;
 use serde::Deserialize;
 use surehook_capture::capture::directory;
-use surehook_capture::payload::facts::{self, Limits, RefUpdate};
+use surehook_capture::payload::facts::{self, Limits};
+use surehook_capture::payload::known::KnownCommits;
 use surehook_capture::payload::native::{self, Numbers, Push};
 use surehook_capture::payload::objects::Objects;
 use surehook_capture::repository::workflows;
@@ -63,8 +64,8 @@ fn push(git_dir: &Path, name: &str, before: Option<&str>, after: &str) -> Result
     let before = before.map_or(Ok(after.kind().null()), parse_id)?;
 
     let limits = Limits::default();
-    let update = RefUpdate { name, before, after, known: &BTreeSet::new() };
-    let facts = facts::read(&mut Objects::new(&repository), update, &limits);
+    let update = facts::Update { name, before, after };
+    let facts = facts::read_update(&mut Objects::new(&repository), update, &mut KnownCommits::default(), &limits);
 
     let push = Push {
         repository_id: ID,

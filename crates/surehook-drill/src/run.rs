@@ -94,12 +94,7 @@ pub struct Outcome {
     pub kept: Option<PathBuf>,
 }
 
-impl Outcome {
-    /// Whether the run is conclusive and has no failures.
-    pub fn has_passed(&self) -> bool {
-        self.wrong.is_empty() && self.void.is_none()
-    }
-}
+impl Outcome {}
 
 /// Runs a plan to its end.
 pub async fn run(choice: &RunOptions) -> anyhow::Result<Outcome> {

@@ -108,11 +108,6 @@ impl Timeline {
         self.happened.lock().push(happened);
     }
 
-    /// The latest sample.
-    pub fn newest(&self) -> Sample {
-        self.samples.lock().last().copied().unwrap_or_default()
-    }
-
     /// Returns the faults and samples in time order.
     pub fn snapshot(&self) -> (Vec<Happened>, Vec<Sample>) {
         let mut happened = self.happened.lock().clone();

@@ -186,30 +186,7 @@ impl HostedRepositories {
         on_storage(move || remove_all(&new.path)).await
     }
 
-    /// Starts a deletion by moving the repository out of the served tree.
-    ///
-    /// # Errors
-    /// `Foreign` if the directory has a different id. Nothing is changed.
-    pub async fn withdraw(&self, name: &RepoName, id: Uuid) -> Result<GoneRepository, HostedError> {
-        let source = self.path(name);
-        let directory = self.root.join(GONE_DIRECTORY);
-        let path = directory.join(format!("{id}.git"));
-        if !source.exists() && path.exists() {
-            return Ok(GoneRepository { id, path });
-        }
-        if self.read_id(&source).await.ok().flatten() != Some(id) {
-            return Err(HostedError::Foreign { path: source, expected: id });
-        }
-        let to = path.clone();
-        on_storage(move || {
-            create_directories(&directory)?;
-            move_to(&source, &to)
-        })
-        .await?;
-        Ok(GoneRepository { id, path })
-    }
-
-    /// Like [`Self::withdraw`], for a directory that is known to belong to this id and may be absent.
+    /// Starts a deletion by moving a directory out of the served tree. It must belong to this id, or be absent.
     pub fn withdraw_from(&self, source: &Path, id: Uuid) -> Result<GoneRepository, HostedError> {
         let path = self.root.join(GONE_DIRECTORY).join(format!("{id}.git"));
         if source.exists() {
@@ -370,13 +347,12 @@ mod tests {
 
         let other = store.create(Uuid::new_v4(), ObjectFormat::Sha256).await.unwrap();
         assert!(matches!(store.publish(&other, &name).await, Err(HostedError::Occupied(_))));
-        assert!(matches!(store.withdraw(&name, other.id()).await, Err(HostedError::Foreign { .. })));
         store.discard(other).await.unwrap();
 
-        let gone = store.withdraw(&name, id).await.unwrap();
+        let gone = store.withdraw_from(&path, id).unwrap();
         assert!(!path.exists());
         assert_eq!(store.leftovers().await.unwrap().gone[0].id(), id);
-        let again = store.withdraw(&name, id).await.unwrap();
+        let again = store.withdraw_from(&path, id).unwrap();
         store.erase(&gone).await.unwrap();
         store.erase(&again).await.unwrap();
         let left = store.leftovers().await.unwrap();

@@ -80,7 +80,7 @@ fn delivery_model_steps_name_product_functions() {
     for (name, file) in [
         ("record_heartbeat", "surehook-outbox/src/worker/fence.rs"),
         ("generation", "surehook-outbox/src/worker/fence.rs"),
-        ("beat_with_start", "surehook-outbox/src/store/lanes/workers.rs"),
+        ("beat", "surehook-outbox/src/store/lanes/workers.rs"),
         ("others", "surehook-outbox/src/store/lanes/workers.rs"),
         ("add", "surehook-outbox/src/worker/recorder.rs"),
         ("update_claim", "surehook-outbox/src/worker/recorder.rs"),

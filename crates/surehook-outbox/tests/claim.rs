@@ -323,8 +323,8 @@ async fn three_worker_crashes_dead_letter_only_the_head() {
                     .lanes
                     .is_empty()
             );
-            let Quota { version, after, .. } = outbox.quota(endpoint, 1).await;
-            claim::claim_suspect(&session, Uuid::new_v4(), endpoint, version, after).await.unwrap()
+            let quotas = [outbox.quota(endpoint, 1).await];
+            claim::claim_of(&session, Uuid::new_v4(), &quotas, READING, true, i64::MAX).await.unwrap().lanes.pop()
         };
         let count = if crash == 0 { 3 } else { 1 };
         assert_eq!(claimed.unwrap().deliveries.len(), count, "after a crash one delivery at a time");

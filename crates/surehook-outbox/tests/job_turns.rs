@@ -22,7 +22,7 @@ async fn a_replay_at_full_speed_does_not_starve_the_held_lanes_of_others() {
     let outbox = Outbox::new().await;
     dead_letters(&outbox, "http://receiver.invalid/", 1, 20).await;
     outbox.sql.batch_execute("UPDATE endpoints SET event_types = '{none}'").await.unwrap();
-    let job = create_replay(&outbox.database, &of(ALL)).await.unwrap();
+    let job = create_replay(&outbox.database, &of(ALL), None).await.unwrap();
     // After its first item the job waits for no other transaction, so it is always due.
     eventually(DEADLINE, async || matches!(step_once(&outbox, &job).await, Stepped::Did { done: 1, .. }).then_some(()))
         .await;

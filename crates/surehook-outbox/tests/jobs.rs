@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use crate::common::backfills::add_with_backfill;
 use crate::common::{DEADLINE, Outbox};
 use jiff::Timestamp;
 use surehook_outbox::admin::jobs::{self, JobSettings};
 use surehook_outbox::model::endpoint::Scope;
 use surehook_outbox::store::endpoints::NewEndpoint;
 use surehook_outbox::store::jobs::{
-    Backfill, Job, JobOutcome, JobState, NewReplay, Stepped, add_with_backfill, cancel, create_replay, find, list,
-    resume, step,
+    Backfill, Job, JobOutcome, JobState, NewReplay, Stepped, cancel, create_replay, find, list, resume, step,
 };
 use surehook_outbox::store::operate::{DeadLetterFilter, DeadLetterReason, ReplaySettings, Replayed, replay};
 use surehook_testkit::receiver::{MockResponse, Receiver};
@@ -67,7 +67,7 @@ pub(crate) async fn dead_letters(outbox: &Outbox, url: &str, lanes: usize, each:
 }
 
 pub(crate) async fn step_once(outbox: &Outbox, job: &Job) -> Stepped {
-    step(&outbox.database, Some(job.job_id), subject_of, "test").await.unwrap()
+    step(&outbox.database, Some(job.job_id), subject_of, "test", None).await.unwrap()
 }
 
 /// Works on a job until it has ended, and says how it stands.
@@ -100,7 +100,7 @@ async fn two_nodes_replay_each_dead_letter_once_and_in_order() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::with_responses([], MockResponse::status(200)).await;
     dead_letters(&outbox, &receiver.url("/"), 3, 10).await;
-    let job = create_replay(&outbox.database, &of(ALL)).await.unwrap();
+    let job = create_replay(&outbox.database, &of(ALL), None).await.unwrap();
     assert_eq!((job.items_total, job.state), (30, JobState::Running));
     let worker = outbox.worker();
     let nodes = [service(&outbox, "one"), service(&outbox, "two")];
@@ -113,7 +113,7 @@ async fn two_nodes_replay_each_dead_letter_once_and_in_order() {
     worker.stop().await;
 
     let job = now(&outbox, &job).await;
-    assert_eq!((job.items_done, job.items_skipped(), job.failures), (30, 0, 0));
+    assert_eq!((job.items_done, job.skipped.values().sum::<i64>(), job.failures), (30, 0, 0));
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_dlq WHERE state = 'delivered' AND replays = 1").await, 30);
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_deliveries WHERE replay").await, 30);
     let mut arrived: BTreeMap<String, Vec<usize>> = BTreeMap::new();
@@ -133,13 +133,13 @@ async fn two_nodes_replay_each_dead_letter_once_and_in_order() {
 async fn interrupted_replay_step_is_rolled_back_and_repeated() {
     let outbox = Outbox::new().await;
     dead_letters(&outbox, "http://127.0.0.1:9/", 1, 3).await;
-    let job = create_replay(&outbox.database, &of(ALL)).await.unwrap();
+    let job = create_replay(&outbox.database, &of(ALL), None).await.unwrap();
     assert!(matches!(step_once(&outbox, &job).await, Stepped::Did { done: 1, ended: false, .. }));
     // The next step waits for the lane, which somebody else holds; its session is then cut off, as by a kill.
     let other = outbox.test_database.client().await;
     other.batch_execute("BEGIN; SELECT FROM outbox_lanes FOR UPDATE").await.unwrap();
     let database = outbox.database.clone();
-    let stuck = tokio::spawn(async move { step(&database, None, subject_of, "test").await });
+    let stuck = tokio::spawn(async move { step(&database, None, subject_of, "test", None).await });
     outbox
         .until(
             "SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()",
@@ -196,10 +196,10 @@ async fn replay_filters_select_the_matching_dead_letters() {
         (DeadLetterFilter { since: Some(hours_ago(4)), until: Some(hours_ago(2)), ..ALL }, 1),
         (DeadLetterFilter { endpoint_id: Some(ci), reason: Some(DeadLetterReason::CrashedWorker), ..ALL }, 0),
     ] {
-        let job = create_replay(&outbox.database, &of(filter.clone())).await.unwrap();
+        let job = create_replay(&outbox.database, &of(filter.clone()), None).await.unwrap();
         assert_eq!(job.items_total, expected, "{filter:?}");
         let job = run_to_completion(&outbox, &job).await;
-        assert_eq!((job.items_done, job.items_skipped()), (expected, 0), "{filter:?}");
+        assert_eq!((job.items_done, job.skipped.values().sum::<i64>()), (expected, 0), "{filter:?}");
         // Back to where they were.
         outbox.sql.execute("UPDATE outbox_dlq SET state = 'dead'", &[]).await.unwrap();
     }
@@ -215,7 +215,7 @@ fn now_minus(hours: i64) -> Timestamp {
 async fn replay_job_does_not_repeat_a_delivery_that_dies_again() {
     let outbox = Outbox::new().await;
     dead_letters(&outbox, "http://127.0.0.1:9/", 1, 2).await;
-    let job = create_replay(&outbox.database, &of(ALL)).await.unwrap();
+    let job = create_replay(&outbox.database, &of(ALL), None).await.unwrap();
     step_once(&outbox, &job).await;
     dead_letter_all(&outbox).await;
     outbox.record_without_wake("repo-0", b"late 1").await;
@@ -239,7 +239,7 @@ async fn replay_job_includes_a_dead_letter_that_commits_late() {
     let dies =
         format!("UPDATE outbox_dlq SET state = 'dead', failed_at = clock_timestamp() WHERE delivery_id = {first}");
     recorder.batch_execute(&format!("BEGIN; {dies}")).await.unwrap();
-    let job = create_replay(&outbox.database, &of(ALL)).await.unwrap();
+    let job = create_replay(&outbox.database, &of(ALL), None).await.unwrap();
     assert_eq!(job.items_total, 3);
     for _ in 0..3 {
         assert!(matches!(
@@ -249,7 +249,7 @@ async fn replay_job_includes_a_dead_letter_that_commits_late() {
     }
     recorder.batch_execute("COMMIT").await.unwrap();
     let job = run_to_completion(&outbox, &job).await;
-    assert_eq!((job.items_total, job.items_done, job.items_skipped()), (4, 4, 0));
+    assert_eq!((job.items_total, job.items_done, job.skipped.values().sum::<i64>()), (4, 4, 0));
     foreign.batch_execute("COMMIT").await.unwrap();
 }
 
@@ -285,27 +285,27 @@ async fn outdated_dead_letters_are_skipped_and_counted() {
     outbox.record_without_wake("repo", b"topic 1").await;
     dead_letter_all(&outbox).await;
     outbox.record_without_wake("repo", b"main 2").await;
-    let job = create_replay(&outbox.database, &of(ALL)).await.unwrap();
+    let job = create_replay(&outbox.database, &of(ALL), None).await.unwrap();
     let job = run_to_completion(&outbox, &job).await;
     assert_eq!((job.items_done, job.skipped), (1, BTreeMap::from([("outdated".to_owned(), 1)])));
     let anyway = NewReplay { anyway: true, ..of(ALL) };
-    let job = create_replay(&outbox.database, &anyway).await.unwrap();
+    let job = create_replay(&outbox.database, &anyway, None).await.unwrap();
     let job = run_to_completion(&outbox, &job).await;
-    assert_eq!((job.items_done, job.items_skipped()), (1, 0));
+    assert_eq!((job.items_done, job.skipped.values().sum::<i64>()), (1, 0));
 }
 
 #[tokio::test]
 async fn cancelled_job_resumes_at_its_position() {
     let outbox = Outbox::new().await;
     dead_letters(&outbox, "http://127.0.0.1:9/", 1, 4).await;
-    let job = create_replay(&outbox.database, &of(ALL)).await.unwrap();
+    let job = create_replay(&outbox.database, &of(ALL), None).await.unwrap();
     step_once(&outbox, &job).await;
     let JobOutcome::Done(cancelled) = cancel(&outbox.database, job.job_id).await.unwrap() else { panic!() };
     assert_eq!((cancelled.state, cancelled.items_done), (JobState::Cancelled, 1));
     assert!(matches!(cancel(&outbox.database, job.job_id).await.unwrap(), JobOutcome::AlreadySo(_)));
     assert!(matches!(step_once(&outbox, &job).await, Stepped::Nothing { due_in: None }));
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_dlq WHERE state = 'dead'").await, 3);
-    assert_eq!(list(&outbox.database, Some(JobState::Running), 10).await.unwrap().len(), 0);
+    assert_eq!(list(&outbox.database, Some(JobState::Running), 10, None).await.unwrap().len(), 0);
 
     assert!(matches!(resume(&outbox.database, job.job_id).await.unwrap(), JobOutcome::Done(_)));
     let job = run_to_completion(&outbox, &job).await;
@@ -320,7 +320,7 @@ async fn job_rate_limit_holds_across_nodes() {
     let outbox = Outbox::new().await;
     dead_letters(&outbox, "http://127.0.0.1:9/", 1, 30).await;
     let slow = NewReplay { rate: 10, ..of(ALL) };
-    let job = create_replay(&outbox.database, &slow).await.unwrap();
+    let job = create_replay(&outbox.database, &slow, None).await.unwrap();
     let nodes = [service(&outbox, "one"), service(&outbox, "two")];
     outbox.until("SELECT items_done >= 25 FROM outbox_jobs").await;
     cancel(&outbox.database, job.job_id).await.unwrap();
@@ -346,7 +346,7 @@ async fn job_rate_limit_holds_across_nodes() {
 async fn repeated_step_failures_fail_the_job_until_it_is_resumed() {
     let outbox = Outbox::new().await;
     dead_letters(&outbox, "http://127.0.0.1:9/", 1, 1).await;
-    let job = create_replay(&outbox.database, &of(ALL)).await.unwrap();
+    let job = create_replay(&outbox.database, &of(ALL), None).await.unwrap();
     outbox
         .sql
         .batch_execute(
@@ -384,7 +384,7 @@ async fn replay_with_a_new_id_replaces_the_dead_letter() {
     let worker = outbox.worker();
     outbox.until("SELECT count(*) = 1 FROM outbox_dlq").await;
     let old: Uuid = outbox.sql.query_one("SELECT delivery_id FROM outbox_dlq", &[]).await.unwrap().get(0);
-    let job = create_replay(&outbox.database, &NewReplay { new_ids: true, ..of(ALL) }).await.unwrap();
+    let job = create_replay(&outbox.database, &NewReplay { new_ids: true, ..of(ALL) }, None).await.unwrap();
     run_to_completion(&outbox, &job).await;
     outbox.wake.wake();
     outbox.until("SELECT count(*) = 1 FROM outbox_dlq WHERE state = 'delivered'").await;
@@ -441,7 +441,7 @@ async fn replay_step_reads_dead_letters_by_index() {
         )
         .await
         .unwrap();
-    let job = create_replay(&outbox.database, &of(ALL)).await.unwrap();
+    let job = create_replay(&outbox.database, &of(ALL), None).await.unwrap();
     // A session counts its scans for all to see when it ends: those so far, then those of the steps. A pooler would keep it.
     outbox.database.close().await;
     outbox.sql.batch_execute("SELECT pg_stat_force_next_flush()").await.unwrap();
@@ -451,7 +451,7 @@ async fn replay_step_reads_dead_letters_by_index() {
     let before = scans(&outbox).await;
     let database = surehook_outbox::Database::connect(outbox.test_database.url(), "outbox-test", 1).unwrap();
     for _ in 0..5 {
-        let stepped = step(&database, Some(job.job_id), subject_of, "test").await.unwrap();
+        let stepped = step(&database, Some(job.job_id), subject_of, "test", None).await.unwrap();
         assert!(matches!(stepped, Stepped::Did { done: 1, .. }));
     }
     database.close().await;

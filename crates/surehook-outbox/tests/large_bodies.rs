@@ -1,8 +1,6 @@
 //! Bodies that claims and reads leave in the database.
 
-use jiff::Timestamp;
 use surehook_outbox::internal::memory::Share;
-use surehook_outbox::store::lanes::claim::{self, Quota, Range, Reading};
 use surehook_outbox::store::operate::{ReplaySettings, replay, show_dead_letter, show_event};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use uuid::Uuid;
@@ -88,23 +86,6 @@ async fn without_memory_only_the_lane_of_a_large_body_waits_and_crashes_still_co
     outbox.drained().await;
     assert_eq!(outbox.count("SELECT max(attempt)::bigint FROM outbox_attempts").await, 1);
     worker.stop().await;
-}
-
-#[tokio::test]
-async fn the_public_claim_and_read_return_whole_bodies() {
-    let outbox = Outbox::new().await;
-    let endpoint_id = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
-    outbox.record_without_wake("a", &body(MIB)).await;
-    let version = outbox.sql.query_one("SELECT updated_at FROM endpoints", &[]).await.unwrap().get(0);
-    let quota = Quota { endpoint_id, version, lanes: 1, after: Timestamp::UNIX_EPOCH };
-    let reading = Reading { deliveries_max: 1, not_before: Timestamp::UNIX_EPOCH, only_native: true };
-    let session = outbox.database.session().await.unwrap();
-    let lane = claim::claim(&session, Uuid::new_v4(), &[quota], reading).await.unwrap().lanes.remove(0);
-    let range = Range { lane_id: lane.lane_id, after_seq: 0, until_seq: 1, format: "native".into() };
-    let read = claim::read(&session, &[range], Timestamp::UNIX_EPOCH).await.unwrap();
-    for deliveries in [&lane.deliveries, &read[&lane.lane_id]] {
-        assert!(deliveries[0].body.as_deref() == Some(&body(MIB)[..]));
-    }
 }
 
 #[tokio::test]

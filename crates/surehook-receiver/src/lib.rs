@@ -46,8 +46,6 @@ use self::runner::RunnerCommand;
 
 /// The default limit for a request body.
 pub const BODY_BYTES_MAX: usize = 5 * 1024 * 1024;
-/// The default number of concurrent builds.
-pub const JOBS: usize = 2;
 /// The default limit for a build's log.
 pub const LOG_BYTES_MAX: u64 = 1 << 30;
 /// Requests whose bodies are held in memory at once.

@@ -9,7 +9,7 @@ use surehook_capture::routing::EventRouter;
 use surehook_outbox::admin::jobs::JobSettings;
 use surehook_outbox::internal::periodic::{NextRun, PeriodicTask as _};
 use surehook_outbox::internal::{JobService, LaneReleases};
-use surehook_outbox::store::jobs::{Stepped, step_routed};
+use surehook_outbox::store::jobs::{Stepped, step};
 use surehook_outbox::supervision::loops::LoopProgress;
 use surehook_testkit::DEADLINE;
 
@@ -19,7 +19,7 @@ impl TestApp {
     /// Runs every job to its end, and then routes the events that wait in held lanes, as a server's job service does.
     pub async fn run_jobs(&self) {
         loop {
-            let stepped = step_routed(&self.database, None, subject_of, "test", Some(&EventRouter)).await;
+            let stepped = step(&self.database, None, subject_of, "test", Some(&EventRouter)).await;
             match stepped.expect("the job step runs") {
                 Stepped::Did { .. } => self.wake.wake(),
                 Stepped::Nothing { due_in: Some(rate_limit) } => tokio::time::sleep(rate_limit).await,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::json;
 use surehook_app::repositories;
 use surehook_capture::capture::capturer::Capturer;
+use surehook_capture::capture::scan;
 use surehook_capture::payload::facts::Limits;
 use surehook_testkit::git::Checkout;
 
@@ -41,8 +42,8 @@ impl TestApp {
         let wake = self.wake.clone();
         let root = self.storage.root.clone();
         let capturer = Capturer::new(self.database.clone(), root, Arc::new(move || wake.wake()), Limits::default());
-        for (_, captured) in capturer.scan(self.storage.storage_id).await.expect("the scan succeeds") {
-            captured.expect("the capture succeeds");
+        for repository in scan::list(&capturer, self.storage.storage_id).await.expect("the scan succeeds") {
+            scan::capture_if_changed(&capturer, &repository).await.expect("the capture succeeds");
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::support::test_app;
 
 /// The health of the endpoint `ci`, which must be the only one, and then that of each repository.
 async fn healths(test: &TestApp) -> Vec<String> {
-    let listed = endpoints::list(&test.app, false).await.unwrap();
+    let listed = endpoints::list_matching(&test.app, Default::default()).await.unwrap();
     let mut all = Vec::from_iter(listed.iter().map(|endpoint| summary(endpoint.health, &endpoint.problems)));
     let page = repositories::list(&test.app, RepositoryQuery::default(), PageRequest::first(10)).await.unwrap();
     all.extend(page.items.iter().map(|repository| summary(repository.health.unwrap(), &repository.problems)));

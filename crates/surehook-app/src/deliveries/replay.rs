@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::payload::subject::subject_of;
-use surehook_outbox::store::jobs::{NewReplay, create_replay_of_cause};
+use surehook_outbox::store::jobs::{NewReplay, create_replay};
 use surehook_outbox::store::operate::{
     self, DeadLetterCount, DeadLetterReason, DeadLetterSelection, ReplaySettings, Replayed,
 };
@@ -136,7 +136,7 @@ pub async fn start(app: &App, request: BulkReplay) -> Result<StartedJob, AppErro
         anyway: request.options.force,
         new_ids: request.options.new_id,
     };
-    let change = create_replay_of_cause(&app.database, &replay, request.filter.cause.as_deref());
+    let change = create_replay(&app.database, &replay, request.filter.cause.as_deref());
     let job = app.audited_creation("dead_letter.replay_many", details, change, |job| job.job_id).await?;
     jobs::started(app, job).await
 }

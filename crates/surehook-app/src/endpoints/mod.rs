@@ -51,7 +51,7 @@ pub use self::flag_names::flag_schemas;
 pub use self::patch::EndpointPatch;
 pub(super) use self::preview::preview;
 pub use self::read::{
-    EndpointDetail, EndpointQuery, EndpointView, ExcusedUpdates, list, list_matching, list_of, list_page, show,
+    EndpointDetail, EndpointQuery, EndpointView, ExcusedUpdates, list_matching, list_of, list_page, show,
     summarize_page,
 };
 pub(crate) use self::read::{detail, named_like};

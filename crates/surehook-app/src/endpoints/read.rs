@@ -160,11 +160,6 @@ impl EndpointView {
 }
 
 /// Lists endpoints by name, with removed ones last.
-pub async fn list(app: &App, include_removed: bool) -> Result<Vec<EndpointView>, AppError> {
-    list_matching(app, EndpointQuery { removed: include_removed, owner: None }).await
-}
-
-/// Like [`list`], optionally for one owner.
 pub async fn list_matching(app: &App, query: EndpointQuery) -> Result<Vec<EndpointView>, AppError> {
     let names = matching_names(app, &query).await?;
     list_by_id(app, &ids_of(&names), query.removed).await

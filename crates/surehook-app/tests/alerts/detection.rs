@@ -55,7 +55,7 @@ async fn a_lost_worker_stays_replaced_when_its_replacement_is_gone() {
     // Two workers crash in turn on one host. A worker on another host has no replacement.
     for node in ["old (process 1)", "old (process 2)", "other (process 1)"] {
         let worker_id = Uuid::new_v4();
-        let count = workers::beat(&session, worker_id, node, None).await.unwrap();
+        let count = workers::beat(&session, worker_id, node, None).await.unwrap().count;
         workers::declare_dead(&mut session, Heartbeat { worker_id, count }).await.unwrap();
     }
     test.execute("UPDATE outbox_workers_lost SET lost_at = lost_at - interval '1 hour'").await;

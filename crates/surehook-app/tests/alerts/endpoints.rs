@@ -17,7 +17,7 @@ async fn update(test: &TestApp, changes: Value) -> SavedEndpoint {
 /// Waits until the only endpoint has this health, pending count and dead-letter count.
 async fn wait_for_status(test: &TestApp, expected: Value) -> Value {
     eventually(DEADLINE, async || {
-        let listed = view(&endpoints::list(&test.app, false).await.unwrap()[0]);
+        let listed = view(&endpoints::list_matching(&test.app, Default::default()).await.unwrap()[0]);
         (json!([listed["health"], listed["pending"], listed["dead_letters"]]) == expected).then_some(listed)
     })
     .await

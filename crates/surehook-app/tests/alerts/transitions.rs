@@ -1,7 +1,8 @@
 //! Which changes of an alert become events.
 
 use serde_json::{Value, json};
-use surehook_alerting::monitor::{RenderedAlert, WatchSettings, watch};
+use surehook_alerting::monitor::{RenderedAlert, WatchSettings, check};
+use surehook_core::model::alerts::message::Origin;
 use surehook_outbox::Database;
 use surehook_test_app::TestApp;
 use surehook_testkit::receiver::Receiver;
@@ -12,7 +13,7 @@ async fn alerts_sent(database: &Database, mute: &[&str]) -> usize {
     let mute = mute.iter().map(|kind| (*kind).to_owned()).collect();
     let settings = WatchSettings { oldest_pending_s: 900, worker_stuck_s: 60, drift_quiet_s: 60, mute };
     let nothing = |_: &_| RenderedAlert { native: b"{}".to_vec(), pagerduty: b"{}".to_vec() };
-    watch(database, &settings, nothing).await.unwrap().told
+    check(database, &settings, &Origin::default(), nothing).await.unwrap().told
 }
 
 #[tokio::test]

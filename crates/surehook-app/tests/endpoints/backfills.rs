@@ -40,7 +40,7 @@ async fn invalid_backfills_fail_with_advice() {
     let options = json!({ "repository": "*", "backfill_since": FUTURE });
     let problem = test.try_add_endpoint("x", URL, options).await.unwrap_err().to_string();
     assert!(problem.contains("in the future"), "{problem}");
-    assert_eq!(endpoints::list(app, false).await.unwrap().len(), 1, "and no endpoint was added");
+    assert_eq!(endpoints::list_matching(app, Default::default()).await.unwrap().len(), 1, "and no endpoint was added");
 
     let job = job.parse().unwrap();
     assert_eq!(view(jobs::cancel(app, job).await.unwrap())["state"], "cancelled");

@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use surehook_core::blocking;
-use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::alerts::problem::{Cause, Kind};
 use surehook_core::model::message::ReasonCode;
 use surehook_core::model::repositories::cursor::HighWater;
 use surehook_git::owner::Owner;
 use surehook_outbox::internal::admission;
 use surehook_outbox::store::{Database, DatabaseError, Transaction};
-use surehook_store::alerts::{self, AlertKind};
+use surehook_store::alerts;
 use surehook_store::installation::leases::Lease;
 use surehook_store::installation::storages;
 use surehook_store::repositories::sequence::{self, LockedRepository};
@@ -32,7 +32,7 @@ use super::queue::CaptureQueue;
 use super::run::{Confirmed, Run, interrupted, owner_error};
 use super::unchanged::Unchanged;
 use super::waits::CaptureWaits;
-use super::{directory, scan, snapshot};
+use super::{directory, snapshot};
 use crate::payload::facts::Limits;
 
 /// The most large batches that are rendered and written at once.
@@ -295,16 +295,6 @@ impl Capturer {
         Ok(store::insert_baseline(&session, repository_id, &refs).await?)
     }
 
-    /// Captures every followed repository of the storage that may have changed. One failure does not stop the others.
-    /// Mirrors are left to their polls.
-    pub async fn scan(&self, storage_id: Uuid) -> Result<Vec<(Uuid, Result<Captured, CaptureError>)>, CaptureError> {
-        let mut outcomes = Vec::new();
-        for repository in scan::list(self, storage_id).await? {
-            outcomes.push((repository.repository_id, scan::capture_if_changed(self, &repository).await));
-        }
-        Ok(outcomes)
-    }
-
     pub(super) async fn repository(&self, repository_id: Uuid) -> Result<Repository, CaptureError> {
         let found = repositories::find_by_id(&self.database, repository_id).await?;
         found.ok_or(CaptureError::Unknown(repository_id))
@@ -467,8 +457,7 @@ impl Capturer {
 
         let session = self.database.session().await?;
         let subject = repository_id.to_string();
-        for (kind, details) in [(AlertKind::RefsUnreadable, &now.unreadable), (AlertKind::RefsSetAside, &now.set_aside)]
-        {
+        for (kind, details) in [(Kind::RefsUnreadable, &now.unreadable), (Kind::RefsSetAside, &now.set_aside)] {
             match details {
                 Some(details) => alerts::open(&session, kind, &subject, name, details).await?,
                 None => alerts::resolve(&session, &[kind], &subject).await?,

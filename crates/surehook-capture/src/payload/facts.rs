@@ -2,8 +2,6 @@
 //!
 //! Unreadable data is omitted and described in `incomplete`. It never prevents the event.
 
-use std::collections::BTreeSet;
-
 use gix::ObjectId;
 use surehook_core::text::{convert, shortened, text};
 
@@ -137,30 +135,13 @@ impl Commit {
 
 /// A ref update to read.
 #[derive(Clone, Copy, Debug)]
-pub struct RefUpdate<'a> {
+pub struct Update<'a> {
     /// Full ref name.
     pub name: &'a [u8],
     /// Value before; zeros for a creation.
     pub before: ObjectId,
     /// Value after; zeros for a deletion.
     pub after: ObjectId,
-    /// The values of all refs before the update. A new ref lists only commits that they do not reach.
-    pub known: &'a BTreeSet<ObjectId>,
-}
-
-/// Reads the facts of an update. Read errors are reported in [`Facts::incomplete`].
-pub fn read(objects: &mut Objects<'_>, update: RefUpdate<'_>, limits: &Limits) -> Facts {
-    let mut known = KnownCommits::default();
-    known.add(update.known.iter().copied());
-    read_update(objects, Update { name: update.name, before: update.before, after: update.after }, &mut known, limits)
-}
-
-/// A [`RefUpdate`] without the values of the other refs.
-#[derive(Clone, Copy)]
-pub(crate) struct Update<'a> {
-    pub(crate) name: &'a [u8],
-    pub(crate) before: ObjectId,
-    pub(crate) after: ObjectId,
 }
 
 impl Update<'_> {
@@ -179,13 +160,9 @@ impl Update<'_> {
     }
 }
 
-/// Like [`read`], reusing the history that earlier calls explored.
-pub(crate) fn read_update(
-    objects: &mut Objects<'_>,
-    update: Update<'_>,
-    known: &mut KnownCommits,
-    limits: &Limits,
-) -> Facts {
+/// Reads the facts of an update. A new ref lists only the commits that `known`, the values of all refs before the update,
+/// do not reach. Read errors are reported in [`Facts::incomplete`].
+pub fn read_update(objects: &mut Objects<'_>, update: Update<'_>, known: &mut KnownCommits, limits: &Limits) -> Facts {
     let mut reading =
         Reading { objects, limits, files_left: limits.files_per_event_max, paths_bytes: 0, facts: Facts::default() };
     if !update.after.is_null() {

@@ -12,7 +12,7 @@ use super::range::{Range, SLACK_COMMITS, range_outside};
 
 /// A growing set of ref values, with the commits that they reach.
 #[derive(Default)]
-pub(crate) struct KnownCommits {
+pub struct KnownCommits {
     values: HashSet<ObjectId>,
     /// Values that are not yet resolved to commits.
     unread: Vec<ObjectId>,
@@ -29,7 +29,7 @@ struct Ancestors {
 
 impl KnownCommits {
     /// Adds ref values, ignoring zeros.
-    pub(crate) fn add(&mut self, values: impl IntoIterator<Item = ObjectId>) {
+    pub fn add(&mut self, values: impl IntoIterator<Item = ObjectId>) {
         self.unread.extend(values.into_iter().filter(|value| !value.is_null() && self.values.insert(*value)));
     }
 

@@ -3,7 +3,7 @@
 pub mod facts;
 pub mod files;
 pub mod formats;
-pub(crate) mod known;
+pub mod known;
 pub mod native;
 pub mod object;
 pub mod objects;

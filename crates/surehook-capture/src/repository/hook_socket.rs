@@ -73,11 +73,6 @@ impl HookSocket {
     pub fn socket(&self) -> io::Result<UnixDatagram> {
         self.socket.try_clone()
     }
-
-    /// The path of the socket.
-    pub fn path(&self) -> &Path {
-        &self.path
-    }
 }
 
 impl Drop for HookSocket {

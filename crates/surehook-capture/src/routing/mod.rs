@@ -48,15 +48,6 @@ impl Router for EventRouter {
         transaction: &'a Transaction<'_>,
         events: &'a [Event<'a>],
         subscriptions: &'a [Subscription],
-    ) -> Decisions<'a> {
-        self.route_within(transaction, events, subscriptions, usize::MAX)
-    }
-
-    fn route_within<'a>(
-        &'a self,
-        transaction: &'a Transaction<'_>,
-        events: &'a [Event<'a>],
-        subscriptions: &'a [Subscription],
         bytes_max: usize,
     ) -> Decisions<'a> {
         Box::pin(async move {

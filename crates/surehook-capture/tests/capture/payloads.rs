@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use proptest::prelude::*;
 use surehook_capture::capture::directory;
+use surehook_capture::payload::known::KnownCommits;
 use surehook_capture::payload::{facts, objects::Objects, range::range};
 
 use super::support::{Event, World, ZEROS, update};
@@ -62,9 +63,12 @@ async fn new_branch_on_a_long_history_lists_only_its_new_commits() {
     // The walk visits only a small part of the history, unless all of it is new.
     let repository = directory::open(&repo.path, repo.id).unwrap();
     let [tip, two] = [tip, two].map(|id| gix::ObjectId::from_hex(id.as_bytes()).unwrap());
-    let read = |known: &BTreeSet<_>| {
-        let update = facts::RefUpdate { name: b"refs/heads/topic", before: two.kind().null(), after: two, known };
-        facts::read(&mut Objects::new(&repository), update, &facts::Limits { visits_max: 1000, ..Default::default() })
+    let read = |values: &BTreeSet<_>| {
+        let mut known = KnownCommits::default();
+        known.add(values.iter().copied());
+        let update = facts::Update { name: b"refs/heads/topic", before: two.kind().null(), after: two };
+        let limits = facts::Limits { visits_max: 1000, ..Default::default() };
+        facts::read_update(&mut Objects::new(&repository), update, &mut known, &limits)
     };
     let branched = read(&BTreeSet::from([tip]));
     assert_eq!((branched.total_commits, branched.incomplete), (2, vec![]));
@@ -347,11 +351,11 @@ async fn commit_ranges_match_git_on_random_histories() {
         assert_eq!(listed.iter().map(String::as_str).collect::<BTreeSet<_>>(), expected, "{graph:?}");
         assert_eq!(found.total, expected.len() as u64);
         // A new branch is compared with the other refs by a walk of its own.
-        let known: BTreeSet<_> = hidden.iter().copied().collect();
-        let update =
-            facts::RefUpdate { name: b"refs/heads/new", before: id(tip).kind().null(), after: id(tip), known: &known };
-        let created =
-            facts::read(&mut objects, update, &facts::Limits { commits_max: 1000, ..facts::Limits::default() });
+        let mut known = KnownCommits::default();
+        known.add(hidden.iter().copied());
+        let update = facts::Update { name: b"refs/heads/new", before: id(tip).kind().null(), after: id(tip) };
+        let limits = facts::Limits { commits_max: 1000, ..facts::Limits::default() };
+        let created = facts::read_update(&mut objects, update, &mut known, &limits);
         assert_eq!(created.commits.iter().rev().map(|commit| commit.id).collect::<Vec<_>>(), found.newest, "{graph:?}");
         for (at, commit) in listed.iter().enumerate() {
             let number = ids.iter().position(|id| id == commit).unwrap();

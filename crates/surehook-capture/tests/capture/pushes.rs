@@ -1,6 +1,7 @@
 //! Each ref update produces one event, in order. Rejected updates produce none.
 
 use std::sync::atomic::Ordering;
+use surehook_capture::capture::scan;
 
 use surehook_capture::capture::capturer::Baseline;
 
@@ -307,9 +308,9 @@ async fn every_matching_endpoint_gets_a_delivery() {
     world.bare(&repo).ok(["branch", "side", "main"]).await;
     world.capture(&repo).await;
     assert_eq!(world.client.query_one(count, &[]).await.unwrap().get::<_, i64>(0), 2);
-    let scanned = world.capturer.scan(world.storage_id).await.unwrap();
+    let scanned = scan::list(&world.capturer, world.storage_id).await.unwrap();
     assert_eq!(scanned.len(), 1);
-    assert_eq!(scanned[0].1.as_ref().unwrap().events, 0);
+    assert_eq!(scan::capture_if_changed(&world.capturer, &scanned[0]).await.unwrap().events, 0);
     let events: Vec<Event> = world.events(&repo).await;
     assert_eq!(events.len(), 2);
 }

@@ -126,7 +126,7 @@ impl World {
         let update = |(name, id): &(&str, &str)| (name.as_bytes().to_vec(), id.parse().unwrap());
         let (updates, push_options) = (updates.iter().map(update).collect(), vec![option.into()]);
         let push = NotedPush { push_id: Uuid::new_v4(), pusher: Some("ada".into()), push_options, updates };
-        running::note(&self.database, repo.id, &push).await.unwrap();
+        running::begin(&self.database.session().await.unwrap(), repo.id, &push, None).await.unwrap();
     }
 
     pub(crate) async fn row(&self, repo: &Repo) -> Repository {

@@ -1,7 +1,7 @@
 //! The configuration file: one struct per section. Every key is optional, and an unknown key is an error.
 //! [`reference()`] prints the defaults. `python3 scripts/reference` copies them and the doc comments to the manual.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ValueEnum;
@@ -10,7 +10,6 @@ use surehook_outbox::Pooler;
 use surehook_outbox::maintenance::retention::RetentionSettings;
 use surehook_outbox::store::Schema;
 
-use super::document::Document;
 pub use super::network::{HttpConfig, MetricsConfig, OutboundConfig};
 use super::watchdog::Hidden;
 pub use super::watchdog::WatchdogConfig;
@@ -250,12 +249,6 @@ pub enum ConfigError {
         /// The location and description of the error.
         message: String,
     },
-}
-
-/// Reads a configuration file; without one, the defaults.
-pub fn read(path: Option<&Path>) -> Result<Config, ConfigError> {
-    let Some(path) = path else { return Ok(Config::default()) };
-    Document::read(path)?.parse()
 }
 
 /// The default configuration as a file.

@@ -129,7 +129,7 @@ impl WorkerBuilder {
             stop: CancellationToken::new(),
         };
         handle.supervise("sweep", &database, move |database, progress, stop| {
-            sweep::run_in_process(database, count > 0, progress, stop)
+            sweep::run(database, count > 0, progress, stop)
         });
         if let Some(Listener { name, observer }) = listener {
             handle.supervise(name, &database, move |database, _, stop| {

@@ -18,17 +18,8 @@ use crate::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, Tas
 const EVERY: Duration = Duration::from_secs(60);
 
 /// Sweeps every minute until stopped. A failure is logged and retried.
-pub async fn run(database: Database, progress: LoopProgress, stop: CancellationToken) {
-    run_in_process(database, true, progress, stop).await;
-}
-
-/// Like [`run`]. Without a worker, the process has no record that shows its role to `doctor`.
-pub(crate) async fn run_in_process(
-    database: Database,
-    has_worker: bool,
-    progress: LoopProgress,
-    stop: CancellationToken,
-) {
+/// Without a worker, the process has no record that shows its role to `doctor`.
+pub(crate) async fn run(database: Database, has_worker: bool, progress: LoopProgress, stop: CancellationToken) {
     run_unsupervised(Sweep { database, has_worker, is_role_checked: false }, progress, stop).await;
 }
 

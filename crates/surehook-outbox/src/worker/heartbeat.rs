@@ -76,8 +76,8 @@ async fn watch(
     loop {
         let sent = Instant::now();
         shared.progress.heartbeat.mark_busy();
-        let Beat { count, started_at, others } = tracker
-            .record(workers::beat_with_start(&session, shared.id, &shared.settings.node, stalled(shared)).await)?;
+        let Beat { count, started_at, others } =
+            tracker.record(workers::beat(&session, shared.id, &shared.settings.node, stalled(shared)).await)?;
         shared.liveness.heartbeat.beat();
         // A restore can replace the tables under an open connection. The new ones have no row of this worker.
         let is_in_doubt = count == 1 || pause::last_state(&shared.database) != PauseState::Sending;

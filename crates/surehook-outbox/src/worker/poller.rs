@@ -156,8 +156,7 @@ async fn poll(shared: &Shared, large_settings: &mut LargeSettings) -> Result<(),
     known.extend(before.due());
     let session = shared.database.worker_session().await?;
     // An endpoint that cannot be decrypted is not claimed, so its deliveries wait without using up attempts.
-    let Polled { due, decrypted, large_bytes } =
-        claim::poll_readable_endpoints(&session, &claim::POLL_DUE_ENDPOINTS, &known).await?;
+    let Polled { due, decrypted, large_bytes } = claim::poll_readable_endpoints(&session, &known).await?;
     if let Some(now) = due.now {
         shared.clock.set(now);
     }

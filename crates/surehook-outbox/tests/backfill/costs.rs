@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use surehook_outbox::Database;
-use surehook_outbox::store::jobs::{Backfill, Job, Stepped, create_backfill, release_lane, step};
+use surehook_outbox::store::jobs::{Backfill, Job, Stepped, release_lane, step};
 use surehook_outbox::store::monitoring::monitor;
 use surehook_outbox::store::{endpoints, operate};
 use surehook_testkit::eventually;
 use uuid::Uuid;
 
+use crate::common::backfills::create_backfill;
 use crate::common::{DEADLINE, Outbox, connect};
 
 const URL: &str = "http://127.0.0.1:9/";
@@ -44,7 +45,7 @@ async fn settled_backfill(outbox: &Outbox) -> (Uuid, Job) {
 /// Runs a step without its pause. Returns the number of deliveries, or `None` once the job has ended.
 async fn step_now(outbox: &Outbox, database: &Database) -> Option<i64> {
     outbox.sql.batch_execute("UPDATE outbox_jobs SET next_at = now()").await.unwrap();
-    match step(database, None, |_| None, "test").await.unwrap() {
+    match step(database, None, |_| None, "test", None).await.unwrap() {
         Stepped::Did { done, ended, .. } => (!ended).then_some(done),
         other => panic!("{other:?}"),
     }
@@ -74,7 +75,7 @@ async fn a_step_fills_many_short_lanes_and_reads_no_others() {
     let database = single_connection(&outbox).await;
     let before = rows_read(&outbox, &database, "outbox_(lanes|events)").await;
     assert_eq!(step_now(&outbox, &database).await, Some(100));
-    assert_eq!(release_lane(&database).await.unwrap(), None);
+    assert_eq!(release_lane(&database, None, &mut Uuid::nil()).await.unwrap(), None);
     let read = rows_read(&outbox, &database, "outbox_(lanes|events)").await - before;
     assert!((100..1_500).contains(&read), "{read} lanes and events were read");
 }

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use surehook_outbox::admin::jobs::{self, JobSettings};
+use surehook_outbox::internal::backfill::{OutdatedPushes, preview};
 use surehook_outbox::model::endpoint::{EndpointChange, Scope};
 use surehook_outbox::store::endpoints::NewEndpoint;
-use surehook_outbox::store::jobs::{Backfill, Job, Stepped, count_backfill, create_backfill, find, release_lane, step};
+use surehook_outbox::store::jobs::{Backfill, Job, Stepped, find, release_lane, step};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use crate::common::backfills::create_backfill;
 use crate::common::{DEADLINE, Outbox};
 
 /// Nobody waits for the rate.
@@ -35,11 +37,12 @@ impl Outbox {
 
     /// How many deliveries a back-fill would make.
     pub(crate) async fn missing(&self, endpoint: Uuid, since: Timestamp) -> i64 {
-        count_backfill(&self.database, endpoint, since).await.unwrap().iter().map(|count| count.items).sum()
+        let (counts, _) = preview(&self.database, endpoint, since, None, OutdatedPushes::Send).await.unwrap();
+        counts.iter().map(|count| count.items).sum()
     }
 
     pub(crate) async fn step_once(&self, job: &Job) -> Stepped {
-        step(&self.database, Some(job.job_id), |_| None, "test").await.unwrap()
+        step(&self.database, Some(job.job_id), |_| None, "test", None).await.unwrap()
     }
 
     /// Works on a job until it has ended, and says how it stands.
@@ -64,7 +67,7 @@ impl Outbox {
     /// Lets go of every lane that no job holds; returns how many deliveries that made.
     pub(crate) async fn released(&self) -> i64 {
         let mut sum = 0;
-        while let Some(deliveries) = release_lane(&self.database).await.unwrap() {
+        while let Some(deliveries) = release_lane(&self.database, None, &mut Uuid::nil()).await.unwrap() {
             sum += deliveries;
         }
         sum

@@ -2,10 +2,11 @@
 
 use jiff::Timestamp;
 use surehook_outbox::store::endpoints;
-use surehook_outbox::store::jobs::{Backfill, Job, JobOutcome, JobState, Stepped, cancel, create_backfill, resume};
+use surehook_outbox::store::jobs::{Backfill, Job, JobOutcome, JobState, Stepped, cancel, resume};
 use uuid::Uuid;
 
 use super::fixture::all;
+use crate::common::backfills::create_backfill;
 use crate::common::{DEADLINE, Outbox};
 
 const BEGINNING: Timestamp = Timestamp::UNIX_EPOCH;
@@ -101,10 +102,9 @@ async fn interrupted_backfill_step_is_rolled_back() {
     let other = outbox.test_database.client().await;
     other.batch_execute("BEGIN; LOCK outbox_deliveries IN SHARE ROW EXCLUSIVE MODE").await.unwrap();
     let (database, job_id) = (outbox.database.clone(), job.job_id);
-    let stuck =
-        tokio::spawn(
-            async move { surehook_outbox::store::jobs::step(&database, Some(job_id), |_| None, "test").await },
-        );
+    let stuck = tokio::spawn(async move {
+        surehook_outbox::store::jobs::step(&database, Some(job_id), |_| None, "test", None).await
+    });
     let waiting = "FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()";
     outbox.until(&format!("SELECT count(*) = 1 {waiting}")).await;
     assert!(matches!(outbox.step_once(&job).await, Stepped::Nothing { due_in: Some(_) }), "one at a time");

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use jiff::Timestamp;
-use surehook_outbox::store::jobs::{Backfill, JobState, Stepped, add_with_backfill, cancel};
+use surehook_outbox::store::jobs::{Backfill, JobState, Stepped, cancel};
 use surehook_outbox::{NewEvent, enqueue, enqueue_many};
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::fixture::{RATE, all, by_aggregate, new_endpoint};
+use crate::common::backfills::add_with_backfill;
 use crate::common::{DEADLINE, Outbox};
 
 const BEGINNING: Timestamp = Timestamp::UNIX_EPOCH;

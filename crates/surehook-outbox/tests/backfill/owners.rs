@@ -1,8 +1,9 @@
 //! An owner's endpoint catches up in order, and its backfill reads no events of other owners.
 
+use surehook_outbox::internal::backfill::{OutdatedPushes, create_in};
 use surehook_outbox::internal::catch_up;
 use surehook_outbox::store::endpoints;
-use surehook_outbox::store::jobs::{Backfill, create_backfill_in};
+use surehook_outbox::store::jobs::Backfill;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::fixture::{RATE, all, by_aggregate};
@@ -96,7 +97,8 @@ async fn a_backfill_reads_only_the_events_under_its_scopes() {
         let mut session = outbox.database.session().await.unwrap();
         let transaction = session.transaction().await.unwrap();
         let before: i64 = transaction.query_one(rows_read, &[]).await.unwrap().get(0);
-        let job = create_backfill_in(&transaction, &endpoint, &Backfill { since, rate: RATE }).await.unwrap();
+        let job =
+            create_in(&transaction, &endpoint, &Backfill { since, rate: RATE }, OutdatedPushes::Send).await.unwrap();
         let after: i64 = transaction.query_one(rows_read, &[]).await.unwrap().get(0);
         assert_eq!(job.items_total, events, "{name}");
         assert!((events..3 * events).contains(&(after - before)), "{name} read {} events", after - before);

@@ -1,8 +1,9 @@
 //! A backfill selects the same events as enqueuing does, without reading other endpoints.
 
 use jiff::Timestamp;
+use surehook_outbox::internal::backfill::{OutdatedPushes, create_in};
 use surehook_outbox::internal::endpoints::{self, Selector, SettingsChange};
-use surehook_outbox::store::jobs::{Backfill, create_backfill_in};
+use surehook_outbox::store::jobs::Backfill;
 use surehook_outbox::store::{self, operate};
 use uuid::Uuid;
 
@@ -94,7 +95,7 @@ async fn a_backfill_does_not_read_other_endpoints_for_each_event() {
     let transaction = session.transaction().await.unwrap();
     let before: i64 = transaction.query_one(rows_read, &[]).await.unwrap().get(0);
     let backfill = Backfill { since: Timestamp::UNIX_EPOCH, rate: RATE };
-    let job = create_backfill_in(&transaction, &endpoint, &backfill).await.unwrap();
+    let job = create_in(&transaction, &endpoint, &backfill, OutdatedPushes::Send).await.unwrap();
     let after: i64 = transaction.query_one(rows_read, &[]).await.unwrap().get(0);
     assert_eq!(job.items_total, EVENTS);
     assert!((1..5 * OTHERS).contains(&(after - before)), "{} endpoints were read", after - before);

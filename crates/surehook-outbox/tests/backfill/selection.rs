@@ -1,13 +1,13 @@
 //! Backfill selection: counts, matching events and rejected requests.
 
 use jiff::{SignedDuration, Timestamp};
+use surehook_outbox::internal::backfill::{OutdatedPushes, preview};
 use surehook_outbox::store::endpoints;
-use surehook_outbox::store::jobs::{
-    Backfill, BackfillError, JobOutcome, JobState, Stepped, add_with_backfill, count_backfill, create_backfill, resume,
-};
+use surehook_outbox::store::jobs::{Backfill, BackfillError, JobOutcome, JobState, Stepped, resume};
 use uuid::Uuid;
 
 use super::fixture::{RATE, all, new_endpoint};
+use crate::common::backfills::{add_with_backfill, create_backfill};
 use crate::common::{DEADLINE, Outbox};
 
 const BEGINNING: Timestamp = Timestamp::UNIX_EPOCH;
@@ -21,7 +21,7 @@ async fn backfill_matches_its_count_and_a_repeat_enqueues_nothing() {
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     outbox.record_numbered(&["a"], 6, 7).await;
 
-    let counts = count_backfill(&outbox.database, ci, since).await.unwrap();
+    let counts = preview(&outbox.database, ci, since, None, OutdatedPushes::Send).await.unwrap().0;
     assert_eq!(counts.len(), 1);
     assert_eq!((&*counts[0].event_type, counts[0].items, counts[0].aggregates, counts[0].late), ("Happened", 9, 3, 3));
     assert!(counts[0].oldest_at >= since);
@@ -152,7 +152,8 @@ async fn backfill_step_uses_no_sequential_scan() {
     let database = surehook_outbox::Database::connect(outbox.test_database.url(), "outbox-test", 1).unwrap();
     for _ in 0..5 {
         outbox.sql.execute("UPDATE outbox_jobs SET next_at = now()", &[]).await.unwrap();
-        let stepped = surehook_outbox::store::jobs::step(&database, Some(job.job_id), |_| None, "test").await.unwrap();
+        let stepped =
+            surehook_outbox::store::jobs::step(&database, Some(job.job_id), |_| None, "test", None).await.unwrap();
         assert!(matches!(stepped, Stepped::Did { done: 10, .. }), "{stepped:?}");
     }
     database.close().await;

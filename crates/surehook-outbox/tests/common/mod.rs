@@ -1,6 +1,7 @@
 //! Shared fixtures: a migrated database, endpoints, events and workers.
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part of it")]
 
+pub mod backfills;
 pub mod explain;
 
 use std::time::Duration;
@@ -154,7 +155,13 @@ impl Outbox {
 struct NoRouting;
 
 impl Router for NoRouting {
-    fn route<'a>(&'a self, _: &'a Transaction<'_>, _: &'a [Event<'a>], _: &'a [Subscription]) -> Decisions<'a> {
+    fn route<'a>(
+        &'a self,
+        _: &'a Transaction<'_>,
+        _: &'a [Event<'a>],
+        _: &'a [Subscription],
+        _: usize,
+    ) -> Decisions<'a> {
         unreachable!("the fixture's endpoints have no routing settings")
     }
 }

@@ -1,12 +1,11 @@
 //! Retention and backfills that need old partitions.
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_outbox::store::jobs::{
-    Backfill, BackfillError, Job, JobOutcome, Stepped, cancel, create_backfill, resume, step,
-};
+use surehook_outbox::store::jobs::{Backfill, BackfillError, Job, JobOutcome, Stepped, cancel, resume, step};
 use uuid::Uuid;
 
 use super::fixture::DeliveryState;
+use crate::common::backfills::create_backfill;
 use crate::common::{DEADLINE, Outbox};
 
 async fn weeks_ago(outbox: &Outbox, weeks: i64) -> Timestamp {
@@ -48,7 +47,7 @@ async fn backfill_pins_partitions_until_its_deliveries_end() {
     assert!(outbox.pins().await.contains(&"backfill late".to_owned()), "{:?}", outbox.pins().await);
 
     surehook_testkit::eventually(DEADLINE, async || {
-        let stepped = step(&outbox.database, Some(job.job_id), |_| None, "test").await.unwrap();
+        let stepped = step(&outbox.database, Some(job.job_id), |_| None, "test", None).await.unwrap();
         matches!(stepped, Stepped::Did { ended: true, .. }).then_some(())
     })
     .await;

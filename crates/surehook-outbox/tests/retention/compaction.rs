@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_outbox::store::jobs::{Backfill, BackfillError, create_backfill};
+use surehook_outbox::store::jobs::{Backfill, BackfillError};
 use surehook_outbox::store::operate::{ReplaySettings, Replayed, SubjectOf, replay, replay_refusal};
 use surehook_testkit::receiver::Receiver;
 
 use super::fixture::{DeliveryState, PARENTS};
 use crate::common::Outbox;
+use crate::common::backfills::create_backfill;
 
 const BYTES: &str = "SELECT sum(pg_total_relation_size(partition::regclass))::bigint FROM outbox_partitions
                       WHERE ends_at < now() - interval '10 weeks'";

@@ -21,7 +21,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use surehook_core::model::alerts::message::title;
 use surehook_core::model::alerts::problem::{AdviceFacts, Cause, Kind, Listing, MEMBERS_MAX, Member, Problem};
-pub use surehook_core::model::alerts::{Alert, AlertKind, KINDS, kind_names};
+pub use surehook_core::model::alerts::{Alert, kind_names};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
 use surehook_outbox::store::monitoring::monitor;
@@ -73,7 +73,7 @@ fn read_stored(row: &tokio_postgres::Row) -> Result<StoredAlert, DatabaseError> 
 /// Opens an alert, or updates the details of the open one. Idempotent.
 pub async fn open(
     client: &impl Sql,
-    kind: AlertKind,
+    kind: Kind,
     subject: &str,
     name: &str,
     details: &str,
@@ -86,13 +86,13 @@ pub async fn open(
         DO UPDATE SET name = excluded.name, details = excluded.details, title = NULL, seen_at = now()
         RETURNING xmax = 0"
     );
-    let row = client.fetch_one(&OPEN_ALERT, &[&kind.as_str(), &subject, &name, &details]).await?;
+    let row = client.fetch_one(&OPEN_ALERT, &[&kind.name(), &subject, &name, &details]).await?;
     Ok(if row.try_get(0)? { AlertChange::Opened } else { AlertChange::Unchanged })
 }
 
 /// Resolves the open alerts of these kinds about this subject. May be repeated.
-pub async fn resolve(client: &impl Sql, kinds: &[AlertKind], subject: &str) -> Result<AlertChange, DatabaseError> {
-    let kinds: Vec<&str> = kinds.iter().map(|kind| kind.as_str()).collect();
+pub async fn resolve(client: &impl Sql, kinds: &[Kind], subject: &str) -> Result<AlertChange, DatabaseError> {
+    let kinds: Vec<&str> = kinds.iter().map(|kind| kind.name()).collect();
     resolve_named(client, &kinds, subject).await
 }
 
@@ -161,13 +161,7 @@ pub async fn clear(client: &impl Sql, kind: Kind, subject: &str) -> Result<Alert
     resolve_named(client, &[kind.name()], subject).await
 }
 
-/// The open alerts, oldest first.
-pub async fn list_open(database: &Database) -> Result<Vec<Alert>, DatabaseError> {
-    let open = list_open_except(database, &[]).await?;
-    Ok(open.into_iter().map(|stored| stored.alert).collect())
-}
-
-/// Like [`list_open`], without the alerts that these health checks opened.
+/// The open alerts, oldest first, without those that these health checks opened.
 pub async fn list_open_except(database: &Database, sources: &[&str]) -> Result<Vec<StoredAlert>, DatabaseError> {
     statement!(
         LIST_OPEN_ALERTS = "
@@ -179,19 +173,6 @@ pub async fn list_open_except(database: &Database, sources: &[&str]) -> Result<V
         STORED_COLUMNS
     );
     database.session().await?.fetch_all(&LIST_OPEN_ALERTS, &[&sources]).await?.iter().map(read_stored).collect()
-}
-
-/// Open and resolved alerts, newest first.
-pub async fn list_all(database: &Database) -> Result<Vec<Alert>, DatabaseError> {
-    statement!(
-        LIST_ALL_ALERTS = "
-        SELECT {ALERT_COLUMNS}
-          FROM alerts
-         ORDER BY opened_at DESC, kind, subject
-         LIMIT 1000",
-        ALERT_COLUMNS
-    );
-    database.session().await?.fetch_all(&LIST_ALL_ALERTS, &[]).await?.iter().map(read_alert).collect()
 }
 
 /// The number of open alerts of every kind.

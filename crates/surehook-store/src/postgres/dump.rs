@@ -14,21 +14,12 @@ use tempfile::NamedTempFile;
 use super::EmbeddedError;
 use super::binaries::Binaries;
 
-/// Writes a consistent snapshot of the database at `url` to `file`. After an error the file is unusable.
+/// Writes a consistent snapshot of the database to `file`. After an error the file is unusable. Returns the major version
+/// of the pg_dump that it used: the oldest that supports the server.
 ///
 /// Dump and restore prefer the programs of the server's major `version`: an older pg_restore cannot read a newer dump,
 /// and a newer one uses settings that an older server rejects.
-pub async fn dump(url: &str, version: u32, file: &Path) -> Result<(), EmbeddedError> {
-    dump_with(&parse(url)?, version, file).await.map(drop)
-}
-
-/// Restores a dump into the empty database at `url` in one transaction. `version` is the server's major version.
-pub async fn restore(url: &str, version: u32, file: &Path) -> Result<(), EmbeddedError> {
-    restore_with(&parse(url)?, version, file, None).await
-}
-
-/// Like [`dump`]. Returns the major version of the pg_dump that it used: the oldest that supports the server.
-pub async fn dump_with(settings: &ConnectionSettings, version: u32, file: &Path) -> Result<u32, EmbeddedError> {
+pub async fn dump(settings: &ConnectionSettings, version: u32, file: &Path) -> Result<u32, EmbeddedError> {
     let found = Binaries::having("pg_dump");
     let chosen = found.iter().find(|found| found.version() >= version).ok_or_else(|| missing("pg_dump", version))?;
     let mut arguments = vec!["--format=custom".into(), option("--file=", file)];
@@ -38,8 +29,8 @@ pub async fn dump_with(settings: &ConnectionSettings, version: u32, file: &Path)
     Ok(chosen.version())
 }
 
-/// Like [`restore`]. The restored objects belong to `role`, or else to the login.
-pub async fn restore_with(
+/// Restores a dump into an empty database in one transaction. The restored objects belong to `role`, or else to the login.
+pub async fn restore(
     settings: &ConnectionSettings,
     version: u32,
     file: &Path,
@@ -90,11 +81,6 @@ async fn run(
         return Ok(());
     }
     Err(failed(String::from_utf8_lossy(&output.stderr).lines().take(5).collect::<Vec<_>>().join("; ")))
-}
-
-fn parse(url: &str) -> Result<ConnectionSettings, EmbeddedError> {
-    ConnectionSettings::parse(url)
-        .map_err(|error| EmbeddedError::Dump { program: "the database URL", message: error.to_string() })
 }
 
 fn missing(program: &'static str, version: u32) -> EmbeddedError {

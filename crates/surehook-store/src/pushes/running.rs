@@ -23,12 +23,8 @@ pub struct PushTarget {
     pub pending_deletions: HashSet<Vec<u8>>,
 }
 
-/// Records a push before Git receives it, and deletes the repository's records older than a day. Idempotent.
-pub async fn note(database: &Database, repository_id: Uuid, push: &NotedPush) -> Result<(), DatabaseError> {
-    begin(&database.session().await?, repository_id, push, None).await.map(drop)
-}
-
-/// Like [`note`], and checks the lease and reads the state of the repository in the same statement.
+/// Records a push before Git receives it, and deletes the repository's records older than a day. The same statement
+/// checks the lease and reads the state of the repository. Idempotent.
 pub async fn begin(
     session: &impl Sql,
     repository_id: Uuid,

@@ -1,7 +1,6 @@
 //! Read-only lookups: repository names, storages and health.
 
 use jiff::Timestamp;
-use serde::Serialize;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
@@ -173,48 +172,5 @@ pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
         workers: health.workers,
         oldest_transaction_s: health.oldest_transaction_s,
         now: health.now,
-    })
-}
-
-/// How an endpoint stands. Serialised with these names.
-#[derive(Clone, Debug, Serialize)]
-pub struct EndpointStatus {
-    /// Deliveries that have not ended, plus published events that await fan-out.
-    pub pending: i64,
-    /// When the oldest of them was enqueued (of the heads of 10,000 lanes).
-    pub oldest_pending_at: Option<Timestamp>,
-    /// (endpoint, repository) pairs with work.
-    pub lanes_with_work: i64,
-    /// Of these, those that stopped at a dead letter.
-    pub lanes_blocked: i64,
-    /// Of these, those whose head was tried in vain.
-    pub lanes_failing: i64,
-    /// What the head that was tried last met, in words.
-    pub last_error: Option<String>,
-    /// When that was recorded.
-    pub last_error_at: Option<Timestamp>,
-    /// When one of these is tried next. None: none waits for a time.
-    pub next_try_at: Option<Timestamp>,
-    /// Dead letters that nobody has replayed.
-    pub dead_letters: i64,
-    /// Lanes in which new events wait for older ones that a back-fill has still to enqueue.
-    pub lanes_held: i64,
-}
-
-/// Reads it in one statement. A read: may be repeated.
-pub async fn endpoint_status(database: &Database, endpoint_id: Uuid) -> Result<EndpointStatus, DatabaseError> {
-    let backlog =
-        surehook_outbox::store::monitoring::monitor::endpoint_backlog(&database.session().await?, endpoint_id).await?;
-    Ok(EndpointStatus {
-        pending: backlog.pending,
-        oldest_pending_at: backlog.oldest_pending_at,
-        lanes_with_work: backlog.lanes_with_work,
-        lanes_blocked: backlog.lanes_blocked,
-        lanes_failing: backlog.lanes_failing,
-        last_error: backlog.last_error,
-        last_error_at: backlog.last_error_at,
-        next_try_at: backlog.next_try_at,
-        dead_letters: backlog.dead_letters,
-        lanes_held: backlog.lanes_held,
     })
 }

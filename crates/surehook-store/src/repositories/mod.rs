@@ -33,7 +33,7 @@ use uuid::Uuid;
 pub use self::storages::{
     knows_storage, mark_storage_available, mark_storage_unavailable, register_storage, storage_at,
 };
-use super::alerts::{self, AlertKind};
+use super::alerts;
 
 /// How a repository was added, which determines what surehook may change in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -260,19 +260,8 @@ pub async fn forget_creating(database: &Database, repository_id: Uuid) -> Result
     transaction.commit().await
 }
 
-/// Sets a followed repository to active, unavailable or held.
-pub async fn set_followed_state(
-    database: &Database,
-    repository_id: Uuid,
-    state: RepositoryState,
-    reason: Option<&str>,
-) -> Result<StateChange, DatabaseError> {
-    let reason = reason.map(|message| Reason { message, code: None, cause: Cause::Unspecified });
-    set_state(database, repository_id, &["active", "unavailable", "held"], state, reason, None).await
-}
-
-/// Like [`set_followed_state`], unless the repository has moved since it was read: a capture that overlaps a rename
-/// finds the old path empty.
+/// Sets a followed repository to active, unavailable or held, unless it has moved since it was read: a capture that
+/// overlaps a rename finds the old path empty.
 pub async fn set_observed_state(
     database: &Database,
     repository: &Repository,
@@ -325,8 +314,8 @@ async fn set_state(
     let name: &str = row.try_get(0)?;
     let subject: String = repository_id.to_string();
     let details = format!("{name}: {}", message.unwrap_or("no reason recorded"));
-    let unavailable = AlertKind::RepositoryUnavailable;
-    let held = AlertKind::RepositoryHeld;
+    let unavailable = Kind::RepositoryUnavailable;
+    let held = Kind::RepositoryHeld;
     let is_suspended = code == Some(ReasonCode::CaptureSuspended);
     if !is_suspended {
         alerts::clear(&transaction, Kind::CaptureSuspended, &subject).await?;

@@ -1,10 +1,11 @@
 //! Registers the directories that hold repositories in the table `storages`, and records whether they are available.
 
+use surehook_core::model::alerts::problem::Kind;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
-use crate::alerts::{self, AlertChange, AlertKind};
+use crate::alerts::{self, AlertChange};
 
 /// Records that this node serves this storage, unless another server is active for it. Idempotent.
 pub async fn register_storage(
@@ -41,7 +42,7 @@ pub async fn mark_storage_unavailable(
            AND (state, state_reason) IS DISTINCT FROM ('unavailable', $2)"
     );
     transaction.run(&MARK_STORAGE_UNAVAILABLE, &[&storage_id, &reason]).await?;
-    let change = alerts::open(&transaction, AlertKind::StorageUnavailable, &storage_id.to_string(), "", reason).await?;
+    let change = alerts::open(&transaction, Kind::StorageUnavailable, &storage_id.to_string(), "", reason).await?;
     transaction.commit().await?;
     Ok(change)
 }
@@ -49,7 +50,7 @@ pub async fn mark_storage_unavailable(
 /// Resolves the storage's alert. Each repository becomes active at its next successful capture.
 pub async fn mark_storage_available(database: &Database, storage_id: Uuid) -> Result<AlertChange, DatabaseError> {
     let session = database.session().await?;
-    alerts::resolve(&session, &[AlertKind::StorageUnavailable], &storage_id.to_string()).await
+    alerts::resolve(&session, &[Kind::StorageUnavailable], &storage_id.to_string()).await
 }
 
 /// The storage that this node last served from `root`, if it still has hosted repositories other than mirrors, and is

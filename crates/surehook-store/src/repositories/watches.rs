@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
-use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::alerts::problem::{Cause, Kind};
 use surehook_core::telemetry::watches::WatchGauges;
 use surehook_outbox::internal::endpoints::resubscribe;
 use surehook_outbox::internal::read_row;
@@ -16,7 +16,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::{NewRepository, REPOSITORY_COLUMNS, Repository};
-use crate::alerts::{self, AlertKind};
+use crate::alerts;
 use crate::repositories;
 
 /// A row of `watches`.
@@ -154,7 +154,7 @@ pub async fn save_status(
         SAVE_STATUS = "UPDATE watches SET unavailable_reason = $2, skipped = $3::text::jsonb WHERE watch_id = $1"
     );
     let exists = transaction.run(&SAVE_STATUS, &[&watch.watch_id, reason, &skipped]).await? == 1;
-    let kind = AlertKind::StorageUnavailable;
+    let kind = Kind::StorageUnavailable;
     let subject = watch.watch_id.to_string();
     match reason {
         Some(reason) if exists => {
@@ -208,7 +208,7 @@ pub async fn delete(database: &Database, watch_id: Uuid) -> Result<(), DatabaseE
     let transaction = session.transaction().await?;
     statement!(DELETE_WATCH = "DELETE FROM watches WHERE watch_id = $1");
     transaction.run(&DELETE_WATCH, &[&watch_id]).await?;
-    alerts::resolve(&transaction, &[AlertKind::StorageUnavailable], &watch_id.to_string()).await?;
+    alerts::resolve(&transaction, &[Kind::StorageUnavailable], &watch_id.to_string()).await?;
     transaction.commit().await
 }
 

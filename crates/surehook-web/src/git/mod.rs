@@ -83,19 +83,8 @@ pub enum Stopped {
 }
 
 impl GitService {
-    /// Creates the service. It starts no background task.
-    #[must_use]
-    pub fn new(git: Git, backend: Arc<dyn GitBackend>, settings: GitHttpSettings) -> Self {
-        Self::reporting_to(LocalProblems::default(), git, backend, settings)
-    }
-
-    /// Like [`Self::new`], and reports the pushes that fail because of the server.
-    pub fn reporting_to(
-        problems: LocalProblems,
-        git: Git,
-        backend: Arc<dyn GitBackend>,
-        settings: GitHttpSettings,
-    ) -> Self {
+    /// Creates the service, without a background task. It reports the pushes that fail because of the server.
+    pub fn new(problems: LocalProblems, git: Git, backend: Arc<dyn GitBackend>, settings: GitHttpSettings) -> Self {
         let slots = Slots::new(&settings);
         let inner = Inner {
             git,

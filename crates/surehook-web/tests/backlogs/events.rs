@@ -96,10 +96,15 @@ impl EventPath {
 
     async fn claim(&self, endpoint: &str, only_native: bool) -> Vec<ClaimedLane> {
         let session = self.worker.session().await.unwrap();
-        let polled = claim::poll_endpoints(&session, &[]).await.unwrap().endpoints;
-        let due = polled.iter().find(|due| due.target.name == endpoint).unwrap();
+        let polled = session.query(claim::POLL_DUE_ENDPOINTS.text(), &[&Vec::<Uuid>::new()]).await.unwrap();
+        let due = polled.iter().find(|row| row.get::<_, &str>("name") == endpoint).unwrap();
         let after = Timestamp::UNIX_EPOCH;
-        let quota = Quota { endpoint_id: due.target.endpoint_id, version: due.version, lanes: LANES_PER_CLAIM, after };
+        let quota = Quota {
+            endpoint_id: due.get("endpoint_id"),
+            version: due.get("updated_at"),
+            lanes: LANES_PER_CLAIM,
+            after,
+        };
         let reading = Reading { deliveries_max: 20, not_before: after, only_native };
         claim::claim(&session, WORKER, &[quota], reading).await.unwrap().lanes
     }

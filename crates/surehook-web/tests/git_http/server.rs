@@ -178,7 +178,7 @@ impl Server {
         let hosted = HostedRepositories::new(directory.path().to_owned(), git.clone());
         let (backend, mut settings) = (Arc::new(Backend::default()), GitHttpSettings::default());
         change(&mut settings);
-        let service = GitService::new(git, Arc::clone(&backend) as Arc<dyn GitBackend>, settings);
+        let service = GitService::new(Default::default(), git, Arc::clone(&backend) as Arc<dyn GitBackend>, settings);
         let seen = Arc::new(Mutex::new(Vec::new()));
         let router = service.router().layer(middleware::from_fn_with_state(Arc::clone(&seen), remember));
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -167,7 +167,7 @@ impl StorageContext {
         Condition::new(&self.database, &HAS_FORGES)
     }
 
-    fn maintenance(&self) -> MaintenanceService<Maintenance> {
+    fn maintenance(&self) -> MaintenanceService {
         let metrics = self.metrics.clone();
         let maintenance = Maintenance {
             database: self.database.clone(),

@@ -167,7 +167,7 @@ impl Server {
             engine.problems.clone(),
         );
         let backend = Arc::new(backend);
-        let service = GitService::reporting_to(engine.problems.clone(), git.clone(), backend, git_settings(&config));
+        let service = GitService::new(engine.problems.clone(), git.clone(), backend, git_settings(&config));
         let checked = CheckedStorage { storage: storage.clone(), git: git.clone(), lease: keeper.lease.clone() };
         let context = StorageContext {
             config: config.clone(),

@@ -15,7 +15,7 @@ use surehook_core::model::installation::self_check::SelfCheckStatus;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec, resume_panic};
 use surehook_outbox::supervision::liveness::LoopLiveness;
 use surehook_outbox::{Database, DatabaseError, error_chain};
-use surehook_store::alerts::{self, AlertChange, AlertKind};
+use surehook_store::alerts::{self, AlertChange};
 use surehook_store::repositories::{self, Origin, Repository};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
@@ -223,7 +223,7 @@ impl Scan {
         let name = &repository.name;
         let changes = if events == 1 { "1 ref update".to_owned() } else { format!("{events} ref updates") };
         let details = format!("{name}: the scan found {changes} made without a push to this server");
-        let change = alerts::open(&session, AlertKind::Drift, &repository_id.to_string(), name, &details).await?;
+        let change = alerts::open(&session, Kind::Drift, &repository_id.to_string(), name, &details).await?;
         if change == AlertChange::Opened {
             tracing::warn!(repository = %name, events, "refs changed without a push; opened a drift alert");
         }

@@ -7,10 +7,12 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use strum::VariantNames;
-use surehook_core::config::file::{self, Config};
+use surehook_core::config::document::Document;
+use surehook_core::config::file::Config;
+use surehook_core::model::alerts::problem::Kind;
 use surehook_core::model::alerts::runbook;
 use surehook_core::model::builds::Rule;
-use surehook_store::alerts::{KINDS, kind_names};
+use surehook_store::alerts::kind_names;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_webhook::{Secret, Secrets, Verifier};
 
@@ -91,7 +93,7 @@ fn documented_settings_can_be_pasted_and_change_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("surehook.toml");
     std::fs::write(&path, block(CONFIGURATION, "```toml\n")).unwrap();
-    assert_eq!(file::read(Some(&path)).unwrap(), Config::default());
+    assert_eq!(Document::read(&path).unwrap().parse().unwrap(), Config::default());
 }
 
 #[test]
@@ -99,13 +101,10 @@ fn every_alert_kind_is_documented() {
     let (_, alerts) = RUNBOOK.split_once("\n## Alerts\n").unwrap();
     let (alerts, _) = alerts.split_once("\n## Notices\n").unwrap();
     let mut sections: Vec<&str> = alerts.lines().filter_map(|line| line.strip_prefix("### ")).collect();
-    let mut kinds: Vec<&str> = kind_names().chain([runbook::DATABASE_UNAVAILABLE]).collect();
+    let mut kinds: Vec<&str> = kind_names().chain([Kind::DatabaseAway.name()]).collect();
     sections.sort_unstable();
     kinds.sort_unstable();
     assert_eq!(sections, kinds);
-    for (kind, name) in KINDS {
-        assert_eq!(runbook::link("", kind), format!("docs/runbook.md#{name}"));
-    }
     for name in kind_names() {
         let start = format!("### {name}\n\n> **{}**", runbook::Entry::of(name, "").unwrap().severity.as_str());
         assert!(alerts.contains(&start), "docs/runbook.md lacks {start}");
@@ -126,7 +125,7 @@ fn the_manual_lists_the_rules_about_builds_under_their_names() {
 #[test]
 fn commands_suggested_by_alerts_exist() {
     let stored = kind_names().flat_map(|kind| runbook::Entry::of(kind, "NAME").unwrap().advice);
-    for advice in stored.chain(runbook::database_unavailable()) {
+    for advice in stored.chain(Kind::DatabaseAway.advice("")) {
         for arguments in advice.split("surehook ").skip(1) {
             assert_eq!(references::unknown_word(arguments), None, "{advice}");
         }

@@ -10,7 +10,7 @@ use super::statements::declared_statements;
 /// The modules that may have stars, with the exact number in all their statements, so that a new one is noticed.
 const EXCEPTIONS: &[(&str, usize)] = &[
     // These stars are in or over subqueries.
-    ("surehook_outbox::store::lanes::claim_statements", 17),
+    ("surehook_outbox::store::lanes::claim_statements", 16),
     // The copy of a partition must keep the columns that a newer release has added.
     ("surehook_outbox::store::retention::compaction", 8),
 ];

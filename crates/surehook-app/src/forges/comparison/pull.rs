@@ -180,9 +180,10 @@ impl Router for OnlyEndpoints<'_> {
         transaction: &'a Transaction<'_>,
         events: &'a [Event<'a>],
         subscriptions: &'a [Subscription],
+        _bytes_max: usize,
     ) -> Decisions<'a> {
         Box::pin(async move {
-            let mut routed = EventRouter.route(transaction, events, subscriptions).await?;
+            let mut routed = EventRouter.route(transaction, events, subscriptions, usize::MAX).await?;
             for (decision, subscription) in
                 routed.iter_mut().flat_map(|decisions| decisions.iter_mut().zip(subscriptions))
             {

@@ -79,7 +79,7 @@ async fn write(database: &Database, from: &Path, to: &Path) -> Result<WithWarnin
     let database_time = database_time(database).await?;
     let server = database.major_version().await?;
     let master_key_id = empty_if_undefined(encryption::key_id(&database.session().await?).await)?;
-    let client = dump::dump_with(database.settings(), server, &to.join(DUMP)).await.map_err(program_error)?;
+    let client = dump::dump(database.settings(), server, &to.join(DUMP)).await.map_err(program_error)?;
     let mut warnings = Vec::new();
     if client != server {
         warnings.push(

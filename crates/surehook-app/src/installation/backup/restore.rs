@@ -60,7 +60,7 @@ impl Restore {
         let owner = ownership::prepare_restore(database).await;
         let owner = owner.map_err(|error| AppError::of_database(error, database.settings()))?;
         let file = self.source.join(DUMP);
-        dump::restore_with(database.settings(), version, &file, owner.as_deref()).await.map_err(program_error)?;
+        dump::restore(database.settings(), version, &file, owner.as_deref()).await.map_err(program_error)?;
         std::fs::rename(&staged, &self.storage_root).map_err(|error| file_error(&self.storage_root, &error))?;
         migrate::secure_functions(database).await?;
         // pg_restore commits asynchronously if that is the default.

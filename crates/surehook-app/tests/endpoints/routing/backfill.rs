@@ -230,10 +230,13 @@ async fn a_waiting_event_survives_a_worker_without_a_router_and_a_narrower_backf
     site.add("ci", json!({ "repository": "*", "branches": ["main"] })).await;
     record(&site.app, 59..=61).await;
     let database = &site.app.database;
-    assert_eq!(jobs::release_lane(database).await.unwrap(), None);
+    assert_eq!(jobs::release_lane(database, None, &mut Uuid::nil()).await.unwrap(), None);
     let now = time::now(&site.app.app).await.unwrap();
     backfill::start(&site.app.app, "ci", request(json!({ "since": now }))).await.unwrap();
-    assert!(matches!(jobs::step(database, None, |_| None, "test").await.unwrap(), Stepped::Nothing { due_in: None }));
+    assert!(matches!(
+        jobs::step(database, None, |_| None, "test", None).await.unwrap(),
+        Stepped::Nothing { due_in: None }
+    ));
 
     site.settled(3).await;
     assert_eq!(site.field("ci", "n"), ["60"]);

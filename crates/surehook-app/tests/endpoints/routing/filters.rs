@@ -246,7 +246,7 @@ async fn an_unreadable_filter_passes_nothing_until_it_is_repaired() {
     site.push(&work, "main:refs/pull/1/head").await;
     site.settled(2).await;
     assert_eq!(site.receiver.requests().len(), 0);
-    let listed = view(endpoints::list(&site.app.app, false).await.unwrap());
+    let listed = view(endpoints::list_matching(&site.app.app, Default::default()).await.unwrap());
     assert!(listed.as_array().unwrap().iter().all(|endpoint| endpoint["health"] == "failing"), "{listed}");
     assert!(is_reported(&site).await);
 

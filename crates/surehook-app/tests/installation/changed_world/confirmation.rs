@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use surehook_app::repositories::lifecycle;
 use surehook_capture::capture::capturer::{CaptureError, Capturer};
+use surehook_capture::capture::scan;
 use surehook_test_app::{TestApp, request, view};
 use surehook_testkit::git::Checkout;
 
@@ -57,8 +58,12 @@ async fn roll_back<'a>(test: &'a TestApp, path: &Path) -> Rollback<'a> {
 }
 
 async fn assert_held(test: &TestApp) {
-    let scanned = Capturer::of_command(&test.database, &test.storage.root).scan(test.storage.storage_id).await.unwrap();
-    assert!(matches!(scanned[..], [(_, Err(CaptureError::Held(_)))]), "{scanned:?}");
+    let capturer = Capturer::of_command(&test.database, &test.storage.root);
+    let [repository] = &scan::list(&capturer, test.storage.storage_id).await.unwrap()[..] else {
+        panic!("one repository")
+    };
+    let scanned = scan::capture_if_changed(&capturer, repository).await;
+    assert!(matches!(scanned, Err(CaptureError::Held(_))), "{scanned:?}");
 }
 
 /// Confirms, and checks that the preview listed exactly the events that follow.

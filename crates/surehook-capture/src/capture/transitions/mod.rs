@@ -5,12 +5,9 @@
 //! to a push that failed or is still running. The cursor stops at the line that produced the captured value, because
 //! moving past later lines would lose a running push.
 
-use std::collections::BTreeMap;
-
 use gix::ObjectId;
 pub use surehook_core::model::repositories::cursor::Cursor;
 
-use super::order::{self, Step};
 use super::reflog::{Begins, Identity, Log, Position};
 
 /// How well a transition is known.
@@ -200,17 +197,6 @@ pub struct RefTransition {
     pub name: Vec<u8>,
     /// The update.
     pub transition: Transition,
-}
-
-/// Orders the updates of all refs by reflog time, then by name, preserving the order within each ref. Numbers in names
-/// are compared by value.
-///
-/// An update without a time directly precedes the next timed update of its ref, or else comes last. A deletion that
-/// makes room for another ref (`a` for `a/b`, or the reverse) comes first.
-pub fn merge(chains: BTreeMap<Vec<u8>, Vec<Transition>>) -> Vec<RefTransition> {
-    let steps = |chain: Vec<Transition>| chain.into_iter().map(|update| Step::new(update, None)).collect();
-    let merged = order::merge(chains.into_iter().map(|(name, chain)| (name, steps(chain))).collect(), |_| (0, (0, 0)));
-    merged.into_iter().map(|(name, step)| RefTransition { name, transition: step.transition }).collect()
 }
 
 /// Whether enough refs disappeared at once to suggest a storage fault.

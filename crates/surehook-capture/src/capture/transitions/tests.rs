@@ -3,10 +3,13 @@
 //! An update must be exact if its line was still in the reflog at capture time. If Git discarded the line (deletion,
 //! rename, gc), the gap may be bridged, but only with values that the ref really had.
 
+use std::collections::BTreeMap;
+
 use proptest::prelude::*;
 
 use super::super::trim;
 use super::*;
+use crate::capture::order;
 
 const KIND: gix::hash::Kind = gix::hash::Kind::Sha1;
 const REFS: usize = 3;
@@ -434,9 +437,11 @@ fn updates_of_several_refs_are_ordered_by_time() {
         (b"refs/heads/x".to_vec(), vec![step(1, 0, None)]),
         (b"refs/heads/x/y".to_vec(), vec![step(0, 1, Some(1))]),
     ]);
-    let order: Vec<_> = merge(chains)
+    let steps = |chain: Vec<Transition>| chain.into_iter().map(|update| order::Step::new(update, None)).collect();
+    let chains = chains.into_iter().map(|(name, chain)| (name, steps(chain))).collect();
+    let order: Vec<_> = order::merge(chains, |_| (0, (0, 0)))
         .into_iter()
-        .map(|step| (String::from_utf8(step.name).unwrap(), step.transition.seconds))
+        .map(|(name, step)| (String::from_utf8(name).unwrap(), step.transition.seconds))
         .collect();
     let expected = [
         ("refs/heads/x", None),

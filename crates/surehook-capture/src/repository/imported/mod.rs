@@ -130,13 +130,9 @@ pub struct Importer<'a> {
 impl Importer<'_> {
     /// Registers the bare repository at `path`, by default under its directory name. [`Baseline::Told`] records a
     /// creation event for each existing ref. After an error other than [`ImportError::HalfDone`], nothing has changed.
+    /// Also reports whether an earlier registration was resumed.
     ///
     /// A repository that was moved or detached keeps its id, and therefore its endpoints.
-    pub async fn import(&self, path: &Path, name: Option<&str>, baseline: Baseline) -> Result<Imported, ImportError> {
-        Ok(self.import_or_resume(path, name, baseline).await?.0)
-    }
-
-    /// Like [`Self::import`], and reports whether an earlier registration was resumed.
     pub async fn import_or_resume(
         &self,
         path: &Path,

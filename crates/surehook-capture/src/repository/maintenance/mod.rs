@@ -25,7 +25,7 @@ use surehook_git::command::{Git, GitError, GitMaintenance};
 use surehook_git::lock::{self, Locked};
 use surehook_git::owner::Owner;
 use surehook_git::stale;
-use surehook_outbox::internal::periodic::{LoopProgress, run_unsupervised};
+use surehook_outbox::internal::periodic::LoopProgress;
 use surehook_outbox::store::operate::database_time;
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::repositories::cursors::read_refs;
@@ -74,16 +74,7 @@ enum TaskError {
 }
 
 impl Maintenance {
-    /// Runs a pass immediately, and then at intervals until stopped.
-    pub async fn run(&self, every: Duration, stop: CancellationToken) {
-        run_unsupervised(MaintenanceService { maintenance: self, every }, LoopProgress::default(), stop).await;
-    }
-
     /// Runs one pass over all repositories. Fails only if they cannot be listed.
-    pub async fn turn(&self) -> Result<(), DatabaseError> {
-        self.maintain_all(&LoopProgress::default()).await
-    }
-
     async fn maintain_all(&self, progress: &LoopProgress) -> Result<(), DatabaseError> {
         for repository in repositories::list_of_storage(&self.database, self.storage_id).await? {
             if repository.origin == Origin::Hosted && repository.state == RepositoryState::Active {

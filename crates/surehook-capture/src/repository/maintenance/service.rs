@@ -1,6 +1,5 @@
 //! The task that runs maintenance passes.
 
-use std::borrow::Borrow;
 use std::time::Duration;
 
 use surehook_outbox::DatabaseError;
@@ -11,13 +10,13 @@ use super::Maintenance;
 /// The limit for one repository, apart from its maintenance tasks. It is never aborted.
 const OVERDUE_AFTER: Duration = Duration::from_mins(10);
 
-/// Runs a pass of an owned or borrowed [`Maintenance`] at intervals. A pass is safe to cancel at any point.
-pub struct MaintenanceService<M> {
-    pub maintenance: M,
+/// Runs a pass of [`Maintenance`] at intervals. A pass is safe to cancel at any point.
+pub struct MaintenanceService {
+    pub maintenance: Maintenance,
     pub every: Duration,
 }
 
-impl<M: Borrow<Maintenance> + Send> PeriodicTask for MaintenanceService<M> {
+impl PeriodicTask for MaintenanceService {
     type Error = DatabaseError;
 
     fn spec(&self) -> TaskSpec {
@@ -31,8 +30,7 @@ impl<M: Borrow<Maintenance> + Send> PeriodicTask for MaintenanceService<M> {
     }
 
     async fn run_once(&mut self, progress: &LoopProgress) -> Result<NextRun, DatabaseError> {
-        let maintenance: &Maintenance = self.maintenance.borrow();
-        maintenance.maintain_all(progress).await?;
+        self.maintenance.maintain_all(progress).await?;
         Ok(NextRun::AfterInterval)
     }
 }

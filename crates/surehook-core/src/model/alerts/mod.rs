@@ -34,67 +34,9 @@ pub const ALERT_KEYS: &str = "surehook.alerts/";
 /// The URL of PagerDuty's Events API v2.
 pub const PAGERDUTY_URL: &str = "https://events.pagerduty.com/v2/enqueue";
 
-/// The kind of problem that an alert reports. This enum is frozen; [`kind_names`] also lists newer kinds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum AlertKind {
-    /// A node's repository storage is missing or was replaced.
-    StorageUnavailable,
-    /// A repository's directory is missing, unreadable or was replaced.
-    RepositoryUnavailable,
-    /// So many refs disappeared at once that an operator must confirm it.
-    RepositoryHeld,
-    /// Some refs cannot be read; the others are captured.
-    RefsUnreadable,
-    /// Some refs cannot be recorded; the others are captured.
-    RefsSetAside,
-    /// An endpoint has dead letters that are neither delivered nor dismissed.
-    DeadLetters,
-    /// An endpoint returned 410 and is paused.
-    EndpointGone,
-    /// An endpoint is unavailable and receives only probes.
-    CircuitOpen,
-    /// A delivery has been pending for too long.
-    OldestPending,
-    /// Work is due, and no worker is alive.
-    WorkersAway,
-    /// A worker's heartbeat or one of its loops has stalled.
-    WorkerStuck,
-    /// Refs of a hosted repository changed without a push.
-    Drift,
-}
-
-/// All variants, with their names in the database.
-pub const KINDS: [(AlertKind, &str); 12] = [
-    (AlertKind::StorageUnavailable, "storage_unavailable"),
-    (AlertKind::RepositoryUnavailable, "repository_unavailable"),
-    (AlertKind::RepositoryHeld, "repository_held"),
-    (AlertKind::RefsUnreadable, "refs_unreadable"),
-    (AlertKind::RefsSetAside, "refs_set_aside"),
-    (AlertKind::DeadLetters, "dead_letters"),
-    (AlertKind::EndpointGone, "endpoint_gone"),
-    (AlertKind::CircuitOpen, "circuit_open"),
-    (AlertKind::OldestPending, "oldest_pending"),
-    (AlertKind::WorkersAway, "workers_away"),
-    (AlertKind::WorkerStuck, "worker_stuck"),
-    (AlertKind::Drift, "drift"),
-];
-
 /// The stored names of all alert kinds.
 pub fn kind_names() -> impl Iterator<Item = &'static str> {
     Kind::ALL.iter().filter(|kind| kind.severity().is_some() && **kind != Kind::DatabaseAway).map(|kind| kind.name())
-}
-
-impl AlertKind {
-    /// The stored name.
-    pub fn as_str(self) -> &'static str {
-        KINDS.iter().find(|(kind, _)| *kind == self).map_or("", |(_, text)| text)
-    }
-
-    /// Parses a stored name. Returns `None` for a kind that has no variant.
-    pub fn parse(text: &str) -> Option<Self> {
-        KINDS.iter().find(|(_, known)| *known == text).map(|(kind, _)| *kind)
-    }
 }
 
 /// One occurrence of a problem. Serialized with the column names.

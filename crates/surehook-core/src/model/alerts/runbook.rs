@@ -1,6 +1,5 @@
 //! Looks up the severity and first steps of an alert by its kind. docs/runbook.md has the full procedures.
 
-use super::AlertKind;
 use super::problem::Kind;
 pub use super::problem::Severity;
 
@@ -22,33 +21,10 @@ impl Entry {
     }
 }
 
-/// The severity of a kind.
-pub fn severity(kind: AlertKind) -> Severity {
-    Entry::of(kind.as_str(), "").map_or(Severity::Error, |entry| entry.severity)
-}
-
-/// The first steps to take. `name` is the endpoint or repository that the commands refer to.
-pub fn advice(kind: AlertKind, name: &str) -> Vec<String> {
-    Entry::of(kind.as_str(), name).map(|entry| entry.advice).unwrap_or_default()
-}
-
-/// The alert kind for an unavailable database. It cannot be stored, so only the watchdog sends it.
-pub const DATABASE_UNAVAILABLE: &str = "database_away";
-
-/// The first steps to take when the database is unavailable.
-pub fn database_unavailable() -> Vec<String> {
-    Kind::DatabaseAway.advice("")
-}
-
 /// Loops that make progress every few seconds in a healthy process.
 pub const FREQUENT_LOOPS: [&str; 5] = ["claims", "recorder", "heartbeat", "watch", "runtime"];
 
-/// A link to the kind's section of the runbook at the URL `base`, or of the manual if `base` is empty.
-pub fn link(base: &str, kind: AlertKind) -> String {
-    link_to(base, kind.as_str())
-}
-
-/// Like [`link`], for a section name.
+/// A link to a section of the runbook at the URL `base`, or of the manual if `base` is empty.
 pub fn link_to(base: &str, section: &str) -> String {
     let base = base.trim();
     let base = if base.is_empty() { "docs/runbook.md" } else { base };

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::JobSettings;
 use crate::store::jobs::purges::{self, PurgeStep};
-use crate::store::jobs::{Stepped, release_lane_routed, step_routed};
+use crate::store::jobs::{Stepped, release_lane, step};
 use crate::store::monitoring::work::HAS_JOB_WORK;
 use crate::store::postgres::conditions::Condition;
 use crate::store::publishing::routing::Router;
@@ -81,7 +81,7 @@ impl JobService<'_> {
     /// Runs one step of a replay or backfill.
     async fn step_job(&mut self) -> Result<NextRun, DatabaseError> {
         let settings = &self.settings;
-        match step_routed(&self.database, None, settings.subject_of, &settings.node, self.router).await? {
+        match step(&self.database, None, settings.subject_of, &settings.node, self.router).await? {
             Stepped::Nothing { due_in } => return self.release_held_lane(due_in).await,
             Stepped::Did { job_id, kind, done, skipped, ended } => {
                 if done > 0 {
@@ -110,7 +110,7 @@ impl JobService<'_> {
 
     /// Releases one lane that no job holds any longer. `due_in` is the time until the next job is due.
     async fn release_held_lane(&mut self, due_in: Option<Duration>) -> Result<NextRun, DatabaseError> {
-        let released = release_lane_routed(&self.database, self.router, &mut self.releases.last_endpoint).await?;
+        let released = release_lane(&self.database, self.router, &mut self.releases.last_endpoint).await?;
         self.releases.found_none_at = released.is_none().then(Instant::now);
         let Some(deliveries) = released else {
             return Ok(due_in.map_or(NextRun::AfterInterval, |due_in| NextRun::After(due_in.clamp(WAIT_MIN, POLL))));

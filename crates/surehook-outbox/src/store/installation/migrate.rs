@@ -221,11 +221,6 @@ pub async fn named_schemas(database: &Database, table: &str) -> Result<Vec<Strin
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
-/// Creates the database's schema, if it has one and that is missing, for restoring a dump into. May be repeated.
-pub async fn create_schema(database: &Database) -> Result<(), DatabaseError> {
-    ownership::prepare_restore(database).await.map(drop)
-}
-
 /// Revokes the producer functions from PUBLIC after a restore without privileges. Applies no migration. May be repeated.
 #[expect(clippy::disallowed_methods, reason = "it runs migration scripts")]
 pub async fn secure_functions(database: &Database) -> Result<(), DatabaseError> {

@@ -9,7 +9,7 @@ use super::outdated::{self, OutdatedPushes};
 use super::scan::Scanner;
 use super::{COLUMNS, Job, from_row, hold, routed};
 use crate::model::endpoint::{Endpoint, EndpointState};
-use crate::store::endpoints::{self, EndpointError, NewEndpoint, endpoint_rows};
+use crate::store::endpoints::{EndpointError, endpoint_rows};
 use crate::store::postgres::reader_plans::disable_jit;
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::publishing::routing::Router;
@@ -78,26 +78,8 @@ pub struct BackfillCount {
     pub oldest_at: Timestamp,
 }
 
-/// Counts the deliveries that a backfill would create now. Read-only, but scans the events in its scopes from `since`.
-pub async fn count_backfill(
-    database: &Database,
-    endpoint_id: Uuid,
-    since: Timestamp,
-) -> Result<Vec<BackfillCount>, BackfillError> {
-    count_backfill_routed(database, endpoint_id, since, None).await
-}
-
-/// Like [`count_backfill`]. Given a router, it also counts for a [routed](crate::model::routing) endpoint.
-pub async fn count_backfill_routed(
-    database: &Database,
-    endpoint_id: Uuid,
-    since: Timestamp,
-    router: Option<&dyn Router>,
-) -> Result<Vec<BackfillCount>, BackfillError> {
-    Ok(preview(database, endpoint_id, since, router, OutdatedPushes::Send).await?.0)
-}
-
-/// Like [`count_backfill_routed`]. Also returns the number of deliveries that would be skipped as outdated.
+/// Counts the deliveries that a backfill would create now, and those that it would skip as outdated. Read-only, but
+/// scans the events in its scopes from `since`. A [routed](crate::model::routing) endpoint needs a router.
 pub async fn preview(
     database: &Database,
     endpoint_id: Uuid,
@@ -150,20 +132,10 @@ async fn count(
         .collect()
 }
 
-/// Creates a job that sends an endpoint the matching events for which it has no delivery. The job service runs it. If
-/// the connection fails during the commit, the job may exist despite the error.
+/// Creates a job that sends an endpoint the matching events for which it has no delivery, and predicts whether they will
+/// arrive out of order. If the connection fails during the commit, the job may exist despite the error.
 ///
 /// In each lane, backfilled events are delivered in order, after existing deliveries and before new events.
-pub async fn create_backfill(database: &Database, endpoint_id: Uuid, wanted: &Backfill) -> Result<Job, BackfillError> {
-    let mut session = database.session().await?;
-    let transaction = session.transaction().await?;
-    let endpoint = alive(&transaction, endpoint_id).await?;
-    let job = create_backfill_in(&transaction, &endpoint, wanted).await?;
-    transaction.commit().await?;
-    Ok(job)
-}
-
-/// Like [`create_backfill`], with a choice about outdated pushes. Also predicts whether events will arrive out of order.
 pub async fn create(
     database: &Database,
     endpoint_id: Uuid,
@@ -182,21 +154,6 @@ pub async fn create(
     Ok((job, late))
 }
 
-/// Adds an endpoint and creates its backfill atomically, so that no event after `since` is missed and each lane stays
-/// in order. If the connection fails during the commit, both may exist despite the error.
-pub async fn add_with_backfill(
-    database: &Database,
-    new: NewEndpoint,
-    wanted: &Backfill,
-) -> Result<(Endpoint, Job), BackfillError> {
-    let mut session = database.session().await?;
-    let transaction = session.transaction().await?;
-    let endpoint = endpoints::add_in(&transaction, new).await?;
-    let job = create_backfill_in(&transaction, &endpoint, wanted).await?;
-    transaction.commit().await?;
-    Ok((endpoint, job))
-}
-
 async fn alive(client: &impl Sql, endpoint_id: Uuid) -> Result<Endpoint, BackfillError> {
     let endpoint = Endpoint::from(endpoint_rows::find(client, &endpoint_id.to_string()).await?);
     match endpoint.state {
@@ -205,16 +162,7 @@ async fn alive(client: &impl Sql, endpoint_id: Uuid) -> Result<Endpoint, Backfil
     }
 }
 
-/// Like [`create_backfill`], in the caller's transaction, which may also have added the endpoint.
-pub async fn create_backfill_in(
-    transaction: &Transaction<'_>,
-    endpoint: &Endpoint,
-    wanted: &Backfill,
-) -> Result<Job, BackfillError> {
-    create_in(transaction, endpoint, wanted, OutdatedPushes::Send).await
-}
-
-/// Like [`create_backfill_in`], with a choice about outdated pushes.
+/// Like [`create`], without the prediction, and in the caller's transaction, which may also have added the endpoint.
 pub async fn create_in(
     transaction: &Transaction<'_>,
     endpoint: &Endpoint,

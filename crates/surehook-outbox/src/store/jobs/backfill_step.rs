@@ -160,13 +160,10 @@ async fn fill_lanes(
 
 /// Enqueues the delayed events of one held lane whose endpoint has no running backfill, and releases it after the last.
 /// Returns the number of deliveries created, or `None` if no such lane is unlocked. May be repeated, also concurrently.
-pub async fn release_lane(database: &Database) -> Result<Option<i64>, DatabaseError> {
-    release_lane_routed(database, None, &mut Uuid::nil()).await
-}
-
-/// Like [`release_lane`]. Without a router, the lanes of routed endpoints are left to a process that has one.
+///
+/// Without a router, the lanes of routed endpoints are left to a process that has one.
 /// Endpoints take turns: it prefers the one that follows `last_endpoint`, and then updates that.
-pub(crate) async fn release_lane_routed(
+pub async fn release_lane(
     database: &Database,
     router: Option<&dyn Router>,
     last_endpoint: &mut Uuid,

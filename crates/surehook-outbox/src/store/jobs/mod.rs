@@ -35,15 +35,11 @@ use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-pub use backfill::{
-    Backfill, BackfillCount, BackfillError, add_with_backfill, count_backfill, count_backfill_routed, create_backfill,
-    create_backfill_in,
-};
+pub use backfill::{Backfill, BackfillCount, BackfillError};
 pub use backfill_step::release_lane;
-pub(crate) use backfill_step::release_lane_routed;
-pub use record::{NewReplay, cancel, create_replay, create_replay_of_cause, find, list, list_after, resume};
+pub use record::{NewReplay, cancel, create_replay, find, list, resume};
 pub(super) use step::FAILURES_MAX;
-pub use step::{Stepped, step, step_routed};
+pub use step::{Stepped, step};
 
 use super::operate::DeadLetterReason;
 use super::postgres::sql::{RunStatement as _, statement};
@@ -110,18 +106,6 @@ pub struct Job {
     pub created_at: Timestamp,
     pub updated_at: Timestamp,
     pub ended_at: Option<Timestamp>,
-}
-
-impl Job {
-    /// The number of skipped items.
-    pub fn items_skipped(&self) -> i64 {
-        self.skipped.values().sum()
-    }
-
-    /// The number of items done or skipped.
-    pub fn items_seen(&self) -> i64 {
-        self.items_done + self.items_skipped()
-    }
 }
 
 /// The result of [`cancel`] or [`resume`].

@@ -20,18 +20,10 @@ pub struct NewReplay {
     pub rate: i32,
 }
 
-/// Creates a job that replays dead letters. The job service runs it. It covers deliveries that failed before this call,
-/// even if that is not committed yet. If the connection fails during the commit, the job may exist despite the error.
-pub async fn create_replay(database: &Database, new: &NewReplay) -> Result<Job, DatabaseError> {
-    create_replay_of_cause(database, new, None).await
-}
-
-/// Like [`create_replay`], optionally only for dead letters with one value of `outbox_dlq.cause`.
-pub async fn create_replay_of_cause(
-    database: &Database,
-    new: &NewReplay,
-    cause: Option<&str>,
-) -> Result<Job, DatabaseError> {
+/// Creates a job that replays dead letters, optionally only those with one value of `outbox_dlq.cause`. It covers
+/// deliveries that failed before this call, even if that is not committed yet. If the connection fails during the commit,
+/// the job may exist despite the error.
+pub async fn create_replay(database: &Database, new: &NewReplay, cause: Option<&str>) -> Result<Job, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     let filter = &new.filter;
@@ -80,13 +72,8 @@ async fn find_in(client: &impl Sql, job_id: Uuid) -> Result<Option<Job>, Databas
     row.as_ref().map(from_row).transpose()
 }
 
-/// Lists jobs, newest first, optionally in one state only.
-pub async fn list(database: &Database, state: Option<JobState>, limit: i64) -> Result<Vec<Job>, DatabaseError> {
-    list_after(database, state, limit, None).await
-}
-
-/// Continues [`list`] after the job with this `created_at` and `job_id`.
-pub async fn list_after(
+/// Lists jobs, newest first, optionally in one state only. Continues after the job with this `created_at` and `job_id`.
+pub async fn list(
     database: &Database,
     state: Option<JobState>,
     limit: i64,

@@ -99,7 +99,7 @@ impl<'a> Scanner<'a> {
         let events = rows.iter().map_while(|row| read_event(row).transpose()).collect::<Result<Vec<_>, _>>()?;
         let subscriptions = std::slice::from_ref(&self.subscription);
         let decisions =
-            admission::transient(self.router.route_within(transaction, &events, subscriptions, PAGE_BYTES)).await?;
+            admission::transient(self.router.route(transaction, &events, subscriptions, PAGE_BYTES)).await?;
         if decisions.is_empty() != rows.is_empty() || decisions.iter().any(|decisions| decisions.len() != 1) {
             return Err(DatabaseError::Unsuitable("the router did not return one decision per event".into()));
         }

@@ -77,18 +77,9 @@ const IS_RUNNABLE: &str = "
          OR NOT EXISTS (SELECT FROM endpoints AS p WHERE p.endpoint_id = j.endpoint_id AND p.routing IS NOT NULL))";
 
 /// Runs one step of the most overdue job, or of the job `only`. A step is atomic: after an error it was either
-/// committed whole or not at all. May be repeated, also concurrently.
+/// committed whole or not at all. May be repeated, also concurrently. The backfill of a
+/// [routed](crate::model::routing) endpoint needs a router.
 pub async fn step(
-    database: &Database,
-    only: Option<Uuid>,
-    subject_of: SubjectOf,
-    worked_by: &str,
-) -> Result<Stepped, DatabaseError> {
-    step_routed(database, only, subject_of, worked_by, None).await
-}
-
-/// Like [`step`]. Given a router, it also runs backfills of [routed](crate::model::routing) endpoints.
-pub async fn step_routed(
     database: &Database,
     only: Option<Uuid>,
     subject_of: SubjectOf,

@@ -25,12 +25,9 @@ use surehook_webhook::secret::Secret;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::body_keys::BodyKey;
-pub(crate) use super::claim_statements::POLL_DUE_ENDPOINTS;
-pub use super::claim_statements::{CLAIM, CLAIM_NATIVE, POLL_ENDPOINTS, READ, READ_ANYWHERE, READ_NATIVE};
+pub use super::claim_statements::{CLAIM, CLAIM_NATIVE, POLL_DUE_ENDPOINTS, READ, READ_ANYWHERE, READ_NATIVE};
 use super::claim_statements::{
-    CLAIM_LANES, CLAIM_NATIVE_LANES, POLL_BUSY_ENDPOINTS, READ_NATIVE_RANGES, READ_RANGES, READ_RANGES_ANYWHERE,
-    READ_TARGET,
+    CLAIM_LANES, CLAIM_NATIVE_LANES, READ_NATIVE_RANGES, READ_RANGES, READ_RANGES_ANYWHERE, READ_TARGET,
 };
 use crate::model::clock::milliseconds;
 use crate::model::delivery;
@@ -99,13 +96,7 @@ pub struct ActiveEndpoint {
     pub has_suspect: bool,
 }
 
-/// Returns the active endpoints that have work or are listed in `known`.
-pub async fn poll_endpoints(session: &Session, known: &[Uuid]) -> Result<DueEndpoints, DatabaseError> {
-    let Polled { due, decrypted, .. } = poll_readable_endpoints(session, &POLL_BUSY_ENDPOINTS, known).await?;
-    decrypted.map(|()| due)
-}
-
-/// The result of a polling statement.
+/// The result of a poll.
 pub(crate) struct Polled {
     /// Without the endpoints that cannot be decrypted.
     pub(crate) due: DueEndpoints,
@@ -115,13 +106,9 @@ pub(crate) struct Polled {
     pub(crate) large_bytes: HashMap<Uuid, usize>,
 }
 
-/// Runs a polling statement.
-pub(crate) async fn poll_readable_endpoints(
-    session: &Session,
-    statement: &Statement,
-    known: &[Uuid],
-) -> Result<Polled, DatabaseError> {
-    let rows = session.fetch_all(statement, &[&known]).await?;
+/// Returns the active endpoints that have due work or are listed in `known`.
+pub(crate) async fn poll_readable_endpoints(session: &Session, known: &[Uuid]) -> Result<Polled, DatabaseError> {
+    let rows = session.fetch_all(&POLL_DUE_ENDPOINTS, &[&known]).await?;
 
     let mut endpoints = Vec::with_capacity(rows.len());
     let mut decrypted = Ok(());
@@ -207,56 +194,12 @@ pub async fn claim(
     quotas: &[Quota],
     reading: Reading,
 ) -> Result<Claimed, DatabaseError> {
-    let claimed = claim_of(session, worker, quotas, reading, false, READ_BYTES_MAX).await?;
-    with_whole_bodies(session, claimed).await
-}
-
-/// Claims one lane that is suspected of crashing workers. The caller must hold no other lane, so that a crash counts
-/// only against this one.
-pub async fn claim_suspect(
-    session: &Session,
-    worker: Uuid,
-    endpoint_id: Uuid,
-    version: Timestamp,
-    not_before: Timestamp,
-) -> Result<Option<ClaimedLane>, DatabaseError> {
-    let quota = Quota { endpoint_id, version, lanes: 1, after: Timestamp::UNIX_EPOCH };
-    let reading = Reading { deliveries_max: 1, not_before, only_native: false };
-    let claimed = claim_of(session, worker, &[quota], reading, true, READ_BYTES_MAX).await?;
-    Ok(with_whole_bodies(session, claimed).await?.lanes.pop())
-}
-
-/// The public functions return large bodies too. A worker loads those separately, within the memory budget.
-async fn with_whole_bodies(session: &Session, mut claimed: Claimed) -> Result<Claimed, DatabaseError> {
-    for lane in &mut claimed.lanes {
-        if lane.deliveries.iter().all(|delivery| delivery.body.is_some()) {
-            continue;
-        }
-
-        statement!(READ_FORMAT = "SELECT format FROM endpoints WHERE endpoint_id = $1");
-        let endpoint = session.fetch_one(&READ_FORMAT, &[&lane.endpoint_id]).await?;
-        load_bodies(session, &mut lane.deliveries, endpoint.try_get(0)?).await?;
-    }
-    Ok(claimed)
-}
-
-async fn load_bodies(
-    session: &Session,
-    deliveries: &mut [delivery::Delivery],
-    format: &str,
-) -> Result<(), DatabaseError> {
-    for delivery in deliveries {
-        if delivery.body.is_none()
-            && let Some(stored) = BodyKey::new(delivery, format).load(session, usize::MAX).await?
-        {
-            stored.fill(delivery);
-        }
-    }
-    Ok(())
+    claim_of(session, worker, quotas, reading, false, READ_BYTES_MAX).await
 }
 
 /// Claims either suspect lanes or all others, and reads up to `bytes_max` of each. A larger body is left out.
-pub(crate) async fn claim_of(
+/// The caller of a suspect claim must hold no other lane, so that a crash counts only against this one.
+pub async fn claim_of(
     session: &impl Sql,
     worker: Uuid,
     quotas: &[Quota],
@@ -348,28 +291,9 @@ pub struct Range {
     pub format: String,
 }
 
-/// Reads deliveries in order: for each range at least one, and as many as [`READ_BYTES_MAX`] allows. Omits rows created
-/// before `not_before`, and deliveries whose event has moved to another ctid.
-pub async fn read(
-    session: &Session,
-    ranges: &[Range],
-    not_before: Timestamp,
-) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
-    let found = read_within(session, ranges, not_before, READ_BYTES_MAX).await?;
-    ranges_with_whole_bodies(session, ranges, found).await
-}
-
-/// Like [`read`], but searches all rows. A delivery whose event was deleted has no body.
-pub async fn read_anywhere(
-    session: &Session,
-    ranges: &[Range],
-) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
-    let found = read_anywhere_within(session, ranges, READ_BYTES_MAX).await?;
-    ranges_with_whole_bodies(session, ranges, found).await
-}
-
-/// Like [`read`], but reads up to `bytes_max` of each range, and leaves a larger body out.
-pub(crate) async fn read_within(
+/// Reads deliveries in order: for each range at least one, and as many as `bytes_max` allows. Leaves a larger body out.
+/// Omits rows created before `not_before`, and deliveries whose event has moved to another ctid.
+pub(crate) async fn read(
     session: &Session,
     ranges: &[Range],
     not_before: Timestamp,
@@ -379,26 +303,13 @@ pub(crate) async fn read_within(
     read_by(statement, session, ranges, not_before, bytes_max).await
 }
 
-/// Like [`read_within`], but searches all rows.
-pub(crate) async fn read_anywhere_within(
+/// Like [`read`], but searches all rows. A delivery whose event was deleted has no body.
+pub async fn read_anywhere(
     session: &Session,
     ranges: &[Range],
     bytes_max: i64,
 ) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
     read_by(&READ_RANGES_ANYWHERE, session, ranges, Timestamp::UNIX_EPOCH, bytes_max).await
-}
-
-async fn ranges_with_whole_bodies(
-    session: &Session,
-    ranges: &[Range],
-    mut found: HashMap<i64, Vec<delivery::Delivery>>,
-) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
-    for range in ranges {
-        if let Some(deliveries) = found.get_mut(&range.lane_id) {
-            load_bodies(session, deliveries, &range.format).await?;
-        }
-    }
-    Ok(found)
 }
 
 async fn read_by(

@@ -42,16 +42,10 @@ pub const READ_ANYWHERE: &str =
     fragment!(READ_TEMPLATE, DELIVERIES = ALL_DELIVERIES, RANGE = GIVEN_RANGE, NOT_BEFORE = "$4", BYTES_MAX = "$6");
 statement!(pub(super) READ_RANGES_ANYWHERE = READ_ANYWHERE);
 
-/// Selects the active endpoints that have work or are listed in `$1`, with their due times. Its cost grows with the
-/// number of endpoints that have work.
-pub const POLL_ENDPOINTS: &str = fragment!(POLL_TEMPLATE, CONDITION = "true", COLUMNS = SETTINGS_COLUMNS);
-statement!(pub(super) POLL_BUSY_ENDPOINTS = POLL_ENDPOINTS);
-
 statement!(
-    /// [`POLL_ENDPOINTS`] without the endpoints whose lanes all wait or are claimed, which cost one index lookup each.
-    /// It omits large settings.
-    pub(crate) POLL_DUE_ENDPOINTS = POLL_TEMPLATE,
-    CONDITION = "ready_at <= statement_timestamp()",
+    /// Selects the active endpoints that have due work or are listed in `$1`, with their due times. It omits large
+    /// settings. An endpoint whose lanes all wait or are claimed costs one index lookup.
+    pub POLL_DUE_ENDPOINTS = include_str!("sql/claim_poll.sql"),
     COLUMNS = SETTINGS_TEMPLATE,
     LARGE_SETTINGS = "
     CASE WHEN large_bytes IS NULL THEN e.ciphertext END AS ciphertext,
@@ -67,8 +61,6 @@ statement!(
         "SELECT {SETTINGS_COLUMNS} FROM endpoints AS e WHERE e.endpoint_id = $1 AND e.state <> 'removed'",
     SETTINGS_COLUMNS
 );
-
-const POLL_TEMPLATE: &str = include_str!("sql/claim_poll.sql");
 
 const CLAIM_TEMPLATE: &str = fragment!(include_str!("sql/claim.sql"), TIMEOUT_MS);
 /// The deliveries `d` that a claim reads from lane `c`: the first `$6`, or only the head after a crash.

@@ -46,29 +46,20 @@ pub struct Heartbeat {
 }
 
 /// The response to a heartbeat.
-pub(crate) struct Beat {
+#[derive(Debug)]
+pub struct Beat {
     /// This worker's counter.
-    pub(crate) count: i64,
+    pub count: i64,
     /// When the counter last started from zero.
     pub(crate) started_at: Timestamp,
     /// The counters of all other workers.
     pub(crate) others: Vec<Heartbeat>,
 }
 
-/// Increments and returns this worker's heartbeat counter, registering the worker if needed. A counter that did not
-/// grow means that the worker was declared dead. `stalled` names a stalled loop.
-pub async fn beat(session: &Session, worker: Uuid, node: &str, stalled: Option<&str>) -> Result<i64, DatabaseError> {
-    Ok(beat_with_start(session, worker, node, stalled).await?.count)
-}
-
-/// Like [`beat`], and also returns when the counter last started from zero. That reveals a takeover even if beats whose
-/// responses were lost have since raised the counter past its old value. The same statement reads the other workers.
-pub(crate) async fn beat_with_start(
-    session: &Session,
-    worker: Uuid,
-    node: &str,
-    stalled: Option<&str>,
-) -> Result<Beat, DatabaseError> {
+/// Increments this worker's heartbeat counter, registering the worker if needed. `stalled` names a stalled loop.
+/// Also returns when the counter last started from zero. That reveals a takeover even if beats whose responses were lost
+/// have since raised the counter past its old value. The same statement reads the other workers.
+pub async fn beat(session: &Session, worker: Uuid, node: &str, stalled: Option<&str>) -> Result<Beat, DatabaseError> {
     statement!(RECORD_HEARTBEAT = include_str!("sql/workers_heartbeat.sql"));
     let row = session.fetch_one(&RECORD_HEARTBEAT, &[&worker, &node, &stalled, &env!("CARGO_PKG_VERSION")]).await?;
 

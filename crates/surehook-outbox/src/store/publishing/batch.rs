@@ -132,7 +132,7 @@ async fn decide(
         }
     }
     let events: Vec<_> = batch.iter().map(|event| Event::new(event_type, aggregate_id, event.payload, now)).collect();
-    let decisions = router.route_within(transaction, &events, &subscriptions, bytes_max).await?;
+    let decisions = router.route(transaction, &events, &subscriptions, bytes_max).await?;
     Ok((subscriptions, decisions))
 }
 

@@ -26,26 +26,16 @@ pub trait Router: Send + Sync {
     ///
     /// An error aborts the caller's transaction, so report a failed rendering with
     /// [`Webhook::failed`](crate::model::routing::Webhook::failed) instead.
+    ///
+    /// It may stop after the event with which payloads and decisions reach `bytes_max`. The decisions of an event may end
+    /// at any subscription that has routing settings, except the first: the job service routes the rest.
     fn route<'a>(
         &'a self,
         transaction: &'a Transaction<'_>,
         events: &'a [Event<'a>],
         subscriptions: &'a [Subscription],
+        bytes_max: usize,
     ) -> Decisions<'a>;
-
-    /// Like [`Router::route`], but may stop after the event with which payloads and decisions reach `bytes_max`. The
-    /// decisions of an event may end at any subscription that has routing settings, except the first: the job service
-    /// routes the rest. Not part of the API.
-    #[doc(hidden)]
-    fn route_within<'a>(
-        &'a self,
-        transaction: &'a Transaction<'_>,
-        events: &'a [Event<'a>],
-        subscriptions: &'a [Subscription],
-        _bytes_max: usize,
-    ) -> Decisions<'a> {
-        self.route(transaction, events, subscriptions)
-    }
 
     /// The formats that this router renders. [`enqueue_routed`] routes their endpoints even if they have no routing
     /// settings, because they would otherwise receive nothing.

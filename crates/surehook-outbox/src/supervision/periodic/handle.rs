@@ -42,12 +42,6 @@ pub(super) struct CloseOnDrop(TaskHandle);
 
 #[cfg(feature = "crash-points")]
 impl TaskHandle {
-    /// Starts an iteration after any that is running, and waits until it has failed or left no more work. Returns
-    /// `None` if the task stops, panics or is restarted first.
-    pub async fn step(&self) -> Option<StepOutcome> {
-        self.request_step().await.ok()
-    }
-
     /// Replaces every wait of the task, also one that has begun. With [`Duration::MAX`], only steps and wake-ups start
     /// an iteration.
     pub fn set_interval(&self, interval: Duration) {
@@ -55,6 +49,8 @@ impl TaskHandle {
         self.0.changed.notify_one();
     }
 
+    /// Starts an iteration after any that is running. The receiver gets the outcome once the task has failed or left no
+    /// more work, and is closed if the task stops, panics or is restarted first.
     pub(super) fn request_step(&self) -> oneshot::Receiver<StepOutcome> {
         let (sender, receiver) = oneshot::channel();
         if let Some(steps) = &mut self.0.requests.lock().steps {

@@ -165,14 +165,14 @@ async fn a_step_waits_for_a_new_iteration_and_for_its_remaining_work() {
     let mut script = Script::start(&Runner::default(), at_once());
     let earlier = script.next().await;
     let handle = script.handle.clone();
-    let mut step = Box::pin(handle.step());
+    let mut step = handle.request_step();
     assert_eq!((&mut step).now_or_never(), None);
     earlier.end(IDLE);
     script.next().await.end(Ending::Return(NextRun::Now));
     let last = script.next().await;
     assert_eq!((&mut step).now_or_never(), None);
     last.end(IDLE);
-    assert_eq!(step.await, Some(StepOutcome::Succeeded));
+    assert_eq!(step.await, Ok(StepOutcome::Succeeded));
     script.assert_waiting().await;
     assert!(!crate::crash::is_watched());
 }
@@ -204,7 +204,7 @@ async fn a_failure_is_reported_until_the_task_succeeds_or_stops() {
 
     reported.step(Ending::Fail).await;
     term.cancel();
-    assert_eq!(reported.handle.step().await, None);
+    assert_eq!(reported.handle.request_step().await.ok(), None);
     assert!(runner.failing().is_empty());
     assert_eq!(sibling.step(IDLE).await, Some(StepOutcome::Succeeded));
 }
@@ -329,7 +329,7 @@ async fn a_stop_cancels_an_iteration_and_lets_the_task_clean_up() {
         runner.stop().await;
         assert!(running.ending.is_closed());
         assert!(script.finished.notified().now_or_never().is_some());
-        assert_eq!(script.handle.step().await, None);
+        assert_eq!(script.handle.request_step().await.ok(), None);
     }
 }
 

@@ -132,7 +132,7 @@ impl Round<'_> {
         };
         let failures = LocalProblems::default();
         let settings = GitHttpSettings::default();
-        let service = GitService::reporting_to(failures.clone(), checked.git.clone(), Arc::new(backend), settings);
+        let service = GitService::new(failures.clone(), checked.git.clone(), Arc::new(backend), settings);
         let command = format!("{:040} {COMMIT} {BRANCH}\0 report-status side-band-64k", 0);
         let body = [&pktline::packet(command.as_bytes())[..], pktline::FLUSH, PACK].concat();
         let request = Request::post(self.process.route.expect(Expected::Push(service.clone())))

@@ -28,7 +28,7 @@ use uuid::Uuid;
 use super::builds::AlertedBuild;
 use super::problem::page::PageMessage;
 use super::problem::{AdviceFacts, Cause, Kind, Severity};
-use super::{Alert, AlertKind, runbook};
+use super::{Alert, runbook};
 
 /// The details of a resolve whose trigger is unknown.
 pub const RESOLVED_DETAILS: &str = "resolved";
@@ -128,7 +128,7 @@ pub fn render_measured(problem: &MeasuredProblem<'_>, origin: &Origin) -> Render
 pub fn sample(opened_at: Timestamp, resolved_at: Option<Timestamp>) -> Value {
     let alert = Alert {
         alert_id: Uuid::nil(),
-        kind: AlertKind::DeadLetters.as_str().into(),
+        kind: Kind::DeadLetters.name().into(),
         subject: "test".into(),
         name: "test".into(),
         details: "This is a test from surehook.".into(),

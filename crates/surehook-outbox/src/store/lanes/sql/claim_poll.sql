@@ -1,10 +1,9 @@
--- Finds the active endpoints that have work, so that a worker knows where to claim. Idle ones are not read.
+-- Finds the active endpoints that have due work, so that a worker knows where to claim. Idle ones are not read.
 --
 -- $1  Endpoints to return even if they have no work.
 --
--- claim_statements.rs defines the placeholders:
--- {COLUMNS}    The settings of endpoint `e`. They can use `large_bytes`.
--- {CONDITION}  Which endpoints count as having work, by the `ready_at` of their earliest lane.
+-- claim_statements.rs defines the placeholder:
+-- {COLUMNS}  The settings of endpoint `e`. They can use `large_bytes`.
 --
 -- Returns one row for each endpoint, with the database's time, the settings and:
 --   large_bytes  The size of the settings if it exceeds 16 KiB, or else NULL.
@@ -27,7 +26,7 @@ SELECT clock_timestamp() AS now, {COLUMNS}, large_bytes,
        EXISTS (SELECT 1 FROM outbox_lanes AS l
                 WHERE l.endpoint_id = e.endpoint_id AND l.crashes > 0 AND l.ready_at <= statement_timestamp()
                   AND l.crashes + (l.owner IS NOT NULL)::integer >= 2) AS has_suspect
-  FROM (SELECT endpoint_id FROM busy WHERE {CONDITION} UNION SELECT unnest($1::uuid[])) AS b
+  FROM (SELECT endpoint_id FROM busy WHERE ready_at <= statement_timestamp() UNION SELECT unnest($1::uuid[])) AS b
  -- OFFSET 0 forces one lookup per endpoint.
  CROSS JOIN LATERAL (SELECT * FROM endpoints AS x WHERE x.endpoint_id = b.endpoint_id OFFSET 0) AS e
  -- OFFSET 0 computes the size once, instead of at each use.
