@@ -18,7 +18,6 @@ pub(crate) const FILTER: [&str; 6] = ["--branch", "**", "--branch", "!*/1", "--t
 /// The endpoint's format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "each variant is the format of the same name")]
 pub enum Format {
     Github,

@@ -258,7 +258,7 @@ async fn removal_erases_the_path_of_a_slack_url_however_it_looks() {
     assert_eq!(stored, receiver.url("/***"));
 }
 
-/// Releases up to 0.4.0 remove an endpoint with this statement, and change the key in the same way.
+/// The database itself erases the credentials, whichever statement removes the endpoint.
 #[tokio::test]
 async fn a_removed_endpoint_has_no_ciphertext_and_survives_changes_of_the_key() {
     let outbox = Outbox::new().await;

@@ -1,6 +1,6 @@
 -- The triggers of alerts.
 
--- This is a trigger so that it also sees the checks of 0.5.0. It runs even if the INSERT then changes no row.
+-- Every release relies on this trigger to record its checks. It runs even if the INSERT then changes no row.
 CREATE OR REPLACE FUNCTION surehook_record_alert_monitor()
 RETURNS trigger
 LANGUAGE plpgsql

@@ -29,7 +29,6 @@ use crate::wording::count;
 /// A shorter wait or failure is left to the retries.
 const DELAYED_AFTER: SignedDuration = SignedDuration::from_mins(1);
 
-// Released clients fail on a value that they do not know, so this enum gains none.
 /// Whether the webhooks of an endpoint or a repository arrive and are built. The first value that applies is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, strum::Display)]
 #[serde(rename_all = "snake_case")]

@@ -121,7 +121,7 @@ pub enum ListedOrigin {
     Imported,
 }
 
-/// The word for people. JSON keeps the released value `imported`.
+/// The word for people. JSON has `imported`, as docs/reference/concepts.md says.
 impl std::fmt::Display for ListedOrigin {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.write_str(match self {

@@ -1,8 +1,8 @@
 //! Which changes of an alert become events.
 
 use serde_json::{Value, json};
-use surehook_alerting::monitor::{RenderedAlert, WatchSettings, check};
-use surehook_core::model::alerts::message::Origin;
+use surehook_alerting::monitor::{WatchSettings, check};
+use surehook_core::model::alerts::message::{Origin, RenderedAlert};
 use surehook_outbox::Database;
 use surehook_test_app::TestApp;
 use surehook_testkit::receiver::Receiver;

@@ -269,7 +269,7 @@ fn with_tls_advice(error: &(dyn std::error::Error + 'static)) -> String {
     }
 }
 
-/// Version 0.1.0 of `surehook receive` marks a duplicate only in its body.
+/// Whether a response has one of the two marks of a duplicate that docs/reference/delivery.md lists.
 fn is_marked_duplicate(headers: &HeaderMap, body: &[u8]) -> bool {
     headers.get(X_WEBHOOK_DUPLICATE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"))
         || serde_json::from_slice::<serde_json::Value>(body).is_ok_and(|body| body["status"] == "seen")

@@ -83,7 +83,7 @@ impl Selector {
         })
     }
 
-    /// The same scope in the released columns, if they can hold it.
+    /// The same scope in the columns `aggregate_id` and `aggregate_group`, if they can hold it.
     fn to_scope(&self) -> Option<Scope> {
         match self {
             Self::Aggregate(id) => Some(Scope::Aggregate(id.clone())),
@@ -113,7 +113,7 @@ impl From<Scope> for Selector {
     }
 }
 
-/// Validates a list and drops its duplicates. Also returns the value for the released columns.
+/// Validates a list and drops its duplicates. Also returns the value for `aggregate_id` and `aggregate_group`.
 pub(crate) fn check(mut scopes: Vec<Selector>) -> Result<(Scope, Vec<Selector>), String> {
     let mut seen = HashSet::new();
     scopes.retain(|scope| seen.insert(scope.clone()));
@@ -133,7 +133,7 @@ pub(crate) fn check(mut scopes: Vec<Selector>) -> Result<(Scope, Vec<Selector>),
     Ok((single(&scopes).unwrap_or_else(|| Scope::Group(MULTIPLE.into())), scopes))
 }
 
-/// The columns `scopes` and `excluded_scopes`, which are NULL if the released columns suffice.
+/// The columns `scopes` and `excluded_scopes`, which are NULL if `aggregate_id` and `aggregate_group` suffice.
 pub(crate) fn to_columns(scopes: &[Selector]) -> Result<(Option<String>, Option<String>), String> {
     if scopes.is_empty() || single(scopes).is_some() {
         return Ok((None, None));

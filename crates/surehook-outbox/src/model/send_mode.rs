@@ -6,7 +6,7 @@ use super::sql_enum::impl_sql_enum;
 
 /// The `cause_code` of the attempt that withholds a delivery. The SQL function `outbox_is_withheld` reads it.
 pub(crate) const WITHHELD_CODE: &str = "withheld";
-/// The `error` of that attempt. It must not change: 0.6.0 and readers of `outbox_status` have only this text.
+/// The `error` of that attempt. It must not change: old attempts and readers of `outbox_status` have only this text.
 pub const WITHHELD: &str = "withheld: the CI server gets this event from the forge";
 
 /// When an endpoint's webhooks are sent.

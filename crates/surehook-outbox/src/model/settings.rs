@@ -350,7 +350,7 @@ impl SettingsChange {
             settings.url = url;
             settings.url_credentials = None;
         }
-        // A caller that knows only the released fields may write back the marker of a list.
+        // A caller that reads only `aggregate_group` may write back the marker of a list.
         let is_list = settings.aggregate_group.as_deref() == Some(MULTIPLE);
         let scope = self.scope.filter(|scope| !(is_list && matches!(scope, Scope::Group(group) if group == MULTIPLE)));
         let single = scope.map(|scope| (scope.clone(), vec![Selector::from(scope)]));

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 /// A stored pseudo-header with the [`SettingsVersion::url_number`] that a template was rendered for.
 ///
-/// Its value is a JSON number. Workers of earlier releases skip such a header, and would refuse a string.
+/// Its value is a JSON number. A worker takes only strings for headers, so it never sends this one.
 pub(crate) const URL_VERSION: &str = ":url_version";
 
 /// The columns of the same names in `endpoints`.

@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderValue, header};
 use surehook_app::AppError;
 use surehook_app::access::sessions::SESSION_LIFETIME_H;
 
-/// Browsers send a host's cookies to all of its ports, so each installation adds a suffix. Release 0.2.0 added none.
+/// Browsers send a host's cookies to all of its ports, so each installation adds a suffix.
 const COOKIE_PREFIX: &str = "surehook_session";
 /// Each costs a query.
 const COOKIES_TRIED_MAX: usize = 16;

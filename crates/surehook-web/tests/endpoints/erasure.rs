@@ -192,7 +192,7 @@ async fn a_purge_is_listed_cancelled_and_resumed_as_a_job() {
     let id = &removed["purge"]["job_id"];
     let job = format!("jobs/{}", id.as_str().unwrap());
 
-    // A released client cannot read the new kind.
+    // Purges are listed only on request.
     assert_eq!(app.ok("GET", "jobs").await["items"], json!([]));
     assert_eq!(&app.ok("GET", "jobs?purges=true&state=running").await["items"][0]["job_id"], id);
     assert_eq!(app.call("POST", &format!("{job}/resume")).await.status, 409);

@@ -86,7 +86,7 @@ impl Engine {
         let counted = metrics.clone();
         let loops = Loops::new(Arc::new(move |name| counted.observe_restart(name)));
         let observed = metrics.clone();
-        // The name is a label of released metrics.
+        // The name is a label of the metrics about loops, on which users' monitoring depends.
         let listener = Listener { name: "news", observer: Some(Arc::new(move |state| observed.observe_news(state))) };
         let workers = WorkerParts {
             count: if is_paused { 0 } else { config.worker.count.into() },

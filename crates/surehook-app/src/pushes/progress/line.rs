@@ -22,7 +22,7 @@ use crate::wording::{count, status_line, when};
 const SKIPPED: &str = "skipped by an operator";
 /// The detail of a withheld delivery without a build. It shares its state with a cancelled one.
 const LEFT_TO_FORGE: &str = "webhook left to the forge";
-/// Replaces that for people. JSON keeps the released text, by which clients recognize the state.
+/// Replaces that for people. JSON has the text above, by which clients recognize the state.
 const WITHHELD: &str = "webhook withheld";
 
 /// The state of a push at one endpoint.

@@ -5,7 +5,6 @@ pub use super::problem::Severity;
 
 /// The severity and first steps for an alert.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Entry {
     /// Its urgency.
     pub severity: Severity,

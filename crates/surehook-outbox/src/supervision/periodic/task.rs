@@ -57,7 +57,7 @@ pub enum NextRun {
 pub struct TaskSpec {
     /// Identifies the task in logs and tests.
     pub name: &'static str,
-    /// The name in metrics, alerts and `/readyz`, which is released. Several tasks can share one.
+    /// The name in metrics, alerts and `/readyz`, on which users' monitoring depends. Several tasks can share one.
     pub loop_name: &'static str,
     /// The log message for a failed iteration, such as "cannot roll up statistics".
     pub failure_message: &'static str,

@@ -55,7 +55,7 @@ fn event(content: &Content<'_>, mut fields: Value) -> Value {
     trigger
 }
 
-/// The runbook and the dashboard keep their released positions.
+/// The runbook and the dashboard come first, so that their positions do not depend on the alert.
 fn links(content: &Content<'_>) -> Vec<Value> {
     let link = |url: &str, text: &str| json!({ "href": url, "text": text });
     let mut links = Vec::new();

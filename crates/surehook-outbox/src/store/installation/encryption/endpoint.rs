@@ -20,7 +20,7 @@ pub(in crate::store) struct EndpointSecrets {
     pub(in crate::store) headers: String,
     pub(in crate::store) secret: Option<String>,
     pub(in crate::store) secret_next: Option<String>,
-    /// Encrypted in its own column, because older versions rewrite the JSON form without the members that they do not know.
+    /// Encrypted in its own column, and so no member of the JSON form.
     #[serde(skip)]
     pub(in crate::store) client_key: Option<String>,
 }

@@ -139,7 +139,7 @@ fn finding_text(finding: &Finding) -> String {
     let Finding { check, result, found, advice, .. } = finding;
     let title = finding.title().map(|title| format!("{title}\n      ")).unwrap_or_default();
     let advice = advice.as_ref().map(|advice| format!("\n      → {}", advice.replace('\n', "\n        ")));
-    // JSON keeps the released name of the check.
+    // JSON calls watched repositories `imported`, as docs/reference/concepts.md says.
     let check = if check == "imported" { "watch" } else { check.as_str() };
     format!("{result:<4}  {title}{check}: {found}{}", advice.unwrap_or_default())
 }

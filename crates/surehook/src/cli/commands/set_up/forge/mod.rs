@@ -21,7 +21,6 @@ use crate::cli::output::{CliError, Out, tabulate};
 
 /// Forge connections.
 #[derive(Debug, Subcommand)]
-#[non_exhaustive]
 pub(crate) enum ForgeCommand {
     /// Follow every repository of an organization, group or user
     #[command(after_help = "Examples:\n  \

@@ -166,7 +166,6 @@ pub(crate) enum RepoCommand {
 /// Options of `repo set`.
 #[derive(Clone, Debug, Args)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true))]
-#[non_exhaustive]
 pub(crate) struct SetArgs {
     /// Repository name or id
     pub name: String,

@@ -18,7 +18,6 @@ use crate::cli::output::{CliError, Out, Row, cell, tabulate};
     Run it as the owner of the repositories or as root, with the same --data as `surehook serve`. The server then \
     detects new, renamed and deleted repositories. Run it again to change --exclude, --url or --ssh-url; an empty \
     value clears one.")]
-#[non_exhaustive]
 pub(crate) struct WatchArgs {
     /// The directory that contains the bare repositories, at any depth
     #[arg(value_name = "DIR")]
@@ -44,7 +43,6 @@ pub(crate) struct WatchArgs {
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Example:\n  surehook repo unwatch /srv/git\n\n\
     Removes surehook's hooks and settings from every repository, but no reflog. Recorded events are kept and still delivered.")]
-#[non_exhaustive]
 pub(crate) struct UnwatchArgs {
     /// The watched directory
     #[arg(value_name = "DIR")]

@@ -14,7 +14,6 @@ use crate::cli::output::{CliError, Out, page_request};
 
 /// The subcommands for followed repositories.
 #[derive(Debug, Subcommand)]
-#[non_exhaustive]
 pub(crate) enum FollowCommand {
     /// Mirror a repository from any Git server, and send webhooks for its changes
     #[command(after_help = "Examples:\n  \
