@@ -74,6 +74,7 @@ impl Channel {
             AttemptResponse::Silence { sent } => SendOutcome::Failed { uncertain: sent, wait: None },
             AttemptResponse::Unsendable => SendOutcome::Failed { uncertain: false, wait: None },
         };
+        page.attempts.may_have_arrived |= sent.answer.may_hide_success();
         page.record(outcome, context.instant());
 
         let kind = page.message.alert.kind.as_str();

@@ -110,7 +110,6 @@ impl Transmission {
             SendOutcome::Failed { uncertain, wait } => {
                 if uncertain {
                     self.remote = Remote::Unknown;
-                    self.attempts.may_have_arrived = true;
                 }
                 let backoff = Duration::from_secs(2u64.saturating_pow(self.attempts.failures));
                 self.attempts.failures += 1;

@@ -55,7 +55,7 @@ impl Sender {
     pub async fn inspect(&self, target: &Target, delivery: &Delivery, body: Bytes, now_s: i64) -> Exchange {
         let request = describe(target, delivery, body.clone(), now_s).ok();
         let (sent, details) = self.attempt(target, delivery, body, now_s).await;
-        let may_have_arrived = delivery.replay || details.is_duplicate || details.was_resent;
+        let may_have_arrived = details.is_duplicate || details.was_resent;
         let head = Head { may_have_arrived, ..Head::default() };
         let verdict = retry::evaluate_for(target, head, sent.answer, || 0.0);
         let redactor = target.redactor(delivery);

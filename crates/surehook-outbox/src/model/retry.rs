@@ -110,7 +110,7 @@ pub struct Head {
     pub strikes: u32,
     /// Counted transient failures.
     pub unanswered: u32,
-    /// An earlier attempt may have reached the receiver.
+    /// The receiver may have accepted an earlier attempt unseen.
     pub may_have_arrived: bool,
     /// The time since the first attempt.
     pub age: Duration,
@@ -130,6 +130,18 @@ pub enum AttemptResponse {
         /// Whether the request may have reached the receiver.
         sent: bool,
     },
+}
+
+impl AttemptResponse {
+    /// Whether the receiver may have accepted the request although the attempt failed. Its response can be lost, or
+    /// replaced by a gateway's error. Any other status is the receiver's own answer, or shows that it was not reached.
+    pub fn may_hide_success(self) -> bool {
+        match self {
+            Self::Silence { sent } => sent,
+            Self::Status(status, _) => matches!(status, 502 | 504 | 520 | 524),
+            Self::Unsendable => false,
+        }
+    }
 }
 
 /// The classification of an attempt, stored in `outbox_attempts.outcome`.
@@ -338,15 +350,9 @@ fn evaluate_transient(
     jitter: impl FnOnce() -> f64,
 ) -> Verdict {
     let counts = policy.count_every_silence || head.others_got_through;
-    let may_have_arrived = match answer {
-        AttemptResponse::Silence { sent } => sent,
-        // A gateway error does not reveal whether the receiver processed the request.
-        AttemptResponse::Status(code, _) => matches!(code, 502 | 504 | 520 | 524),
-        AttemptResponse::Unsendable => false,
-    };
     let head = Head {
         unanswered: head.unanswered + u32::from(counts),
-        may_have_arrived: head.may_have_arrived || may_have_arrived,
+        may_have_arrived: head.may_have_arrived || answer.may_hide_success(),
         ..head
     };
     let next = if head.unanswered >= policy.max_unanswered {

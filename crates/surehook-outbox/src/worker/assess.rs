@@ -65,8 +65,6 @@ impl Assessment<'_> {
         if is_not_found && Box::pin(self.is_outage(&head)).await {
             verdict = retry::evaluate_unavailable(target, head, sent.answer, jitter);
         }
-        // A server can fail after it has recorded the delivery.
-        verdict.head.may_have_arrived |= matches!(sent.status_code, Some(500..=599));
         if let Some(delay) = retry::quick_delay(&target.policy, &verdict, sent.answer, jitter)
             && self.shared.limiter.was_healthy(target.endpoint_id, sent.started)
         {

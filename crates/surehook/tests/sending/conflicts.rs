@@ -1,4 +1,4 @@
-//! After a restore, a 409 response can be about a duplicate, and counts as delivered.
+//! A 409 response counts as delivered only if it can be about a duplicate, as after a restore.
 
 use std::collections::HashSet;
 
@@ -7,6 +7,20 @@ use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::{FAST_RETRIES, add, attempts, enqueue, outcomes};
 use crate::world::World;
+
+#[tokio::test]
+async fn a_refused_webhook_stays_a_dead_letter_through_a_replay() {
+    let world = World::new().await;
+    let receiver = Receiver::with_responses([MockResponse::status(503)], MockResponse::status(409)).await;
+    add(&world, "ci", &receiver.url("/"), &[FAST_RETRIES, &["--max-attempts", "1"]].concat());
+    enqueue(&world, "ci", "{}").await;
+    let _server = world.serve();
+    assert_eq!(outcomes(&world, "ci").await, ["busy", "strike"]);
+
+    world.run(&["dlq", "replay", &attempts(&world, "ci", "delivery_id", 1).await[0]]);
+    assert_eq!(outcomes(&world, "ci").await, ["busy", "strike", "strike"]);
+    assert_eq!(world.count("SELECT count(*) FROM outbox_dlq WHERE state = 'dead'").await, 1);
+}
 
 #[tokio::test]
 async fn restore_makes_409_count_as_delivered() {

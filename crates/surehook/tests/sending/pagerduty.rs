@@ -14,7 +14,13 @@ async fn the_watchdog_retries_500_and_409_but_not_400() {
     let status = move |request: &Request| {
         statuses.iter().find(|(kind, _)| request.text().contains(kind)).map_or(202, |(_, status)| *status)
     };
-    let pager = Receiver::start(move |request| MockResponse::status(status(request))).await;
+    // An earlier 503 does not make a 409 count as accepted.
+    let mut first_conflict = Some(503);
+    let pager = Receiver::start(move |request| match status(request) {
+        409 => MockResponse::status(first_conflict.take().unwrap_or(409)),
+        other => MockResponse::status(other),
+    })
+    .await;
     let config = world.data().join("watchdog.toml");
     let url = format!("http://user:secret@{}/", pager.address());
     let text = format!(
@@ -26,7 +32,7 @@ async fn the_watchdog_retries_500_and_409_but_not_400() {
     // At startup it resolves its four kinds of alert.
     let requests = pager.wait_for(8).await;
     let count = |wanted| requests.iter().filter(|request| status(request) == wanted).count();
-    assert!(count(400) == 1 && count(500) > 1 && count(409) > 1, "{:?}", [400, 500, 409].map(count));
+    assert!(count(400) == 1 && count(500) > 1 && count(409) > 2, "{:?}", [400, 500, 409].map(count));
     assert_eq!(requests[0].header("authorization"), Some("Basic dXNlcjpzZWNyZXQ="));
 }
 

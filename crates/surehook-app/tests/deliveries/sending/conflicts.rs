@@ -2,10 +2,14 @@
 
 use serde_json::json;
 use surehook_app::deliveries::replay::{self, ReplayOptions};
+use surehook_app::{deliveries, endpoints};
 use surehook_test_app::TestApp;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
-use super::{add, delivery_of_attempt, enqueue, fast_retries, outcomes};
+use super::{FAST_RETRY_MS, add, delivery_of_attempt, enqueue, fast_retries, outcomes};
+
+/// Leaves every lane as a crashed worker would.
+const ABANDON: &str = "UPDATE outbox_lanes SET owner = gen_random_uuid(), leased_until = now(), ready_at = now()";
 
 async fn responding_with(statuses: &[u16]) -> Receiver {
     Receiver::with_responses(statuses.iter().copied().map(MockResponse::status), MockResponse::status(200)).await
@@ -21,7 +25,9 @@ async fn a_409_is_retried_unless_the_delivery_may_have_arrived() {
         ("busy", vec![status(409), status(409)], &["strike", "strike", "success"][..]),
         ("throttled", vec![status(429), status(409)], &["busy", "strike", "success"]),
         ("lost-response", vec![MockResponse::Close, status(409)], &["unanswered", "conflict"]),
-        ("failed-late", vec![status(500), status(409)], &["strike", "conflict"]),
+        ("unavailable", vec![status(503), status(409)], &["busy", "strike", "success"]),
+        ("failed", vec![status(500), status(409)], &["strike", "strike", "success"]),
+        ("gateway", vec![status(504), status(503), status(409)], &["busy", "busy", "conflict"]),
         ("marked", vec![MockResponse::with_header(409, "X-Webhook-Duplicate", "true")], &["conflict"]),
         ("old-receiver", vec![MockResponse::Status { code: 409, headers: Vec::new(), body }], &["conflict"]),
     ] {
@@ -40,22 +46,96 @@ async fn expired_lease_makes_409_count_as_delivered_until_the_first_success() {
     for _ in 0..4 {
         enqueue(&app, "ci", "{}").await;
     }
-    let abandon = "UPDATE outbox_lanes SET owner = gen_random_uuid(), leased_until = now(), ready_at = now()";
-    app.sql.execute(abandon, &[]).await.unwrap();
+    app.execute(ABANDON).await;
     let _worker = app.start_worker();
     assert_eq!(outcomes(&app, "ci").await, ["conflict", "conflict", "success", "strike", "strike", "success"]);
 }
 
 #[tokio::test]
-async fn replay_makes_409_count_as_delivered_unless_its_id_is_new() {
+async fn a_409_to_a_replay_counts_as_delivered_only_if_its_id_may_have_arrived() {
     let app = TestApp::new().await;
     let _worker = app.start_worker();
-    for (name, new_id, expected) in [("same", false, "conflict"), ("new", true, "strike")] {
-        let receiver = responding_with(&[500, 409]).await;
-        add(&app, name, &receiver.url("/"), json!({ "max_attempts": 1 })).await;
-        enqueue(&app, name, "{}").await;
-        let id = delivery_of_attempt(&app, name, 1).await;
-        replay::one(&app.app, id, ReplayOptions { new_id, force: false }).await.unwrap();
-        assert_eq!(outcomes(&app, name).await, ["strike", expected], "{name}");
+    for on_dead in ["skip", "block"] {
+        for (case, statuses, new_id, expected) in [
+            ("refused", &[409, 409][..], false, "strike"),
+            ("failed", &[503, 500, 409], false, "strike"),
+            ("hidden", &[504, 500, 409], false, "conflict"),
+            ("new-id", &[504, 500, 409], true, "strike"),
+        ] {
+            let name = format!("{case}-{on_dead}");
+            let receiver = responding_with(statuses).await;
+            let settings = json!({ "max_attempts": 1, "on_dead": on_dead, "retry_max_delay_ms": FAST_RETRY_MS });
+            add(&app, &name, &receiver.url("/"), settings).await;
+            enqueue(&app, &name, "{}").await;
+            let id = delivery_of_attempt(&app, &name, statuses.len() - 1).await;
+            replay::one(&app.app, id, ReplayOptions { new_id, force: false }).await.unwrap();
+
+            let of_endpoint = format!(
+                "FROM outbox_attempts AS a JOIN outbox_lanes AS l USING (lane_id) JOIN endpoints USING (endpoint_id)
+                WHERE name = '{name}'"
+            );
+            app.until(&format!("(SELECT count(*) {of_endpoint}) = {}", statuses.len())).await;
+            let last = format!("SELECT a.outcome {of_endpoint} ORDER BY a.created_at DESC LIMIT 1");
+            assert_eq!(app.sql.query_one(&last, &[]).await.unwrap().get::<_, &str>(0), expected, "{name}");
+        }
     }
+}
+
+#[tokio::test]
+async fn a_dead_letter_remembers_that_a_lost_worker_may_have_sent_it() {
+    let app = TestApp::new().await;
+    let receiver = responding_with(&[500, 500, 409]).await;
+    add(&app, "ci", &receiver.url("/"), json!({ "max_attempts": 1 })).await;
+    enqueue(&app, "ci", "1").await;
+    enqueue(&app, "ci", "2").await;
+    app.execute(ABANDON).await;
+    let _worker = app.start_worker();
+    let id = delivery_of_attempt(&app, "ci", 2).await;
+    replay::one(&app.app, id, ReplayOptions::default()).await.unwrap();
+    assert_eq!(outcomes(&app, "ci").await, ["strike", "strike", "conflict"]);
+}
+
+#[tokio::test]
+async fn a_409_to_a_redelivery_counts_as_delivered_only_if_it_may_have_arrived() {
+    let app = TestApp::new().await;
+    let cases = [("never-sent", false, "strike"), ("unanswered", true, "conflict")];
+    let mut receivers = Vec::new();
+    for (name, may_have_arrived, _) in cases {
+        let receiver = responding_with(&[409]).await;
+        add(&app, name, &receiver.url("/"), json!({ "max_attempts": 1 })).await;
+        receivers.push(receiver);
+        enqueue(&app, name, "{}").await;
+        let lose_response = "UPDATE outbox_lanes SET may_have_arrived = $2 WHERE ordering_key = $1";
+        assert_eq!(app.sql.execute(lose_response, &[&name, &may_have_arrived]).await.unwrap(), 1);
+        let find = "SELECT delivery_id FROM outbox_deliveries WHERE aggregate_id = $1";
+        let id = app.sql.query_one(find, &[&name]).await.unwrap().get(0);
+        deliveries::skip(&app.app, id, false).await.unwrap();
+        replay::redeliver(&app.app, id, ReplayOptions::default()).await.unwrap();
+    }
+    let _worker = app.start_worker();
+    for (name, _, expected) in cases {
+        assert_eq!(outcomes(&app, name).await, ["not_sent", expected], "{name}");
+    }
+
+    let receiver = responding_with(&[200, 409]).await;
+    add(&app, "delivered", &receiver.url("/"), json!({ "max_attempts": 1 })).await;
+    enqueue(&app, "delivered", "{}").await;
+    let id = delivery_of_attempt(&app, "delivered", 1).await;
+    replay::redeliver(&app.app, id, ReplayOptions::default()).await.unwrap();
+    assert_eq!(outcomes(&app, "delivered").await, ["success", "conflict"]);
+}
+
+#[tokio::test]
+async fn a_delivery_that_a_catch_up_moves_keeps_its_lost_response() {
+    let app = TestApp::new().await;
+    let receiver = responding_with(&[500, 409, 409]).await;
+    add(&app, "ci", &receiver.url("/"), json!({ "max_attempts": 1 })).await;
+    enqueue(&app, "ci", "refused").await;
+    let _worker = app.start_worker();
+    app.drained().await;
+    endpoints::pause(&app.app, "ci", "test").await.unwrap();
+    enqueue(&app, "ci", "unanswered").await;
+    app.execute("UPDATE outbox_lanes SET may_have_arrived = true").await;
+    endpoints::catch_up(&app.app, "ci").await.unwrap();
+    assert_eq!(outcomes(&app, "ci").await, ["strike", "strike", "conflict"]);
 }

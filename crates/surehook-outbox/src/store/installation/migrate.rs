@@ -116,6 +116,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0200_unused_functions",
     "m0202_scoped_keys",
     "m0215_escaped_templates",
+    "m0222_unseen_arrivals",
 ];
 
 /// An application's own migrations, and the creation of a partition, do not lock their tables in advance.

@@ -120,6 +120,8 @@ pub struct DeadLetter {
     pub last_status_code: Option<u16>,
     /// The last error.
     pub last_error: Option<String>,
+    /// The receiver may have accepted one of its requests unseen.
+    pub may_have_arrived: bool,
 }
 
 /// The results to record in one transaction.
@@ -228,6 +230,7 @@ pub(crate) async fn record_in(
     for letter in &batch.dead {
         if previous_seq.get(&letter.lane_id).is_some_and(|seq| letter.seq > *seq) {
             insert_dead_letter(&transaction, letter).await?;
+            super::repeats::remember_arrival(&transaction, letter.lane_id, letter.seq, letter.may_have_arrived).await?;
         }
     }
     mark_replays_delivered(&transaction, batch, &previous_seq).await?;

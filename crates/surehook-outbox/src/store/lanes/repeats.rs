@@ -1,6 +1,6 @@
-//! Whether a delivery may have arrived without this database recording it: after a lost claim, a replay or a restore.
+//! Whether a delivery may have arrived without its own attempts showing it: before a replay, a lost claim or a restore.
 //!
-//! Workers check only when a receiver responds with 409 and nothing else explains it.
+//! Workers check when a receiver responds with 409 and nothing else explains it, and when they store a dead letter.
 
 use crate::model::delivery::Delivery;
 use crate::store::postgres::sql::{RunStatement as _, statement};
@@ -39,7 +39,8 @@ pub(crate) enum Evidence {
     None,
     /// It was enqueued within a day of a restore, so it may repeat a lost event that its producer did not report.
     RecentRestore,
-    /// It is a replay, or was pending when a claim was lost or a backup taken, or its event was enqueued again.
+    /// It repeats a request that may have succeeded, or was pending when a claim was lost or a backup taken, or its event
+    /// was enqueued again.
     MayHaveArrived,
 }
 
@@ -58,13 +59,39 @@ pub(crate) async fn evidence(
     previous_was_new: bool,
 ) -> Result<Evidence, DatabaseError> {
     detect_restore(session).await?;
+    read_evidence(session, lane_id, delivery.seq, previous_was_new).await
+}
+
+/// Keeps the fact that a delivery may have arrived, for a later replay. Call it when the delivery ends without a success,
+/// because its lane then forgets that. `may_have_arrived` is what its own attempts have shown.
+pub(crate) async fn remember_arrival(
+    transaction: &impl Sql,
+    lane_id: i64,
+    seq: i64,
+    may_have_arrived: bool,
+) -> Result<(), DatabaseError> {
+    if may_have_arrived || read_evidence(transaction, lane_id, seq, false).await? == Evidence::MayHaveArrived {
+        statement!(
+            MARK_MAY_BE_RECEIVED = "UPDATE outbox_deliveries SET may_be_received = true WHERE lane_id = $1 AND seq = $2"
+        );
+        transaction.run(&MARK_MAY_BE_RECEIVED, &[&lane_id, &seq]).await?;
+    }
+    Ok(())
+}
+
+async fn read_evidence(
+    client: &impl Sql,
+    lane_id: i64,
+    seq: i64,
+    previous_was_new: bool,
+) -> Result<Evidence, DatabaseError> {
     statement!(READ_EVIDENCE = include_str!("sql/repeats_evidence.sql"));
-    let Some(row) = session.fetch_optional(&READ_EVIDENCE, &[&lane_id, &delivery.seq]).await? else {
+    let Some(row) = client.fetch_optional(&READ_EVIDENCE, &[&lane_id, &seq]).await? else {
         return Ok(Evidence::None);
     };
     let previous_was_new = previous_was_new || row.try_get("previous_was_new")?;
     let unrecorded = !previous_was_new && row.try_get("unrecorded")?;
-    Ok(if unrecorded || row.try_get("same_id_replay")? || row.try_get("enqueued_again")? {
+    Ok(if unrecorded || row.try_get("sent_before")? || row.try_get("enqueued_again")? {
         Evidence::MayHaveArrived
     } else if row.try_get("recent_restore")? {
         Evidence::RecentRestore

@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::deliveries::DeliveryStatus;
 use super::outdated::is_blocker_outdated;
 use crate::store::endpoints::undelivered;
+use crate::store::lanes::repeats;
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Transaction};
 
@@ -133,6 +134,7 @@ pub async fn skip(database: &Database, delivery_id: Uuid, force: bool) -> Result
         );
         transaction.run(&RECORD_SKIP, &[&lane.lane_id, &delivery_id]).await?;
     }
+    remember_arrival_of_head(&transaction, lane.lane_id).await?;
     statement!(
         ADVANCE_LANE = "
         UPDATE outbox_lanes
@@ -152,6 +154,16 @@ pub async fn skip(database: &Database, delivery_id: Uuid, force: bool) -> Result
     transaction.run(&REOPEN_LETTER, &[&delivery_id]).await?;
     transaction.commit().await?;
     Ok(HeadOutcome::Done)
+}
+
+async fn remember_arrival_of_head(transaction: &Transaction<'_>, lane_id: i64) -> Result<(), DatabaseError> {
+    // A lane with an owner can have a request in flight.
+    statement!(
+        READ_HEAD_ARRIVAL =
+            "SELECT done_seq + 1, may_have_arrived OR owner IS NOT NULL FROM outbox_lanes WHERE lane_id = $1"
+    );
+    let head = transaction.fetch_one(&READ_HEAD_ARRIVAL, &[&lane_id]).await?;
+    repeats::remember_arrival(transaction, lane_id, head.try_get(0)?, head.try_get(1)?).await
 }
 
 /// Restarts the head of a blocked lane in place, which preserves order. A dead letter is marked as a replay, so that

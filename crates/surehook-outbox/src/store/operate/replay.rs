@@ -84,8 +84,7 @@ impl Replayed {
 
 /// Replays a dead letter atomically.
 ///
-/// If the connection is lost, repeat the call: it returns `AlreadyReplaying` while the first replay is pending. If the
-/// receiver already has the id and responds with 409, the replay counts as delivered.
+/// If the connection is lost, repeat the call: it returns `AlreadyReplaying` while the first replay is pending.
 pub async fn replay(
     database: &Database,
     delivery_id: Uuid,
@@ -226,11 +225,7 @@ async fn send_again(
     };
     let Lane { lane_id, last_seq, done_seq, .. } = *lane;
     if lane.is_blocked_by_dead_letter {
-        statement!(
-            SET_HEAD_ID =
-                "UPDATE outbox_deliveries SET delivery_id = $3 WHERE lane_id = $1 AND seq = $2 AND delivery_id <> $3"
-        );
-        transaction.run(&SET_HEAD_ID, &[&lane_id, &(done_seq + 1), &delivery_id]).await?;
+        set_head_id(transaction, lane_id, done_seq + 1, delivery_id).await?;
         revive_head(transaction, lane_id).await?;
         return Ok(Replayed::Revived { delivery_id });
     }
@@ -250,6 +245,20 @@ async fn send_again(
     );
     transaction.run(&EXTEND_LANE, &[&lane_id]).await?;
     Ok(Replayed::Appended { delivery_id, ahead: last_seq - done_seq })
+}
+
+/// Sets the id of a locked lane's head. If that changes it, the receiver cannot have seen it.
+async fn set_head_id(transaction: &Transaction<'_>, lane_id: i64, seq: i64, id: Uuid) -> Result<(), DatabaseError> {
+    statement!(
+        SET_HEAD_ID = "
+        UPDATE outbox_deliveries SET delivery_id = $3, may_be_received = false
+         WHERE lane_id = $1 AND seq = $2 AND delivery_id <> $3"
+    );
+    if transaction.run(&SET_HEAD_ID, &[&lane_id, &seq, &id]).await? > 0 {
+        statement!(FORGET_ARRIVAL = "UPDATE outbox_lanes SET may_have_arrived = false WHERE lane_id = $1");
+        transaction.run(&FORGET_ARRIVAL, &[&lane_id]).await?;
+    }
+    Ok(())
 }
 
 /// Copies a dead letter under a new id, marks the original as replaced, and returns the new id.

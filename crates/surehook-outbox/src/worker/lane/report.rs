@@ -105,6 +105,7 @@ impl LaneRun {
                 attempts: verdict.head.attempts,
                 last_status_code: sent.status_code,
                 last_error: sent.error.clone(),
+                may_have_arrived: verdict.head.may_have_arrived,
             });
         }
 
@@ -207,6 +208,7 @@ impl LaneRun {
                 attempts: head.attempts,
                 last_status_code: None,
                 last_error: Some(message.to_owned()),
+                may_have_arrived: head.may_have_arrived,
             }],
             ..Report::default()
         };

@@ -3,14 +3,14 @@
 -- $1, $2  The lane, and the delivery's position in it.
 --
 -- Returns one row, or none if the delivery is gone. `i.since` is when this copy of the database was first seen.
---
--- A replay repeats an id, unless it is the first of a dead letter that has replaced another under a new id.
-SELECT d.replay AND NOT EXISTS (
-           SELECT FROM outbox_dlq AS letter
-             JOIN outbox_dlq AS original
-               ON original.endpoint_id = letter.endpoint_id AND original.replaced_by = letter.delivery_id
-            WHERE letter.delivery_id = d.delivery_id AND letter.state = 'replaying' AND letter.replays = 1
-       ) AS same_id_replay,
+SELECT -- An earlier place of the same id in a lane ended with a success, or may have had one unseen.
+       d.may_be_received OR d.replay AND EXISTS (
+           SELECT FROM outbox_deliveries AS same
+            WHERE same.delivery_id = d.delivery_id
+              AND (same.may_be_received OR EXISTS (
+                       SELECT FROM outbox_attempts AS a
+                        WHERE a.lane_id = same.lane_id AND a.seq = same.seq AND a.ends = 'published'))
+       ) AS sent_before,
        -- It was pending when a claim was lost, or is older than this copy of the database.
        coalesce(d.seq <= l.uncertain_seq OR d.created_at <= i.since, false) AS unrecorded,
        -- The receiver has accepted the lane's previous delivery as new, from this copy.
