@@ -184,5 +184,5 @@ def test_the_form_sets_and_clears_every_delivery_option(page, project, surehook,
 
     edit({"Timeout in milliseconds": "", "Requests per second": "", "Accepted statuses": ""})
     page.get_by_label("X-Signature prefix").select_option("")
-    cleared = {"timeout_ms": 10000, "rate_max_per_s": None, "accept_statuses": [], "signature_prefix": None}
-    save(expected | cleared | {"adaptive_timeout": True})
+    cleared = {"timeout_ms": 60000, "rate_max_per_s": None, "accept_statuses": [], "signature_prefix": None}
+    save(expected | cleared | {"has_default_timeout": True})

@@ -87,8 +87,21 @@ def objects_with(field: str, value: Any) -> Iterator[dict[str, Any]]:
             yield from objects_with(field, item)
 
 
+def lengthen_the_default_timeout(listings: dict[str, Any]) -> None:
+    """The default was 10 s, and doubled. It is now 60 s, except for alerts."""
+    for endpoint in objects_with("timeout_ms", listings):
+        if "endpoint_id" not in endpoint:
+            continue
+        endpoint.pop("current_timeout_ms", None)
+        is_default = endpoint.pop("adaptive_timeout", endpoint["timeout_ms"] == 10_000)
+        if is_default and endpoint["event_types"] != ["surehook.alert"]:
+            endpoint["timeout_ms"] = 60_000
+
+
 # Each takes the output of the commands by command line, and usually edits `objects_with(FIELD, listings)`.
-LISTING_CORRECTIONS: dict[Callable[[dict[str, Any]], None], range] = {}
+LISTING_CORRECTIONS: dict[Callable[[dict[str, Any]], None], range] = {
+    lengthen_the_default_timeout: range(1, 12),
+}
 
 
 def corrected_listings(number: int, released: dict[str, Any]) -> dict[str, Any]:

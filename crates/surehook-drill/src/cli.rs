@@ -94,6 +94,9 @@ struct Cli {
     /// How long to wait for deliveries after the last push
     #[arg(long, value_name = "TIME", default_value = "6m", value_parser = duration)]
     settle: Duration,
+    /// Leave the timeout and the retry limits of an acceptance scenario at their defaults, and only report the time
+    #[arg(long)]
+    default_settings: bool,
     /// Keep the repositories, logs and build directories
     #[arg(long)]
     keep: bool,
@@ -172,6 +175,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<ExitCode> {
             forge: cli.forge,
             surehook: surehook.clone(),
             builtin_proxy: cli.builtin_proxy,
+            default_settings: cli.default_settings && scenario.is_acceptance(),
             keep: cli.keep,
             settle_within: cli.settle,
             progress: !cli.json && std::io::stderr().is_terminal(),

@@ -49,6 +49,8 @@ pub struct RunOptions {
     pub surehook: PathBuf,
     /// Take the testkit's fault proxy.
     pub builtin_proxy: bool,
+    /// The endpoint has no options, and delivery has no time limit.
+    pub default_settings: bool,
     /// Keep the working directory.
     pub keep: bool,
     /// How long to wait for the end of all deliveries.
@@ -98,7 +100,10 @@ impl Outcome {}
 
 /// Runs a plan to its end.
 pub async fn run(choice: &RunOptions) -> anyhow::Result<Outcome> {
-    let shape = choice.scenario.shape();
+    let mut shape = choice.scenario.shape();
+    if choice.default_settings {
+        shape.endpoint.clear();
+    }
     let duration = choice.duration.unwrap_or(Duration::from_secs(shape.duration_s));
     let plan = Plan::new(choice.scenario, choice.seed, u64::try_from(duration.as_millis())?);
     let bar = bar(choice, duration);
@@ -199,7 +204,7 @@ pub async fn run(choice: &RunOptions) -> anyhow::Result<Outcome> {
         plan,
     };
     outcome.void = void(&outcome);
-    outcome.wrong = wrong(&outcome, &stack).await;
+    outcome.wrong = wrong(&outcome, &stack, choice).await;
     outcome.kept = stack.close(choice.keep).await;
     bar.finish_and_clear();
     Ok(outcome)
@@ -252,7 +257,7 @@ fn void(outcome: &Outcome) -> Option<String> {
         .then(|| format!("only {share:.0} % of the requests failed; the scenario needs {FAILED_PERCENT_MIN} %"))
 }
 
-async fn wrong(outcome: &Outcome, stack: &Stack) -> Vec<String> {
+async fn wrong(outcome: &Outcome, stack: &Stack, choice: &RunOptions) -> Vec<String> {
     let verdict = &outcome.verdict;
     let mut wrong: Vec<String> = Vec::new();
     for (name, count) in verdict.wrong() {
@@ -267,7 +272,7 @@ async fn wrong(outcome: &Outcome, stack: &Stack) -> Vec<String> {
         if outcome.pushes_accepted < outcome.pushes {
             wrong.push(format!("{} of {} pushes were accepted", outcome.pushes_accepted, outcome.pushes));
         }
-        if outcome.drained_ms > DELIVERED_WITHIN_MS {
+        if outcome.drained_ms > DELIVERED_WITHIN_MS && !choice.default_settings {
             wrong.push(format!("it took {} s to deliver", outcome.drained_ms / 1000));
         }
     }

@@ -16,7 +16,7 @@ async fn endpoints_are_added_changed_paused_and_removed() {
     let added = endpoints::add(database, new.clone()).await.unwrap();
     assert_eq!(added.url, "https://ci.example.com/hook");
     assert_eq!((added.aggregate_id.as_deref(), added.aggregate_group.as_deref()), (None, Some("team")));
-    assert_eq!((added.max_attempts, added.timeout_ms, added.in_flight_max), (7, 10_000, 256));
+    assert_eq!((added.max_attempts, added.timeout_ms, added.in_flight_max), (7, 60_000, 256));
     {
         use secrecy::ExposeSecret;
         assert!(added.secret.expose_secret().len() >= 43, "at least 256 bits");

@@ -73,6 +73,28 @@ async fn hanging_endpoints_share_the_limit_and_leave_lanes_to_a_responsive_one()
 }
 
 #[tokio::test]
+async fn two_hundred_customers_that_hang_delay_no_other() {
+    let outbox = Outbox::new().await;
+    let hanging = Receiver::start(|_| MockResponse::Hang).await;
+    let customers = "INSERT INTO endpoints (name, owner, aggregate_group, url, secret, allow_private)
+                     SELECT 'c' || n, 'c' || n, 'c' || n, $1 || n, 's3cret', true FROM generate_series(1, 200) AS n";
+    outbox.sql.execute(customers, &[&hanging.url("/")]).await.unwrap();
+    let orders = "SELECT count(outbox_enqueue('Paid', 'c' || n || '/' || lane, '{}'))
+                    FROM generate_series(1, 200) AS n, generate_series(1, 3) AS lane";
+    outbox.sql.execute(orders, &[]).await.unwrap();
+    let healthy = Receiver::accepting().await;
+    endpoint(&outbox, "healthy", &healthy.url("/"), NEVER_TIMES_OUT).await;
+    // The customers use up the limit, and a part of the reserve.
+    let worker = worker(&outbox, 128);
+    hanging.wait_for(200).await;
+
+    fill(&outbox, "healthy", 50).await;
+    healthy.wait_for(50).await;
+    assert_eq!(outbox.count("SELECT count(*) FROM outbox_attempts WHERE outcome <> 'success'").await, 0);
+    worker.stop_now().await;
+}
+
+#[tokio::test]
 async fn hanging_endpoints_with_large_bodies_leave_the_buffer_to_a_healthy_one() {
     let outbox = Outbox::new().await;
     let release = CancellationToken::new();

@@ -59,8 +59,9 @@ macro_rules! define_patch {
             pub end_rotation: bool,
             /// The only private addresses or CIDR ranges that it may resolve to. Turns `allow_private` off.
             pub allowed_ranges: Option<Vec<String>>,
-            /// Restores the default timeout, which grows when the receiver is slow.
-            pub adaptive_timeout: bool,
+            /// Restores the default timeout.
+            #[serde(skip_serializing_if = "std::ops::Not::not")]
+            pub use_default_timeout: bool,
             /// PEM certificates to trust in addition to the system roots.
             pub ca_certificates: Option<String>,
             /// Removes the stored certificates.
@@ -147,7 +148,7 @@ impl EndpointPatch {
             // Each of these replaces the other, which would otherwise look like a restriction or defeat it.
             allow_private: self.allow_private.or(self.has_ranges().then_some(false)),
             allowed_ranges: self.allowed_ranges.clone().or((self.allow_private == Some(true)).then(Vec::new)),
-            reset_timeout: self.adaptive_timeout,
+            reset_timeout: self.use_default_timeout,
             ..self.option_changes()
         })
     }
@@ -215,7 +216,7 @@ impl EndpointPatch {
                 "clear_client_certificate and client_certificate",
             ),
             (self.end_rotation && (self.secret.is_some() || self.secret_next.is_some()), "end_rotation and a secret"),
-            (self.adaptive_timeout && self.timeout_ms.is_some(), "adaptive_timeout and timeout_ms"),
+            (self.use_default_timeout && self.timeout_ms.is_some(), "use_default_timeout and timeout_ms"),
             (self.clear_ca_certificates && self.ca_certificates.is_some(), "clear_ca_certificates and ca_certificates"),
         ];
         match exclusions.into_iter().find(|(has_both, _)| *has_both) {

@@ -51,7 +51,7 @@ impl From<StoredEndpoint> for EndpointRecord {
     fn from(endpoint: StoredEndpoint) -> Self {
         let settings = endpoint.settings;
         Self {
-            options: OptionsView::new(&settings, endpoint.current_timeout_ms),
+            options: OptionsView::new(&settings),
             endpoint_id: endpoint.endpoint_id,
             name: endpoint.name,
             url: settings.url,
@@ -86,22 +86,19 @@ macro_rules! define_view {
             pub allowed_ranges: Vec<String>,
             /// Whether the URL was given with credentials.
             pub basic_auth: bool,
-            /// Whether the timeout grows when the receiver is slow.
-            pub adaptive_timeout: bool,
-            /// The timeout of the next attempt.
-            pub current_timeout_ms: i32,
+            /// Whether the timeout follows the default, because none was chosen.
+            pub has_default_timeout: bool,
         }
 
         impl OptionsView {
-            fn new(settings: &Settings, current_timeout_ms: i32) -> Self {
+            fn new(settings: &Settings) -> Self {
                 Self {
                     $($name: Clone::clone(&settings.$name),)*
                     ca_subjects: settings.ca_subjects(),
                     client_certificate: ClientCertificateView::of(settings),
                     allowed_ranges: settings.allowed_ranges.to_strings(),
                     basic_auth: settings.url_credentials.is_some(),
-                    adaptive_timeout: settings.has_adaptive_timeout(),
-                    current_timeout_ms,
+                    has_default_timeout: !settings.timeout_fixed,
                 }
             }
         }
@@ -112,8 +109,7 @@ endpoint_options!(define_view);
 impl Default for OptionsView {
     /// The options of a new endpoint.
     fn default() -> Self {
-        let settings = Settings::default();
-        Self::new(&settings, settings.timeout_ms)
+        Self::new(&Settings::default())
     }
 }
 

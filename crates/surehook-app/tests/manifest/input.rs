@@ -26,7 +26,7 @@ const INVALID: [(&str, &str); 12] = [
     ("secret = { env = \"UNSET_FOR_THIS_TEST\" }", "UNSET_FOR_THIS_TEST is not set"),
     ("secret = { file = \"empty\" }", "the file empty is empty"),
     ("timeout_ms = \"10s\"", "timeout_ms must be an integer"),
-    ("timeout_ms = 5", "not between 100 and 120000"),
+    ("timeout_ms = 5", "not between 100 and 3600000"),
     ("on_dead = \"stop\"", "not one of"),
     ("format = \"gitub\"", "Invalid format"),
     ("branches = \"main\"", "branches must be an array"),

@@ -82,7 +82,7 @@ impl EndpointBuilder {
         self
     }
 
-    /// A fixed timeout per attempt, from 100 ms to 2 minutes. Default: 10 s, adapting up to 60 s for a slow receiver.
+    /// The timeout of one attempt, from 100 ms to 1 hour. Default: 60 s. Connecting may take at most 10 s of it.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.settings.timeout_ms = Some(milliseconds(timeout));
         self

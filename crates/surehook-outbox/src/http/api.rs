@@ -59,7 +59,8 @@ impl ApiClient {
         let deadline = started + self.timeout;
         let mut was_resent = false;
         self.pool.close_idle();
-        let exchanged = self.pool.exchange(&origin, || Ok(request.clone()), deadline, &mut was_resent).await;
+        let exchanged =
+            self.pool.exchange(&origin, || Ok(request.clone()), deadline, self.timeout, &mut was_resent).await;
         let (response, connection) = exchanged.map_err(|error| self.explain(error, &origin, started))?;
         Ok(response.map(|incoming| ApiBody { client: self, origin, connection: Some(connection), incoming, deadline }))
     }

@@ -40,6 +40,9 @@ pub use proxy::Proxy;
 /// The maximum number of response body bytes that are read and stored.
 pub const RESPONSE_BYTES_MAX: usize = 16 * 1024;
 
+/// How long a webhook may wait for a connection. Nothing has been sent until then, so giving up repeats no work.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// How long to wait for the response body once the status is known.
 const RESPONSE_BODY_WAIT_MAX: Duration = Duration::from_secs(2);
 
@@ -156,10 +159,16 @@ impl Sender {
         };
         double_encoding::warn_once(&delivery.event_type, &body);
         let build = || route.request(delivery, body.clone(), now_s);
-        let exchange = self.pool.exchange(&route.origin, build, started + target.timeout, &mut details.was_resent);
+        let deadline = started + target.timeout;
+        let connect_timeout = target.timeout.min(CONNECT_TIMEOUT);
+        let exchange = self.pool.exchange(&route.origin, build, deadline, connect_timeout, &mut details.was_resent);
         let (response, mut connection) = match exchange.await {
             Ok(response) => response,
-            Err(error) => return (failure(error, target.timeout, started, &mut details), details),
+            Err(error) => {
+                let is_connecting = matches!(error, ExchangeError::ConnectTimeout { .. });
+                let timeout = if is_connecting { connect_timeout } else { target.timeout };
+                return (failure(error, timeout, started, &mut details), details);
+            }
         };
         let (head, body) = response.into_parts();
         let retry_after =

@@ -99,6 +99,7 @@ impl Pool {
         origin: &Origin,
         build: impl Fn() -> Result<Request<Body>, String>,
         deadline: Instant,
+        connect_timeout: Duration,
         was_resent: &mut bool,
     ) -> Result<(Response<Incoming>, Box<Connection>), ExchangeError> {
         let mut request = build().map_err(ExchangeError::Unsendable)?;
@@ -111,7 +112,8 @@ impl Pool {
             // Building it again in this rare case is cheaper than keeping a copy of every request.
             request = build().map_err(ExchangeError::Unsendable)?;
         }
-        let connected = timeout_at(deadline.into(), self.connect(origin).boxed()).await;
+        let connect_deadline = deadline.min(Instant::now() + connect_timeout);
+        let connected = timeout_at(connect_deadline.into(), self.connect(origin).boxed()).await;
         let timed_out = |_| ExchangeError::ConnectTimeout {
             proxy: super::proxy::select(&origin.uri).map(|via| via.uri().to_string()),
         };

@@ -26,8 +26,8 @@ use crate::tls;
 /// The most PEM text that an endpoint can store, in bytes.
 pub const CA_BYTES_MAX: usize = 1024 * 1024;
 
-/// A timeout adapts only while it has this value and was not set explicitly.
-const DEFAULT_TIMEOUT_MS: i32 = 10_000;
+/// Long enough for a hook that deploys before it responds. The store gives an alert endpoint a shorter default.
+const DEFAULT_TIMEOUT_MS: i32 = 60_000;
 
 const DEADLINE_MAX_S: i32 = 604_800;
 
@@ -52,8 +52,8 @@ macro_rules! __endpoint_options {
             not_found(String) -> String { default: "auto".into(), parse: one_of(&["auto", "reject"]), retries: false }
             /// Whether the URL may resolve to a loopback or private address.
             allow_private(bool) -> bool { default: false, parse: Ok, retries: true }
-            /// The timeout of one attempt.
-            timeout_ms(i32) -> i32 { default: DEFAULT_TIMEOUT_MS, parse: between(100, 120_000), retries: true }
+            /// The timeout of one attempt, up to an hour. By default it is 60 s, or 10 s for alerts.
+            timeout_ms(i32) -> i32 { default: DEFAULT_TIMEOUT_MS, parse: between(100, 3_600_000), retries: true }
             /// The longest delay between attempts.
             retry_max_delay_ms(i32) -> i32 { default: 300_000, parse: between(10, 86_400_000), retries: true }
             /// Rejected attempts allowed before dead-lettering.
@@ -123,6 +123,7 @@ macro_rules! define_settings {
             pub ca_certificates: Option<String>,
             pub client_identity: Option<ClientIdentity>,
             pub allowed_ranges: AddressRanges,
+            /// Whether the timeout was chosen, and does not follow the default.
             pub timeout_fixed: bool,
             $($(#[$doc])* pub $name: $stored,)*
         }
@@ -146,7 +147,7 @@ macro_rules! define_settings {
             pub ca_certificates: Option<Option<String>>,
             pub client_identity: Option<Option<NewClientIdentity>>,
             pub allowed_ranges: Option<Vec<String>>,
-            /// Returns to the default timeout, which adapts.
+            /// Returns to the default timeout.
             pub reset_timeout: bool,
             $(pub $name: Option<$input>,)*
         }
@@ -198,8 +199,6 @@ pub struct StoredEndpoint {
     pub state_reason: Option<String>,
     pub disabled_at: Option<Timestamp>,
     pub settings: Settings,
-    /// The timeout of the next attempt.
-    pub current_timeout_ms: i32,
     pub last_success_at: Option<Timestamp>,
     pub created_at: Timestamp,
     pub updated_at: Timestamp,
@@ -229,11 +228,6 @@ impl Settings {
         self.scopes = vec![scope.clone().into()];
         (self.aggregate_id, self.aggregate_group) = scope.into_columns();
         self.has_default_scope = true;
-    }
-
-    /// Whether the timeout grows when the receiver is slow.
-    pub fn has_adaptive_timeout(&self) -> bool {
-        !self.timeout_fixed && self.timeout_ms == DEFAULT_TIMEOUT_MS
     }
 
     fn default_result_within_s(&self) -> Option<i32> {

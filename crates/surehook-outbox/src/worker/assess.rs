@@ -1,5 +1,5 @@
 //! Turns an attempt into a verdict, adding what the pure retry policy cannot know: whether a 409 answers a duplicate,
-//! whether a 404 shows an outage, whether the endpoint was healthy a moment ago, and whether its timeout should change.
+//! whether a 404 shows an outage, and whether the endpoint was healthy a moment ago.
 
 use std::time::Duration;
 
@@ -15,14 +15,10 @@ use crate::model::target::Target;
 use crate::model::target::route::stored_path;
 use crate::model::waiting::FailedRetry;
 use crate::store::endpoints::endpoint_failures::has_url_worked;
-use crate::store::endpoints::options::{self, TimeoutChange};
 use crate::store::lanes::failing_lanes;
 use crate::store::lanes::repeats::{self, Evidence};
 use crate::store::{DatabaseError, Session};
 
-/// An adaptive timeout starts at the default of `endpoints.timeout_ms`.
-const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
-const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// The wait for one query. Two of them fit in the margin of a lease.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
 /// With retries at least this often, the last attempt is always fresh.
@@ -70,10 +66,8 @@ impl Assessment<'_> {
         {
             verdict.next = Next::Retry(delay);
         }
-        if let Some(change) = self.timeout_change(&verdict, sent, details) {
-            Box::pin(self.adapt_timeout(change, sent)).await;
-        } else if details.cause == FailureCause::Timeout {
-            annotate(sent, "if the receiver needs longer, raise --timeout");
+        if details.cause == FailureCause::Timeout {
+            annotate(sent, "the receiver may still be working; if it needs longer, raise --timeout");
         }
         verdict
     }
@@ -154,30 +148,6 @@ impl Assessment<'_> {
             Some(Evidence::RecentRestore) => matches!(otherwise, Next::Dead(_)),
             Some(Evidence::None) | None => false,
         }
-    }
-
-    fn timeout_change(&self, verdict: &Verdict, sent: &Sent, details: &Details) -> Option<TimeoutChange> {
-        let timeout = self.target.timeout;
-        if !self.target.settings().has_adaptive_timeout() {
-            None
-        } else if details.cause == FailureCause::Timeout {
-            (timeout < TIMEOUT_MAX).then(|| TimeoutChange::Extend((timeout * 2).min(TIMEOUT_MAX)))
-        } else if timeout <= TIMEOUT_DEFAULT || !matches!(sent.answer, AttemptResponse::Status(..)) {
-            None
-        } else if sent.duration > TIMEOUT_DEFAULT {
-            Some(TimeoutChange::Confirm)
-        } else {
-            // Only a retry shows that a request was lost rather than slow; other deliveries may be cheaper to handle.
-            (verdict.outcome == AttemptOutcome::Success && verdict.head.attempts > 1).then_some(TimeoutChange::Reset)
-        }
-    }
-
-    async fn adapt_timeout(&self, change: TimeoutChange, sent: &mut Sent) {
-        let query = async { options::adapt_timeout(&self.session().await?, self.target.endpoint_id, change).await };
-        if let (Some(()), TimeoutChange::Extend(timeout)) = (self.bounded("adapt the timeout", query).await, change) {
-            annotate(sent, &format!("timeout raised to {timeout:?}"));
-        }
-        self.shared.poller.request_poll();
     }
 
     pub(super) async fn session(&self) -> Result<Session, DatabaseError> {

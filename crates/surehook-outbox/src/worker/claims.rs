@@ -183,7 +183,7 @@ async fn claim_round(
     let is_full =
         shared.limiter.active() >= shared.settings.lanes_in_flight_max.saturating_mul(2) || shared.is_buffer_full();
     shared.limiter.set_exhausted(is_full);
-    if is_full || (state.isolation.is_isolated() && !state.lanes.is_empty()) {
+    if is_full || (state.isolation.is_isolated(Instant::now()) && !state.lanes.is_empty()) {
         return Ok(Round::MoreIsDue);
     }
     shared.held.set_isolated(false);
@@ -199,8 +199,9 @@ async fn claim_round(
     let kind = state.isolation.next_kind(suspect_at.is_some(), Instant::now());
     shared.held.set_draining(kind == LaneKind::Suspect);
     if kind == LaneKind::Suspect {
+        let may_start = shared.limiter.active() == 0 || !state.isolation.is_draining(Instant::now());
         return match suspect_at {
-            Some(known) if shared.limiter.active() == 0 => claimer.take_suspect(state, &session, known).await,
+            Some(known) if may_start => claimer.take_suspect(state, &session, known).await,
             _ => Ok(Round::MoreIsDue),
         };
     }

@@ -16,7 +16,8 @@ use crate::model::waiting::FRESH_ATTEMPT_AFTER;
 
 /// This many consecutive failures, and no success for [`DEAD_FOR`], open the circuit.
 const FAILURES_MIN: u32 = 5;
-/// See [`FAILURES_MIN`].
+/// See [`FAILURES_MIN`]. It is at least twice the duration of the failed request, because nothing can succeed while lost
+/// requests fill the limit. Only their retries show whether the endpoint is dead.
 const DEAD_FOR: Duration = Duration::from_secs(15);
 /// This many consecutive failures open the circuit immediately, which even 50% loss does not cause. A busy response
 /// triggers it only at an endpoint with an owner, because the receiver is reachable.
@@ -191,7 +192,8 @@ impl Concurrency {
             }
             return;
         }
-        let dead = self.consecutive_failures >= FAILURES_MIN && now.duration_since(self.last_success) >= DEAD_FOR;
+        let dead_for = DEAD_FOR.max(took * 2);
+        let dead = self.consecutive_failures >= FAILURES_MIN && now.duration_since(self.last_success) >= dead_for;
         if dead || self.consecutive_failures >= open_after {
             let wait = PROBE_WAIT.0;
             self.circuit = Circuit::Open { since: now, probe_at: now + wait, wait };

@@ -98,6 +98,17 @@ fn transient_failures_open_the_circuit_and_a_successful_probe_closes_it() {
 }
 
 #[test]
+fn one_round_of_long_timeouts_keeps_the_circuit_closed_and_the_second_opens_it() {
+    let timeout = Duration::from_secs(60);
+    let start = Instant::now();
+    let mut concurrency = Concurrency::new(8, start);
+    (0..8).for_each(|_| concurrency.record(Feedback::NoResponse(timeout), 8, start + timeout));
+    assert_eq!((concurrency.circuit(), concurrency.limit(MAX)), (Circuit::Closed, 8));
+    concurrency.record(Feedback::NoResponse(timeout), 8, start + timeout * 2);
+    assert!(matches!(concurrency.circuit(), Circuit::Open { .. }));
+}
+
+#[test]
 fn the_rate_ramps_up_after_an_outage() {
     let mut now = Instant::now();
     let mut concurrency = Concurrency::new(8, now);

@@ -1,7 +1,11 @@
 //! Schedules suspect lanes, which were active when workers crashed. Each runs alone, so that another crash is not
 //! counted against other lanes.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// The longest wait for the other lanes to end, and then for the suspect one. A request that takes longer is only waiting
+/// for its receiver, which must not stop all other endpoints until the timeout.
+const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The stage of isolating a suspect lane.
 #[derive(Debug, Default)]
@@ -10,8 +14,8 @@ pub(super) enum Isolation {
     None,
     /// Active lanes are being released, and nothing is claimed.
     Draining { since: Instant },
-    /// The suspect lane is running alone.
-    Isolated { since: Instant },
+    /// The suspect lane is running alone. `since` includes the draining.
+    Isolated { since: Instant, alone_since: Instant },
     /// Other lanes run for as long as the isolation took.
     Cooldown { until: Instant },
 }
@@ -28,8 +32,8 @@ pub(super) enum LaneKind {
 impl Isolation {
     /// Decides which kind of lane to claim next.
     pub(super) fn next_kind(&mut self, suspect_is_due: bool, now: Instant) -> LaneKind {
-        if let Self::Isolated { since } = *self {
-            // This is called only after the suspect lane has finished.
+        if let Self::Isolated { since, .. } = *self {
+            // This is called only after the suspect lane has finished, or has had its time.
             *self = Self::Cooldown { until: now + now.duration_since(since) };
         }
         let is_cooling_down = matches!(*self, Self::Cooldown { until } if now < until);
@@ -48,11 +52,35 @@ impl Isolation {
     /// Records that a suspect lane starts running alone.
     pub(super) fn begin(&mut self, now: Instant) {
         let since = if let Self::Draining { since } = *self { since } else { now };
-        *self = Self::Isolated { since };
+        *self = Self::Isolated { since, alone_since: now };
     }
 
-    /// Whether a suspect lane is running.
-    pub(super) fn is_isolated(&self) -> bool {
-        matches!(self, Self::Isolated { .. })
+    /// Whether the suspect lane must still wait for the active ones.
+    pub(super) fn is_draining(&self, now: Instant) -> bool {
+        matches!(self, Self::Draining { since } if now < *since + WAIT_MAX)
+    }
+
+    /// Whether the other lanes must still wait for the suspect one.
+    pub(super) fn is_isolated(&self, now: Instant) -> bool {
+        matches!(self, Self::Isolated { alone_since, .. } if now < *alone_since + WAIT_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_that_hang_do_not_prolong_an_isolation() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut isolation = Isolation::default();
+        assert_eq!(isolation.next_kind(true, at(0)), LaneKind::Suspect);
+        assert!(isolation.is_draining(at(9)) && !isolation.is_draining(at(10)));
+        isolation.begin(at(10));
+        assert!(isolation.is_isolated(at(19)) && !isolation.is_isolated(at(20)));
+        // The others then run for as long as they have waited, although another suspect is due.
+        let kinds = [20, 39, 40].map(|seconds| isolation.next_kind(true, at(seconds)));
+        assert_eq!(kinds, [LaneKind::Others, LaneKind::Others, LaneKind::Suspect]);
     }
 }

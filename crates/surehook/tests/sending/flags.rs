@@ -29,7 +29,7 @@ async fn flags_set_the_options_of_requests_and_retries() {
         ("signature_prefix", json!("sha256=")),
         ("headers", json!({ "X-GitHub-Event": "push" })),
         ("timeout_ms", json!(120_000)),
-        ("adaptive_timeout", json!(false)),
+        ("has_default_timeout", json!(false)),
         ("retry_max_delay_ms", json!(50)),
         ("max_unanswered", json!(1)),
         ("count_every_silence", json!(true)),
@@ -42,9 +42,9 @@ async fn flags_set_the_options_of_requests_and_retries() {
     for invalid in ["100", "600", "399-300", "moved"] {
         assert!(failure(&world, &["endpoint", "set", "ci", "--accept-status", invalid]).contains("200 to 599"));
     }
-    let changed = world.json(&["endpoint", "set", "ci", "--accept-status", "none", "--adaptive-timeout"]);
+    let changed = world.json(&["endpoint", "set", "ci", "--accept-status", "none", "--timeout", "1h"]);
     assert_eq!(changed["accept_statuses"], json!([]));
-    assert_eq!(changed["adaptive_timeout"], true);
+    assert_eq!(changed["timeout_ms"], 3_600_000);
 }
 
 #[tokio::test]

@@ -12,6 +12,7 @@ mod requests;
 mod resume;
 mod retries;
 mod right_request;
+mod timeouts;
 mod tls;
 
 use crate::world::{SECRET, World};

@@ -1,4 +1,4 @@
-//! Transient statuses, the adaptive timeout, and the causes of failures.
+//! Transient statuses, the timeout, and the causes of failures.
 
 use serde_json::json;
 use surehook_app::deliveries;
@@ -6,7 +6,7 @@ use surehook_app::endpoints::probe;
 use surehook_test_app::{TestApp, view};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
-use super::{FAST_RETRY_MS, add, attempts, delivery_of_attempt, enqueue, fast_retries, outcomes};
+use super::{add, attempts, delivery_of_attempt, enqueue, fast_retries, outcomes};
 use crate::operations::{set_endpoint, show_endpoint};
 
 #[tokio::test]
@@ -21,45 +21,47 @@ async fn request_timeouts_and_cdn_errors_are_transient() {
 }
 
 #[tokio::test]
-async fn the_timeout_doubles_unless_it_was_set() {
+async fn the_default_timeout_is_a_minute_also_for_stored_endpoints_and_ten_seconds_for_alerts() {
     let app = TestApp::new().await;
-    let receiver = Receiver::start(|_| MockResponse::Hang).await;
-    add(&app, "adaptive", &receiver.url("/"), fast_retries()).await;
-    add(&app, "fixed", &receiver.url("/"), json!({ "timeout_ms": 500, "retry_max_delay_ms": FAST_RETRY_MS })).await;
-    // Lower than 10 s to keep the test short, but enough for a busy machine to send the request.
-    app.sql.execute("UPDATE endpoints SET adaptive_timeout_ms = 3000", &[]).await.unwrap();
-    enqueue(&app, "adaptive", "{}").await;
-    enqueue(&app, "fixed", "{}").await;
-    let _worker = app.start_worker();
-    let raised = ["no response within 3s; timeout raised to 6s", "no response within 6s; timeout raised to 12s"];
-    assert_eq!(attempts(&app, "adaptive", "error", 2).await[..2], raised);
-    assert!(attempts(&app, "fixed", "error", 2).await[1].contains("within 500ms"));
-    let id = delivery_of_attempt(&app, "adaptive", 1).await;
-    let explained = view(deliveries::explain(&app.app, id).await.unwrap()).to_string();
-    assert!(explained.contains("sent in full but timed out") && explained.contains("raised to"), "{explained}");
-    for (settings, adaptive) in [
-        (json!({ "timeout_ms": 10_000 }), false),
-        (json!({ "max_attempts": 6 }), false),
-        (json!({ "adaptive_timeout": true }), true),
+    // No worker runs, so nothing connects to this address.
+    let url = "http://127.0.0.1:9/";
+    assert_eq!(app.add_endpoint("ci", url, json!({ "repository": "*" })).await["timeout_ms"], 60_000);
+    assert_eq!(app.add_endpoint("pager", url, json!({ "alerts": true })).await["timeout_ms"], 10_000);
+    // Release 0.11.0 stores its default like this, after one doubling.
+    app.execute("UPDATE endpoints SET timeout_ms = 10000, timeout_fixed = false, adaptive_timeout_ms = 20000").await;
+    assert_eq!(show_endpoint(&app, "ci").await["timeout_ms"], 60_000);
+
+    for (name, settings, expected_ms) in [
+        ("ci", json!({ "timeout_ms": 10_000 }), 10_000),
+        ("ci", json!({ "max_attempts": 6 }), 10_000),
+        ("ci", json!({ "timeout_ms": 3_600_000 }), 3_600_000),
+        ("ci", json!({ "use_default_timeout": true }), 60_000),
+        ("pager", json!({ "max_attempts": 6 }), 10_000),
+        ("pager", json!({ "timeout_ms": 60_000 }), 60_000),
+        ("pager", json!({ "use_default_timeout": true }), 10_000),
     ] {
-        assert_eq!(set_endpoint(&app, "fixed", settings).await["adaptive_timeout"], adaptive);
+        assert_eq!(set_endpoint(&app, name, settings.clone()).await["timeout_ms"], expected_ms, "{name}: {settings}");
     }
 }
 
 #[tokio::test]
-async fn a_prompt_retry_resets_the_timeout_unless_the_receiver_was_slow_recently() {
+async fn the_error_and_the_page_about_a_timeout_say_that_the_receiver_may_still_be_working() {
     let app = TestApp::new().await;
+    let receiver = Receiver::start(|_| MockResponse::Hang).await;
+    let pager = Receiver::accepting().await;
+    app.add_endpoint("pager", &pager.url("/"), json!({ "alerts": true, "format": "slack" })).await;
+    let limits = json!({ "timeout_ms": 2_000, "max_unanswered": 1, "count_every_silence": true });
+    add(&app, "ci", &receiver.url("/"), limits).await;
+    enqueue(&app, "ci", "{}").await;
     let _worker = app.start_worker();
-    for (name, hours_since_slow, expected_ms) in [("recovered", 25, 10_000), ("slow", 1, 40_000)] {
-        let receiver = Receiver::with_responses([MockResponse::Close], MockResponse::status(200)).await;
-        add(&app, name, &receiver.url("/"), fast_retries()).await;
-        let sql =
-            "UPDATE endpoints SET adaptive_timeout_ms = 40000, slow_response_at = now() - make_interval(hours => $1)";
-        app.sql.execute(sql, &[&hours_since_slow]).await.unwrap();
-        enqueue(&app, name, "{}").await;
-        app.drained().await;
-        assert_eq!(show_endpoint(&app, name).await["current_timeout_ms"], expected_ms, "{name}");
-    }
+    let id = delivery_of_attempt(&app, "ci", 1).await;
+    let explained = view(deliveries::explain(&app.app, id).await.unwrap()).to_string();
+    assert!(explained.contains("no response within 2s; the receiver may still be working"), "{explained}");
+
+    app.check_health().await;
+    app.send_alerts().await;
+    let pages = pager.wait_for(1).await;
+    assert!(pages[0].text().contains("may still be working"), "{}", pages[0].text());
 }
 
 #[tokio::test]
@@ -70,7 +72,7 @@ async fn a_change_that_can_fix_a_failure_retries_waiting_deliveries() {
     enqueue(&app, "ci", "{}").await;
     for (settings, retried) in [
         (json!({ "timeout_ms": 30_000 }), 1),
-        (json!({ "adaptive_timeout": true }), 1),
+        (json!({ "use_default_timeout": true }), 1),
         (json!({ "retry_max_delay_ms": 1_000 }), 1),
         (json!({ "conflict": "success" }), 1),
         (json!({ "accept_statuses": [404] }), 1),

@@ -7,13 +7,17 @@ use crate::model::settings_version::SettingsVersion;
 use crate::store::DatabaseError;
 use crate::store::postgres::sql::fragment;
 
-/// Whether the timeout of endpoint `e` adapts. A value other than the default is explicit, however it was stored.
-pub(super) const TIMEOUT_IS_ADAPTIVE: &str = "(NOT e.timeout_fixed AND e.timeout_ms = 10000)";
+/// Whether the timeout of endpoint `e` was chosen. Release 0.11.0 stores the default as 10000. Any value other than a
+/// default is chosen, however it was stored.
+const TIMEOUT_IS_FIXED: &str = "(e.timeout_fixed OR e.timeout_ms NOT IN (10000, 60000))";
 
-/// The timeout in force at endpoint `e`.
+/// The timeout in force at endpoint `e`. By default an alert gets less time, because its repetition does no harm.
 pub(crate) const TIMEOUT_MS: &str = fragment!(
-    "coalesce(CASE WHEN {TIMEOUT_IS_ADAPTIVE} THEN e.adaptive_timeout_ms END, e.timeout_ms)",
-    TIMEOUT_IS_ADAPTIVE
+    "
+    CASE WHEN {TIMEOUT_IS_FIXED} THEN e.timeout_ms
+         WHEN e.event_types = ARRAY['surehook.alert'] THEN 10000
+         ELSE 60000 END",
+    TIMEOUT_IS_FIXED
 );
 
 /// The names in `endpoint_options` as columns of `e`, each after a comma.
@@ -27,7 +31,9 @@ macro_rules! option_columns {
 pub(crate) const SETTINGS_TEMPLATE: &str = fragment!(
     "e.endpoint_id, e.name, e.format, e.updated_at, e.url_changed_at, e.key_id, e.template_secrets, e.url,
      e.url_credentials, e.secret, e.secret_next, e.aggregate_id, e.aggregate_group,
-     e.allowed_ranges::text[] AS allowed_ranges, e.timeout_fixed, {LARGE_SETTINGS}, {TIMEOUT_MS} AS current_timeout_ms{OPTIONS}",
+     e.allowed_ranges::text[] AS allowed_ranges, {TIMEOUT_IS_FIXED} AS timeout_fixed,
+     {TIMEOUT_MS} AS timeout_in_force_ms, {LARGE_SETTINGS}{OPTIONS}",
+    TIMEOUT_IS_FIXED,
     TIMEOUT_MS,
     OPTIONS = endpoint_options!(option_columns),
 );

@@ -267,7 +267,6 @@ async fn save(
     mut settings: Settings,
     change: SettingsChange,
 ) -> Result<StoredEndpoint, SaveError> {
-    let reset_timeout = change.reset_timeout;
     let old_url = settings.url.clone();
     change.apply(&mut settings)?;
     settings.check(name, format)?;
@@ -295,15 +294,14 @@ async fn save(
         ranges,
     };
 
-    let mut parameters: Vec<&(dyn ToSql + Sync)> = vec![&endpoint_id, &name, &format, &reset_timeout, &is_new_url];
+    let mut parameters: Vec<&(dyn ToSql + Sync)> = vec![&endpoint_id, &name, &format, &is_new_url];
     parameters.extend(written_columns().map(|(_, _, value)| value(&values)));
     statement! {
         fn save_endpoint() = "
         INSERT INTO endpoints AS e (endpoint_id, name, format, {names}) VALUES ($1, $2, $3, {values})
         ON CONFLICT (endpoint_id) DO UPDATE
            SET ({names}) = ({values}), updated_at = clock_timestamp(),
-               adaptive_timeout_ms = CASE WHEN NOT $4 THEN e.adaptive_timeout_ms END,
-               url_changed_at = CASE WHEN $5 THEN clock_timestamp() ELSE e.url_changed_at END
+               url_changed_at = CASE WHEN $4 THEN clock_timestamp() ELSE e.url_changed_at END
         RETURNING {SETTINGS_COLUMNS}, {OTHER_COLUMNS}",
             names = column_names(), values = column_parameters(), SETTINGS_COLUMNS, OTHER_COLUMNS;
         shapes = [save_endpoint()];
@@ -370,7 +368,6 @@ pub(crate) fn from_row(client: &impl Sql, row: &Row) -> Result<StoredEndpoint, D
             has_default_scope,
             ..read_settings(EndpointSecrets::from_row(client, row)?, row)?
         },
-        current_timeout_ms: row.try_get("current_timeout_ms")?,
         last_success_at: row.try_get("last_success_at")?,
         created_at: row.try_get("created_at")?,
         updated_at: row.try_get("updated_at")?,
@@ -424,9 +421,9 @@ fn column_names() -> String {
     Vec::from_iter(written_columns().map(|(name, ..)| *name)).join(", ")
 }
 
-/// The parameters of the written columns, which follow the five others of [`save`].
+/// The parameters of the written columns, which follow the four others of [`save`].
 fn column_parameters() -> String {
-    Vec::from_iter(written_columns().zip(6..).map(|((_, cast, _), number)| format!("${number}{cast}"))).join(", ")
+    Vec::from_iter(written_columns().zip(5..).map(|((_, cast, _), number)| format!("${number}{cast}"))).join(", ")
 }
 
 macro_rules! define_columns {
@@ -437,7 +434,7 @@ macro_rules! define_columns {
         pub(in crate::store) fn read_settings(secrets: EndpointSecrets, row: &Row) -> Result<Settings, DatabaseError> {
             let ranges: Vec<&str> = row.try_get("allowed_ranges").unwrap_or_default();
             let identity = row.try_get::<_, Option<String>>("client_certificate")?.zip(secrets.client_key);
-            Ok(Settings {
+            let stored = Settings {
                 url: secrets.url,
                 url_credentials: secrets.url_credentials.map(Into::into),
                 aggregate_id: row.try_get("aggregate_id")?,
@@ -453,7 +450,8 @@ macro_rules! define_columns {
                 allowed_ranges: AddressRanges::parse(&ranges).unwrap_or_default(),
                 timeout_fixed: row.try_get("timeout_fixed")?,
                 $($name: row.try_get(stringify!($name))?,)*
-            })
+            };
+            Ok(Settings { timeout_ms: row.try_get("timeout_in_force_ms")?, ..stored })
         }
     };
 }

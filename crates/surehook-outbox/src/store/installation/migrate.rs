@@ -117,6 +117,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0202_scoped_keys",
     "m0215_escaped_templates",
     "m0222_unseen_arrivals",
+    "m0223_one_timeout",
 ];
 
 /// An application's own migrations, and the creation of a partition, do not lock their tables in advance.

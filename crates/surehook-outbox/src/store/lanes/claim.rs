@@ -379,7 +379,7 @@ pub(crate) fn target(session: &impl Sql, row: &Row) -> Result<Target, DatabaseEr
         headers: settings.headers.clone().into_iter().collect(),
         format: row.get("format"),
         allow_private: settings.allow_private,
-        timeout: milliseconds(row.get("current_timeout_ms")),
+        timeout: milliseconds(settings.timeout_ms),
         in_flight_max: usize::try_from(settings.in_flight_max).unwrap_or(1),
         rate_max_per_s: settings.rate_max_per_s.map(count),
         block_on_dead: settings.on_dead == "block",

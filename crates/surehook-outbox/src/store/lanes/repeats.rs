@@ -72,7 +72,8 @@ pub(crate) async fn remember_arrival(
 ) -> Result<(), DatabaseError> {
     if may_have_arrived || read_evidence(transaction, lane_id, seq, false).await? == Evidence::MayHaveArrived {
         statement!(
-            MARK_MAY_BE_RECEIVED = "UPDATE outbox_deliveries SET may_be_received = true WHERE lane_id = $1 AND seq = $2"
+            MARK_MAY_BE_RECEIVED =
+                "UPDATE outbox_deliveries SET may_be_received = true WHERE lane_id = $1 AND seq = $2"
         );
         transaction.run(&MARK_MAY_BE_RECEIVED, &[&lane_id, &seq]).await?;
     }

@@ -14,6 +14,8 @@ pub const PROXY_FIX: &str = "Check the address and credentials in outbound.proxy
 
 const EXPLAIN: &str = "Show the receiver's response: surehook delivery explain DELIVERY";
 const CHECK_RESOLVER: &str = "If several hosts are affected, check this server's DNS resolver.";
+const STILL_WORKING: &str = "The receiver may still be working on a webhook that timed out. \
+    If it needs longer: surehook endpoint set {name} --timeout 10m";
 const REPLAY_LATER: &str =
     "If surehook has given up by then, replay the dead letters: surehook dlq replay --endpoint {name}";
 const UNSUBSCRIBE: &str = "If the receiver responds with 404 to events that it does not handle, list only the types \
@@ -82,6 +84,12 @@ impl Kind {
             ],
             (Cause::Proxy, DeadLetters) => vec![PROXY_FIX, "Then replay them: surehook dlq replay --endpoint {name}"],
             (Cause::Proxy, _) => [&[PROXY_FIX], self.remedy()].concat(),
+            (Cause::Timeout, CircuitOpen | DeadLetters | EndpointFailing | OldestPending) => {
+                // It precedes the step that sends the webhook again.
+                let mut steps = self.remedy().to_vec();
+                steps.insert(1, STILL_WORKING);
+                steps
+            }
             (Cause::Dns, CircuitOpen | EndpointFailing) => [self.remedy(), &[CHECK_RESOLVER]].concat(),
             (Cause::Http(404), CircuitOpen | EndpointFailing | OldestPending) => {
                 [self.remedy(), &[UNSUBSCRIBE, STOP_WAITING]].concat()

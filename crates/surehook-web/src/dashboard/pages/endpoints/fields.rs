@@ -49,7 +49,7 @@ pub(super) fn values(masked: &EndpointView) -> Params {
         "headers": Vec::from_iter(record.headers.iter().map(|(name, value)| format!("{name}: {value}"))),
         "body_template": template.body,
         "content_type": template.content_type,
-        "timeout_ms": (!record.options.adaptive_timeout).then_some(record.options.timeout_ms),
+        "timeout_ms": (!record.options.has_default_timeout).then_some(record.options.timeout_ms),
         "expect_result_within_s":
             record.options.expect_status.is_some().then_some(record.options.expect_result_within_s.unwrap_or(0)),
         "client_certificate": null,
@@ -122,7 +122,7 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
         client_key: filled("client_key"),
         clear_client_certificate: form.has("clear_client_certificate"),
         timeout_ms: if is_cleared("timeout_ms") { None } else { number("timeout_ms")? },
-        adaptive_timeout: is_cleared("timeout_ms"),
+        use_default_timeout: is_cleared("timeout_ms"),
         max_attempts: number("max_attempts")?,
         max_unanswered: number("max_unanswered")?,
         count_every_silence: checkbox("count_every_silence"),
@@ -317,7 +317,7 @@ pub(super) fn retries(values: &Params) -> Markup {
         div.fields {
             (number("max_attempts", "Rejection limit", "Error responses before dead-lettering."))
             (number("max_unanswered", "Transient failure limit", "Timeouts and connection failures."))
-            (number("timeout_ms", "Timeout in milliseconds", "Leave empty to adapt to the receiver."))
+            (number("timeout_ms", "Timeout in milliseconds", "Leave empty for 60 seconds, or 10 for alerts."))
             (number("retry_max_delay_ms", "Longest delay in milliseconds", "Between two attempts."))
             (number("max_age_s", "Retry period in seconds", "Until a delivery is dead-lettered."))
             (number("disable_after_s", "Seconds until it is disabled", "Of failures without a success. 0 means never."))
@@ -363,7 +363,7 @@ mod tests {
         // `changes` derives these from other controls.
         assert_eq!(
             missing,
-            ["adaptive_timeout", "clear_filters", "end_rotation", "ordered", "replace_url", "repositories"]
+            ["clear_filters", "end_rotation", "ordered", "replace_url", "repositories", "use_default_timeout"]
         );
     }
 

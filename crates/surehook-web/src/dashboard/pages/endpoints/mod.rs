@@ -289,7 +289,7 @@ fn settings(endpoint: &EndpointView) -> Markup {
             html! { @if let Some(found) = &record.options.client_certificate { (found.to_string()) } },
         ),
         ("Order", about_requests(if record.options.ordered { "Per repository" } else { "Any" }.render())),
-        ("Timeout", about_requests(ui::duration(record.options.current_timeout_ms.into()).render())),
+        ("Timeout", about_requests(ui::duration(record.options.timeout_ms.into()).render())),
         ("Retry period", about_requests(span_words(record.options.max_age_s.unsigned_abs().into()).render())),
         ("Rejection limit", about_requests(record.options.max_attempts.render())),
     ])

@@ -21,7 +21,7 @@ pub(crate) struct OptionArgs {
     /// The customer that the endpoint belongs to, as your application names them. Turns off its alerts, and cannot be changed or removed
     #[arg(long, value_name = "OWNER")]
     owner: Option<String>,
-    /// The timeout of one attempt [default: 10s, growing to 60s if the receiver is slow]
+    /// The timeout of one attempt, up to 1h [default: 60s, or 10s with --alerts]
     #[arg(long, value_name = "TIME", value_parser = parse_ms, help_heading = "Retries and order")]
     timeout: Option<i32>,
     /// The longest delay between attempts [default: 5m, or 10h with an owner]
@@ -89,9 +89,6 @@ pub(crate) struct OptionArgs {
     #[arg(long, value_name = "PREFIX", num_args = 0..=1, default_missing_value = "sha256=")]
     #[arg(help_heading = "Requests and responses")]
     signature_prefix: Option<String>,
-    /// Undo --timeout: start at 10s and double it, up to 60s, when the receiver is slow
-    #[arg(long, conflicts_with = "timeout", help_heading = "Retries and order")]
-    adaptive_timeout: bool,
     #[command(flatten)]
     refs: RefFilterArgs,
     /// Only pushes that change a file or directory that matches this glob; '!GLOB' excludes. May be repeated
@@ -150,7 +147,7 @@ impl OptionArgs {
         Ok(EndpointPatch {
             owner: self.owner,
             timeout_ms: self.timeout,
-            adaptive_timeout: self.adaptive_timeout,
+            use_default_timeout: false,
             retry_max_delay_ms: self.retry_max_delay,
             max_attempts: self.max_attempts,
             max_unanswered: self.max_transient_failures,
@@ -237,13 +234,11 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         client_certificate,
         allowed_ranges,
         basic_auth,
-        adaptive_timeout,
-        current_timeout_ms,
+        has_default_timeout: _,
     } = options.clone();
     let seconds = |seconds: i32| span_words(seconds.unsigned_abs().into());
     let milliseconds = |ms: i32| if ms % 1_000 == 0 { seconds(ms / 1_000) } else { format!("{ms} ms") };
     let yes_no = |value: bool| if value { "yes" } else { "no" }.to_owned();
-    let current_timeout = format!("currently {} s, at most 60 s", f64::from(current_timeout_ms) / 1000.0);
     let expect_within = expect_status.as_ref().map(|_| expect_within_s.map_or("5 min".into(), seconds));
     let expect_result_within = expect_status.as_ref().map(|_| expect_result_within_s.map_or("none".into(), seconds));
     let expect_pull_requests = expect_status.as_ref().map(|_| expect_pull_requests);
@@ -268,7 +263,6 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         ("on dead", on_dead),
         ("conflict (409)", conflict.replace("strike", "reject")),
         ("not found (404)", not_found),
-        ("adaptive timeout", if adaptive_timeout { current_timeout } else { String::new() }),
         ("allowed ranges", allowed_ranges.join(", ")),
         ("accepted statuses", Vec::from_iter(accept_statuses.iter().map(i32::to_string)).join(", ")),
         ("signature prefix", signature_prefix.unwrap_or_default()),
@@ -288,7 +282,12 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
 /// The rows whose values differ from those of a new endpoint.
 pub(super) fn changed_rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     // The deadlines of a build have rows only if some status is expected. No endpoint expects the empty one.
-    let defaults = rows(&OptionsView { expect_status: Some(String::new()), ..OptionsView::default() });
+    let mut defaults = OptionsView { expect_status: Some(String::new()), ..OptionsView::default() };
+    // An alert endpoint has its own default.
+    if options.has_default_timeout {
+        defaults.timeout_ms = options.timeout_ms;
+    }
+    let defaults = rows(&defaults);
     rows(options).into_iter().filter(|row| !defaults.contains(row)).collect()
 }
 

@@ -25,11 +25,10 @@ const NO_ENDPOINTS: &str = "There are no endpoints. To add one, see: surehook en
 const REQUEST_DEFAULTS: [(&str, &str); 2] = [("format", "native"), ("refs", "branches and tags")];
 
 /// The settings for sending and retrying webhooks, which an endpoint that only alerts does not use.
-const SENDING_ROWS: [&str; 15] = [
+const SENDING_ROWS: [&str; 14] = [
     "ordered",
     "allow private",
     "timeout",
-    "adaptive timeout",
     "retry max delay",
     "max attempts",
     "max transient failures",
