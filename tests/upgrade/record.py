@@ -47,10 +47,9 @@ def record_fixture(binary, number):
 
         # The release now finishes the same work, which shows what a later build has to send.
         already_sent = len(site.receiver.requests)
-        server = scenario.drain()
+        scenario.drain()
         expected["requests"] = site.receiver.requests[already_sent:]
         recordings.write(number, recordings.EXPECTED, expected)
-        scenario.operate(*server)
 
 
 def record_probed_data(binary, number):
