@@ -30,7 +30,6 @@ pub(crate) struct DueMessages {
 
 /// Opens and resolves pages. Needs the monitor's lock.
 pub(crate) async fn update(transaction: &Transaction<'_>, mute: &[String]) -> Result<DueMessages, DatabaseError> {
-    pages::take_over(transaction).await?;
     let mut problems = changes::list_open(transaction).await?;
     let pages = pages::list_recent(transaction, HISTORY).await?;
     if problems.is_empty() && !pages.iter().any(|page| page.is_open() || follow_ups::awaits_result(page)) {

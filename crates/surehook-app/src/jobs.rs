@@ -43,7 +43,7 @@ pub struct JobQuery {
     pub purges: bool,
 }
 
-/// The kind of a job. Unlike the outbox's released `JobKind`, it includes purges.
+/// The kind of a job. It includes purges, which have their own table and steps, and so are no [`JobKind`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]

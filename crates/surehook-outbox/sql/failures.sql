@@ -160,7 +160,7 @@ BEGIN
             PERFORM outbox_end_backoff(NEW.endpoint_id);
         END IF;
     ELSIF NEW.state = 'paused' AND NEW.owner IS NOT NULL AND NEW.disabled_at IS NULL
-          AND outbox_is_gone(NEW.state_reason, NEW.gone_reason) THEN
+          AND NEW.state_reason = NEW.gone_reason THEN
         NEW.disabled_at := clock_timestamp();
         INSERT INTO endpoint_failures AS f (endpoint_id, began_at, failed_at, failed_at_uptime_s, cause, reported)
         VALUES (NEW.endpoint_id, NEW.disabled_at, NEW.disabled_at, 0, 'http_410', 'disabled')
@@ -233,8 +233,7 @@ LANGUAGE sql IMMUTABLE
 AS $$
     SELECT (state_reason = gone_reason OR starts_with(state_reason, 'it answered 410')) IS TRUE
 $$;
-COMMENT ON FUNCTION outbox_is_gone IS
-    'Whether an endpoint was paused for 410 Gone. Releases up to 0.3.0 store only their wording. Internal.';
+COMMENT ON FUNCTION outbox_is_gone IS 'Unused. Release 0.11.0 still calls it.';
 
 CREATE OR REPLACE FUNCTION outbox_is_withheld(ends text, cause_code text, worker uuid)
 RETURNS boolean

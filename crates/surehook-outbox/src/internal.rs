@@ -183,7 +183,6 @@ pub mod bodies {
 
 /// Keeps the paths that templates have rendered consistent with the URLs of their endpoints.
 pub mod paths {
-    use crate::WorkerSettings;
     use crate::model::routing::{Subscription, Webhook};
     pub use crate::store::operate::new_paths::{PathRenderer, PathRendering, PathUpdate, RenderedPath, update_path};
 
@@ -191,21 +190,15 @@ pub mod paths {
     pub fn bind_to_url(subscription: &Subscription, webhook: Webhook) -> Webhook {
         subscription.bind_to_url(webhook)
     }
-
-    /// Lets a worker render a path again. Without that, it leaves such a delivery to other workers.
-    pub fn with_renderer(mut settings: WorkerSettings, renderer: PathRenderer) -> WorkerSettings {
-        settings.subscribers.path_renderer = Some(renderer);
-        settings
-    }
 }
 
 /// Endpoints with all their settings.
 pub mod endpoints {
     pub use crate::model::client_identity::{CertificateSummary, ClientIdentity, NewClientIdentity};
+    pub use crate::model::invalid_reason::InvalidReason;
     pub use crate::model::owner::check_owner;
     pub use crate::model::scope::{MULTIPLE, SCOPES_MAX, Selector};
     pub use crate::model::send_mode::SendMode;
-    pub use crate::model::setting_error::SettingError;
     pub use crate::model::settings::{
         Settings, SettingsChange, StoredEndpoint, default_result_within_s, endpoint_options,
     };
@@ -215,7 +208,7 @@ pub mod endpoints {
         EndpointBatch, EndpointColumns, EndpointName, all_batches, batches, ca_subjects, names,
     };
     pub use crate::store::endpoints::endpoint_rows::{
-        EndpointError, SaveError, add, find, find_by_id, in_scope, remove, resubscribe, set_paused, update,
+        EndpointError, add, find, find_by_id, in_scope, remove, resubscribe, set_paused, update,
     };
     pub use crate::store::endpoints::overlaps::{ScopeOverlap, has_overlap, overlaps};
     pub use crate::store::monitoring::alert_endpoints::{

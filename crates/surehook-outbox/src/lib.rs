@@ -33,7 +33,7 @@ pub use client::{
 #[doc(inline)]
 pub use {
     model::endpoint::{Conflict, Endpoint, EndpointState, InvalidSetting, OnDead, Scope},
-    store::{Database, DatabaseError, Pooler, Session, Transaction},
+    store::{Database, DatabaseError, Pooler, Session, SessionError, Transaction},
     worker::subscriber::{HandlerError, HandlerFuture, Message, Subscriber},
 };
 

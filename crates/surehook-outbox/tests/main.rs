@@ -39,3 +39,4 @@ mod session_settings;
 mod states;
 mod subscribers;
 mod supervision;
+mod withholding;

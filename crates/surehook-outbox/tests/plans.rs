@@ -138,6 +138,9 @@ async fn explain_record(outbox: &Outbox, owner: Uuid) -> String {
         ("timestamptz", "now()"),
         ("integer", "3"),
         ("bigint", "60000"),
+        ("text", "NULL::text"),
+        ("bytea", "NULL::bytea"),
+        ("text", "NULL::text"),
     ];
     let types: Vec<String> = columns.iter().map(|(of, _)| format!("{of}[]")).collect();
     let arrays: Vec<String> =

@@ -52,7 +52,6 @@ pub const LOG_BYTES_MAX: u64 = 1 << 30;
 const REQUESTS_MAX: usize = 64;
 
 /// The settings of a receiver.
-#[derive(Debug)]
 pub struct ReceiverSettings {
     /// Accepts deliveries.
     pub listener: TcpListener,
@@ -76,15 +75,11 @@ pub struct ReceiverSettings {
     pub log_bytes_max: u64,
     /// How a runner is started.
     pub runner: RunnerCommand,
-}
-
-/// The settings that [`ReceiverSettings`] has no fields for.
-#[derive(Default)]
-pub struct ReceiverOptions {
     /// Pushes to other refs are acknowledged without a build.
     pub filter: RefFilter,
     /// Builds are pruned this long after their end.
     pub prune_after: Option<Duration>,
+    /// Where the states of builds are reported.
     pub reports: Option<ReportSettings>,
 }
 
@@ -157,15 +152,6 @@ impl Receiver {
     /// Migrates the database and starts accepting deliveries. Cancelling `shutdown` finishes in-flight requests and
     /// stops the receiver. Running builds continue.
     pub async fn start(settings: ReceiverSettings, shutdown: CancellationToken) -> Result<Self, ReceiverError> {
-        Self::start_with(settings, ReceiverOptions::default(), shutdown).await
-    }
-
-    /// Like [`Self::start`], with further options.
-    pub async fn start_with(
-        settings: ReceiverSettings,
-        ReceiverOptions { filter, prune_after, reports }: ReceiverOptions,
-        shutdown: CancellationToken,
-    ) -> Result<Self, ReceiverError> {
         let address = settings.listener.local_addr().map_err(ReceiverError::Address)?;
         let (root, lock, receiver_id) = open_directory(&settings.data_dir)?;
         migrate(&settings.database, "inbox", self::store::INBOX).await?;
@@ -180,7 +166,7 @@ impl Receiver {
         let shared = Arc::new(Shared {
             database: settings.database,
             verifier: Verifier::new(settings.secrets).accept_untimed(settings.accept_untimed),
-            filter,
+            filter: settings.filter,
             exec: settings.exec,
             runner: settings.runner,
             jobs: settings.jobs.max(1),
@@ -191,7 +177,7 @@ impl Receiver {
             receiver_id,
             requests: Share::new("concurrent webhooks", REQUESTS_MAX),
             queued: Notify::new(),
-            reporter: reports.map(Reporter::new),
+            reporter: settings.reports.map(Reporter::new),
             // A task's panic cancels this token, and must not cancel the caller's.
             shutdown: shutdown.child_token(),
             _lock: lock,
@@ -199,7 +185,7 @@ impl Receiver {
         let shutdown = shared.shutdown.clone();
         let mut tasks = JoinSet::new();
         tasks.spawn(http::serve(settings.listener, Arc::clone(&shared)));
-        if let Some(age) = prune_after {
+        if let Some(age) = settings.prune_after {
             let pruner = Pruner { database: shared.database.clone(), data_dir: settings.data_dir, receiver_id, age };
             let shutdown = shutdown.clone();
             tasks.spawn(async move {

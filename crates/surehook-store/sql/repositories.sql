@@ -128,5 +128,4 @@ AS $$
     SELECT CASE WHEN starts_with(message, 'its capture is suspended after') THEN 'capture_suspended'
                 WHEN message = 'the mirror is in use by another fetch, a backup or maintenance' THEN 'mirror_locked' END
 $$;
-COMMENT ON FUNCTION surehook_released_reason_code IS
-    'The code of a message that a release up to 0.3.0 stored without one. Internal.';
+COMMENT ON FUNCTION surehook_released_reason_code IS 'Unused. Release 0.11.0 still calls it.';

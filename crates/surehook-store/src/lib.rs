@@ -107,6 +107,8 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0195_workflow_triggers",
     "m0196_published_releases",
     "m0201_unused_tables",
+    "m0211_old_reasons",
+    "m0212_selection_marker",
     "m0216_forge_push_bodies",
 ];
 
@@ -122,6 +124,7 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "m0142_commit_search",
     "m0162_old_misses",
     "m0163_lost_history",
+    "m0214_old_alerts",
     "m0217_result_deadlines",
     "m0234_page_recipients",
 ];

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use surehook_app::{AppError, endpoints};
 use surehook_capture::routing::render_path;
-use surehook_outbox::internal::{WorkerParts, paths};
+use surehook_outbox::internal::WorkerParts;
 use surehook_outbox::maintenance::retention::RetentionSettings;
 use surehook_outbox::{Loops, WorkerBuilder, WorkerHandle, WorkerSettings};
 
@@ -39,8 +39,8 @@ impl TestApp {
 
     /// Starts a worker, which runs until the handle is dropped.
     pub fn start_worker(&self) -> WorkerHandle {
-        let settings = WorkerSettings { poll: POLL_INTERVAL, ..WorkerSettings::default() };
-        let settings = paths::with_renderer(settings, render_path);
+        let settings =
+            WorkerSettings { poll: POLL_INTERVAL, path_renderer: Some(render_path), ..WorkerSettings::default() };
         let builder = WorkerBuilder::new(self.database.clone(), settings, RetentionSettings::default());
         let parts = WorkerParts { count: 1, wake: self.wake.clone(), loops: Loops::default(), listener: None };
         parts.start(builder.without_retention())

@@ -90,13 +90,14 @@ impl IntoResponse for Problem {
 mod tests {
     use serde_json::json;
     use strum::VariantNames as _;
-    use surehook_outbox::internal::endpoints::SettingError;
+    use surehook_outbox::InvalidSetting;
+    use surehook_outbox::internal::endpoints::InvalidReason;
 
     use super::*;
 
     #[test]
     fn a_problem_has_a_code_a_setting_and_the_text_of_the_command_line() {
-        let error = AppError::from(SettingError::PrivateAddress("10.0.0.1".into()));
+        let error = AppError::from(InvalidSetting::from(InvalidReason::PrivateAddress("10.0.0.1".into())));
         let problem = json!(Problem::from(error.clone()));
         assert_eq!(problem["code"], "private_address");
         assert_eq!(problem["setting"], "url");

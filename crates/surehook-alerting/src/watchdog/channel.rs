@@ -135,6 +135,7 @@ impl Channel {
             headers: webhook.headers_json(),
             webhook_name: webhook.name,
             replay: false,
+            has_new_id: false,
             event_created_at: now,
             body: None,
         };

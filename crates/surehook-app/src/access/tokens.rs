@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_core::config::input;
 use surehook_core::model::message::Message;
-use surehook_store::access::tokens::{self, NewToken, Revoked, Token, TokenError, TokenExtras};
+use surehook_store::access::tokens::{self, NewToken, Revoked, Token, TokenError};
 use surehook_store::endpoints::scopes;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -40,7 +40,7 @@ pub struct CreateToken {
 row_view! {
     /// A token's metadata, without its value.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-    pub struct TokenView from (token: Token, extras: TokenExtras, as_of: Timestamp) {
+    pub struct TokenView from (token: Token, as_of: Timestamp) {
         pub token_id: Uuid,
         /// A description, which is shown as the pusher.
         pub note: Option<String>,
@@ -52,14 +52,14 @@ row_view! {
         pub read: Vec<String>,
         /// The repositories whose commit statuses it can report.
         #[serde(default)]
-        pub status: Vec<String> = extras.status,
+        pub status: Vec<String>,
         /// The owner whose endpoints and deliveries it can read.
-        pub owner: Option<String> = extras.owner,
+        pub owner: Option<String>,
         pub created_at: Timestamp,
         /// Updated at most once a minute.
         pub last_used_at: Option<Timestamp>,
         /// Null if it never expires.
-        pub expires_at: Option<Timestamp> = extras.expires_at,
+        pub expires_at: Option<Timestamp>,
         pub revoked_at: Option<Timestamp>,
         /// The database's time when this was read.
         pub as_of: Timestamp = as_of,
@@ -124,16 +124,14 @@ pub async fn create(app: &App, request: CreateToken) -> Result<CreatedToken, App
         let field = grants.iter().find(|(_, list)| has_pattern(list)).map_or("push", |(field, _)| *field);
         AppError::from(error).at(field)
     };
-    let new = NewToken { note, is_admin, push, read };
-    let extras = TokenExtras { expires_at, status, owner };
-    let change = async { tokens::create_with(&app.database, new, extras).await.map_err(locate) };
-    let (stored, extras, token) =
-        app.audited_creation("token.create", details, change, |(stored, ..)| stored.token_id).await?;
+    let new = NewToken { note, is_admin, push, read, status, owner, expires_at };
+    let change = async { tokens::create(&app.database, new).await.map_err(locate) };
+    let (stored, token) = app.audited_creation("token.create", details, change, |(stored, ..)| stored.token_id).await?;
     // The token exists by now, so a failed check must not keep it from being returned.
     let unmatched = scopes::unmatched_grants(&app.database, stored.token_id).await.unwrap_or_default();
     let warnings = unmatched.iter().map(|grant| format!("the grant {grant} matches nothing yet")).collect();
     let as_of = stored.created_at;
-    Ok(CreatedToken { metadata: TokenView::new(stored, extras, as_of), token, warnings })
+    Ok(CreatedToken { metadata: TokenView::new(stored, as_of), token, warnings })
 }
 
 /// The owner need not have an endpoint yet, because an application can create the token when a customer signs up.
@@ -158,9 +156,9 @@ pub fn parse_expiry(text: &str, now: Timestamp) -> Result<Timestamp, AppError> {
 
 /// Lists tokens, newest first.
 pub async fn list(app: &App, include_revoked: bool) -> Result<Vec<TokenView>, AppError> {
-    let tokens = tokens::list_with_extras(&app.database, include_revoked).await?;
+    let tokens = tokens::list(&app.database, include_revoked).await?;
     let now = time::now(app).await?;
-    Ok(tokens.into_iter().map(|(token, extras)| TokenView::new(token, extras, now)).collect())
+    Ok(tokens.into_iter().map(|token| TokenView::new(token, now)).collect())
 }
 
 /// Revokes a token. Idempotent.

@@ -7,8 +7,7 @@ pub fn has_delivered(attempt: &Attempt) -> bool {
     attempt.ends.as_deref() == Some(DeliveryStatus::Published.into())
 }
 
-/// Whether this attempt skipped its webhook because of the endpoint's `send`. The released [`Attempt`] lacks the
-/// stored code, but a worker skips for no other reason.
+/// Whether this attempt skipped its webhook because of the endpoint's `send`. A worker skips for no other reason.
 pub(crate) fn has_withheld(attempt: &Attempt) -> bool {
     attempt.ends.as_deref() == Some(DeliveryStatus::Skipped.into()) && attempt.worker.is_some()
 }

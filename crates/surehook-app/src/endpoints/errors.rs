@@ -4,7 +4,7 @@ use surehook_capture::routing::configure::ConfigureError;
 use surehook_core::model::message::{Message, Part, Setting};
 use surehook_core::{manual, message};
 use surehook_outbox::InvalidSetting;
-use surehook_outbox::internal::endpoints::{EndpointError, SaveError, SettingError};
+use surehook_outbox::internal::endpoints::{EndpointError, InvalidReason};
 
 use crate::{AppError, ErrorCode};
 
@@ -12,7 +12,7 @@ impl From<EndpointError> for AppError {
     fn from(error: EndpointError) -> Self {
         match error {
             EndpointError::Database(error) => error.into(),
-            EndpointError::Invalid(error) => SettingError::Other(error).into(),
+            EndpointError::Invalid(error) => error.into(),
             EndpointError::NameTaken(name) => Self::name_taken(format!("An endpoint named {name} already exists."))
                 .hint(format!("Choose another name, or inspect it with: surehook endpoint show {name}")),
             EndpointError::NotFound(name) => Self::not_found(format!("There is no endpoint {name}."))
@@ -22,37 +22,27 @@ impl From<EndpointError> for AppError {
     }
 }
 
-impl From<SaveError> for AppError {
-    fn from(error: SaveError) -> Self {
-        match error {
-            SaveError::Invalid(error) => error.into(),
-            SaveError::Other(error) => error.into(),
-        }
-    }
-}
-
-impl From<SettingError> for AppError {
-    fn from(error: SettingError) -> Self {
-        let InvalidSetting { setting: column, problem } = error.clone().into();
+impl From<InvalidSetting> for AppError {
+    fn from(InvalidSetting { setting: column, problem, reason }: InvalidSetting) -> Self {
         let mut key = None;
-        let problem = match error {
-            SettingError::PrivateAddress(host) => message![
+        let problem = match reason {
+            Some(InvalidReason::PrivateAddress(host)) => message![
                 format!("{host} is not a public address; use "),
                 Part::Enabled(Setting::AllowPrivate),
                 " to allow loopback and private addresses, or ",
                 Setting::AllowedRanges,
                 " for one network",
             ],
-            SettingError::CertificateWithoutTls => Message::either(
+            Some(InvalidReason::CertificateWithoutTls) => Message::either(
                 problem,
                 "a client certificate needs an https:// URL; use one, or remove the certificate",
             ),
-            SettingError::MissingClientKey => Message::either(problem, "the certificate needs its private key"),
-            SettingError::Header { name, .. } => {
+            Some(InvalidReason::MissingClientKey) => Message::either(problem, "the certificate needs its private key"),
+            Some(InvalidReason::Header { name, .. }) => {
                 key = Some(format!("{}.{name}", Setting::Headers.key()));
                 problem.into()
             }
-            SettingError::Other(_) => problem.into(),
+            None => problem.into(),
         };
         let message =
             message![Message::command_line_only("Cannot save the endpoint: "), heading(column), ": ", problem, "."];
@@ -110,13 +100,13 @@ mod tests {
 
     use super::*;
 
-    fn errors() -> [(SettingError, Setting); 6] {
-        let other = |setting| SettingError::Other(InvalidSetting { setting, problem: "too large".into() });
+    fn errors() -> [(InvalidSetting, Setting); 6] {
+        let other = |setting| InvalidSetting { setting, problem: "too large".into(), reason: None };
         [
-            (SettingError::PrivateAddress("10.0.0.1".into()), Setting::Url),
-            (SettingError::CertificateWithoutTls, Setting::Url),
-            (SettingError::MissingClientKey, Setting::ClientKey),
-            (SettingError::Header { name: "Host".into(), problem: "reserved".into() }, Setting::Headers),
+            (InvalidReason::PrivateAddress("10.0.0.1".into()).into(), Setting::Url),
+            (InvalidReason::CertificateWithoutTls.into(), Setting::Url),
+            (InvalidReason::MissingClientKey.into(), Setting::ClientKey),
+            (InvalidReason::Header { name: "Host".into(), problem: "reserved".into() }.into(), Setting::Headers),
             (other("timeout_ms"), Setting::TimeoutMs),
             (other("scopes"), Setting::Repositories),
         ]
@@ -126,7 +116,7 @@ mod tests {
     fn the_command_line_has_the_wording_of_the_library() {
         for (error, setting) in errors() {
             let converted = AppError::from(error.clone());
-            assert_eq!(converted.to_string(), format!("Cannot save the endpoint: {}.", InvalidSetting::from(error)));
+            assert_eq!(converted.to_string(), format!("Cannot save the endpoint: {error}."));
             assert_eq!(converted.setting(), Some(setting));
             assert!(converted.hint.unwrap().to_string().starts_with(&format!("Check {}.", setting.flag())));
         }
@@ -151,6 +141,9 @@ mod tests {
 
     #[test]
     fn a_private_address_has_its_own_code() {
-        assert_eq!(AppError::from(SettingError::PrivateAddress("10.0.0.1".into())).code, ErrorCode::PrivateAddress);
+        assert_eq!(
+            AppError::from(InvalidSetting::from(InvalidReason::PrivateAddress("10.0.0.1".into()))).code,
+            ErrorCode::PrivateAddress
+        );
     }
 }

@@ -15,8 +15,7 @@
 //! 3. Add the flag, and its row in `endpoint show`, to `cli/commands/set_up/endpoint/options.rs`.
 //! 4. Add the form's field to `dashboard/pages/endpoints/fields.rs`. Like the flag's file, it does not compile until it
 //!    names the option.
-//! 5. Act on it. A worker reads `target.settings()`, and the product `endpoint.settings`. Released structs, such as
-//!    `Endpoint`, never gain a field.
+//! 5. Act on it. A worker reads `target.settings()`, and the product `endpoint.settings`.
 
 pub mod alert_only;
 pub mod backfill;

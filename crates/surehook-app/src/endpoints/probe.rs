@@ -157,6 +157,7 @@ async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> 
             headers: webhook.headers_json(),
             webhook_name: webhook.name,
             replay: false,
+            has_new_id: false,
             event_id: event_id.unwrap_or_default(),
             event_type: event_type.clone(),
             aggregate_id: aggregate_id.clone(),

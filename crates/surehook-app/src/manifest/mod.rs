@@ -287,7 +287,8 @@ impl Problems {
 #[cfg(test)]
 mod tests {
     use surehook_core::model::message::Setting;
-    use surehook_outbox::internal::endpoints::SettingError;
+    use surehook_outbox::InvalidSetting;
+    use surehook_outbox::internal::endpoints::InvalidReason;
 
     use super::*;
 
@@ -307,14 +308,14 @@ mod tests {
         let manifest =
             "[endpoints.ci]\nurl = 'http://10.0.0.1'\nheaders.Accept = 'a'\nheaders.Host = 'b'\ntags = ['url']";
         let entry = document::parse(manifest).unwrap().remove(0);
-        let (line, text) = entry.locate(&SettingError::PrivateAddress("10.0.0.1".into()).into());
+        let (line, text) = entry.locate(&InvalidSetting::from(InvalidReason::PrivateAddress("10.0.0.1".into())).into());
         assert_eq!(line, 2);
         assert_eq!(
             text,
             "endpoint ci: url: 10.0.0.1 is not a public address; use allow_private = true to allow loopback and \
              private addresses, or allowed_ranges for one network."
         );
-        let header = SettingError::Header { name: "Host".into(), problem: "reserved".into() };
+        let header = InvalidSetting::from(InvalidReason::Header { name: "Host".into(), problem: "reserved".into() });
         assert_eq!(entry.locate(&header.into()).0, 4);
         let misleading = AppError::invalid("Invalid \"url\", as in --allow-range.");
         assert_eq!(entry.locate(&misleading), (1, format!("endpoint ci: {misleading}")));

@@ -14,6 +14,8 @@ const RELEASED_ALERT: &str = "
     INSERT INTO alerts (kind, subject, name, details, source, told)
     SELECT 'build_missing', endpoint_id::text, name, 'old text', 'builds', 'open' FROM endpoints WHERE name = 'ci'";
 
+const CONVERT_ALERTS: &str = include_str!("../../../surehook-store/migrations/m0214_old_alerts.sql");
+
 /// The endpoint `ci` for `acme/*`, and an alert endpoint.
 struct Site {
     test: TestApp,
@@ -162,6 +164,7 @@ async fn an_alert_of_release_0_3_0_is_kept_until_its_own_builds_finish() {
     let _worker = test.start_worker();
     site.miss("app").await;
     test.execute(RELEASED_ALERT).await;
+    test.execute(CONVERT_ALERTS).await;
     test.send_alerts().await;
     let endpoint_id = show_endpoint(test, "ci").await["endpoint_id"].take();
     let inherited = json!({ "dedup_key": format!("surehook:build_missing:{}", endpoint_id.as_str().unwrap()) });
@@ -206,6 +209,7 @@ async fn further_alerts_of_release_0_4_0_are_taken_over() {
                    SELECT 'build_missing', endpoint_id || ':' || gen_random_uuid(), name, 'old text', 'missing_builds', 'open'
                      FROM endpoints WHERE name = 'ci'";
     test.execute(further).await;
+    test.execute(CONVERT_ALERTS).await;
     let subject = test.open_alerts().await[0]["subject"].take();
     site.assert_silent().await;
     assert_eq!(test.open_alerts().await.len(), 1);

@@ -193,10 +193,11 @@ async fn an_incident_of_an_earlier_release_resolves_under_its_key_and_hides_noth
          UPDATE alerts SET source = 'endpoints' WHERE kind = 'endpoint_failing'",
     )
     .await;
+    test.execute(include_str!("../../../surehook-store/migrations/m0214_old_alerts.sql")).await;
     test.send_alerts().await;
     site.assert_silent().await;
     let unfinished = "SELECT count(*) FROM alerts WHERE told IS DISTINCT FROM 'muted'";
-    assert_eq!(test.count(unfinished).await, 0, "a running process of that release sends nothing more");
+    assert_eq!(test.count(unfinished).await, 0, "a running 0.11.0 finds nothing to take over");
 
     site.push("web").await;
     let page = site.page("dead_letters", "http_413", &["web"]).await;

@@ -18,6 +18,9 @@ use surehook_testkit::forge::Dialect;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use uuid::Uuid;
 
+const CONVERT_REASONS: &str = include_str!("../../../surehook-store/migrations/m0211_old_reasons.sql");
+const CONVERT_PAUSES: &str = include_str!("../../../surehook-outbox/migrations/m0209_old_pauses.sql");
+
 async fn only_repository(test: &TestApp) -> Repository {
     repositories::list(&test.database).await.unwrap().pop().unwrap()
 }
@@ -34,7 +37,7 @@ async fn site_with_one_mirror() -> ForgeSite {
 }
 
 #[tokio::test]
-async fn a_suspension_is_recognized_by_its_code_or_by_the_released_wording() {
+async fn a_suspension_is_recognized_by_its_code_which_a_migration_adds_to_old_wording() {
     let test = TestApp::new().await;
     test.create_repository("app").await;
     let repository = only_repository(&test).await;
@@ -55,12 +58,14 @@ async fn a_suspension_is_recognized_by_its_code_or_by_the_released_wording() {
         ("its capture is suspended after 5 consecutive crashes during it", true),
     ] {
         test.execute(&format!("UPDATE repositories SET state_reason = '{reason}'")).await;
+        assert!(!is_suspended().await, "{reason}");
+        test.execute(CONVERT_REASONS).await;
         assert_eq!(is_suspended().await, expected, "{reason}");
     }
 }
 
 #[tokio::test]
-async fn a_locked_mirror_is_recognized_by_its_code_or_by_the_released_wording() {
+async fn a_locked_mirror_is_recognized_by_its_code_which_a_migration_adds_to_old_wording() {
     let site = site_with_one_mirror().await;
     let test = &site.test;
     let Repository { repository_id, storage_id, .. } = only_repository(test).await;
@@ -83,6 +88,8 @@ async fn a_locked_mirror_is_recognized_by_its_code_or_by_the_released_wording() 
 
     test.execute("UPDATE remotes SET last_error = 'the mirror is in use by another fetch, a backup or maintenance'")
         .await;
+    assert!(!is_taken().await);
+    test.execute(CONVERT_REASONS).await;
     assert!(is_taken().await);
 }
 
@@ -101,7 +108,8 @@ async fn a_pause_for_410_is_recognized_in_any_wording_until_another_pause_replac
     for (change, expected) in [
         ("state_reason = 'reworded', gone_reason = 'reworded'", true),
         ("state_reason = 'paused by an operator'", false),
-        ("state_reason = 'it answered 410 Gone; resume it when it accepts webhooks again'", true),
+        ("state_reason = 'it answered 410 Gone'", false),
+        (&format!("state_reason = 'it answered 410 Gone'; {CONVERT_PAUSES}"), true),
     ] {
         test.execute(&format!("UPDATE endpoints SET {change}")).await;
         test.send_alerts().await;

@@ -161,6 +161,23 @@ async fn a_404_stays_a_rejection_only_at_stored_endpoints() {
 }
 
 #[tokio::test]
+async fn markers_become_settings_and_leave_the_other_patterns() {
+    let installation = Installation::of("m0208").await;
+    let markers = r#"
+        UPDATE forges SET includes = '{app}', excludes = '{old,*,../needs surehook 0.7}';
+        UPDATE endpoints SET routing = '{"filter": {"refs": ["!refs/..deletions", "refs/notes/*"], "skip_ci": true}}'
+         WHERE name = 'builds'"#;
+    installation.execute(markers).await;
+    installation.migrate(THIS_RELEASE, ALL_SETS).await;
+
+    let sql = "SELECT excludes, routing ->> 'filter' FROM forges, endpoints WHERE routing ? 'filter'";
+    let row = installation.sql.query_one(sql, &[]).await.unwrap();
+    assert_eq!(row.get::<_, Vec<&str>>(0), ["old"]);
+    let filter = json!({ "refs": ["refs/notes/*"], "skip_ci": true, "skip_deletions": true });
+    assert_eq!(serde_json::from_str::<Value>(row.get(1)).unwrap(), filter);
+}
+
+#[tokio::test]
 async fn retention_keeps_the_alerts_of_0_4_0_whether_or_not_0_5_0_has_run() {
     for next_release in [RELEASE_0_5_0, THIS_RELEASE] {
         let installation = Installation::empty().await;

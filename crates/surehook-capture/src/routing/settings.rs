@@ -9,9 +9,6 @@ use uuid::Uuid;
 
 use crate::payload::formats::template::Template;
 
-/// Release 0.4.0 stores `skip_deletions` as this ref exclusion, which matches nothing because no ref contains `..`.
-const SKIP_DELETIONS: &str = "!refs/..deletions";
-
 /// An endpoint's filter and templates.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -48,7 +45,7 @@ impl Routing {
             // A misspelled filter would otherwise pass everything.
             Ok(routing) => match unknown_field(&stored, &json!(routing)) {
                 Some(name) => format!("unknown field {name:?}"),
-                None => return routing.with_skip_deletions(),
+                None => return routing,
             },
             Err(error) => error.to_string(),
         };
@@ -58,14 +55,6 @@ impl Routing {
             template: Template { path: text("path"), body: text("body"), content_type: text("content_type") },
             error: Some(format!("the stored routing settings are invalid ({error})")),
         }
-    }
-
-    fn with_skip_deletions(mut self) -> Self {
-        let refs = &mut self.filter.refs.refs;
-        let stored = refs.len();
-        refs.retain(|pattern| pattern.to_string() != SKIP_DELETIONS);
-        self.filter.skip_deletions |= refs.len() < stored;
-        self
     }
 }
 
@@ -80,16 +69,6 @@ fn unknown_field<'a>(stored: &'a Value, known: &Value) -> Option<&'a str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn skip_deletions_is_read_in_both_stored_forms() {
-        let filter = PushFilter { skip_deletions: true, ..PushFilter::default() };
-        let current = Routing { filter: filter.clone(), ..Routing::default() }.to_stored();
-        let released = json!({ "filter": { "refs": ["!refs/..deletions"] } }).to_string();
-        for stored in [current, released] {
-            assert_eq!(Routing::parse(Some(&stored)).filter.options(), filter.options(), "{stored}");
-        }
-    }
 
     /// The previous release withholds every push from an endpoint whose settings have a field that it does not know.
     #[test]

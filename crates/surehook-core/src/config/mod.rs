@@ -34,8 +34,6 @@ use std::path::{Path, PathBuf};
 
 use parking_lot::RwLock;
 
-pub use self::watchdog::watchdog_destination;
-
 /// The configuration that the service and commands share.
 pub const SYSTEM_FILE: &str = "/etc/surehook/surehook.toml";
 /// The value of `--config` that selects no file.

@@ -55,46 +55,45 @@ impl std::fmt::Debug for Hidden {
 impl WatchdogConfig {
     /// Validates the settings, reads the secret file and returns the destination, or `None` if the watchdog is
     /// disabled.
-    pub fn direct(&self) -> Result<Option<Direct>, String> {
-        watchdog_destination(self).map_err(|error| error.message)
-    }
-}
-
-/// Like [`WatchdogConfig::direct`], whose released error is only text.
-pub fn watchdog_destination(config: &WatchdogConfig) -> Result<Option<Direct>, InvalidKey> {
-    let is_pagerduty = config.format == PAGERDUTY;
-    if config.url.is_empty() && config.secret.0.is_empty() && config.secret_file.is_empty() {
-        return Ok(None);
-    }
-    if !is_pagerduty && config.format != "native" {
-        return Err(InvalidKey::stating("watchdog.format", "must be native or pagerduty"));
-    }
-    if config.every_s == 0 {
-        return Err(InvalidKey::stating("watchdog.every_s", "must be at least 1"));
-    }
-    let url = match config.url.trim() {
-        "" if is_pagerduty => PAGERDUTY_URL,
-        "" => return Err(InvalidKey::stating("watchdog.url", "is required")),
-        url if url.starts_with("http://") || url.starts_with("https://") => url,
-        _ => return Err(InvalidKey::stating("watchdog.url", "must begin with https:// or http://")),
-    };
-    let text = match (config.secret.0.as_str(), config.secret_file.as_str()) {
-        ("", "") => return Err(InvalidKey::stating("watchdog", "needs secret or secret_file")),
-        ("", file) => {
-            std::fs::File::open(Path::new(file)).and_then(crate::config::input::read_secret).map_err(|error| {
-                let file = super::input::displayed_secret_path(Path::new(file));
-                InvalidKey::stating("watchdog.secret_file", format!("{file} cannot be read: {error}"))
-            })?
+    pub fn direct(&self) -> Result<Option<Direct>, InvalidKey> {
+        let is_pagerduty = self.format == PAGERDUTY;
+        if self.url.is_empty() && self.secret.0.is_empty() && self.secret_file.is_empty() {
+            return Ok(None);
         }
-        (text, "") => text.to_owned(),
-        _ => return Err(InvalidKey::stating("watchdog.secret", "and watchdog.secret_file cannot both be set")),
-    };
-    let key = if config.secret_file.is_empty() { "watchdog.secret" } else { "watchdog.secret_file" };
-    if is_pagerduty && text.chars().count() != ROUTING_KEY_CHARS {
-        return Err(InvalidKey::because(key, format!("a PagerDuty routing key has {ROUTING_KEY_CHARS} characters")));
+        if !is_pagerduty && self.format != "native" {
+            return Err(InvalidKey::stating("watchdog.format", "must be native or pagerduty"));
+        }
+        if self.every_s == 0 {
+            return Err(InvalidKey::stating("watchdog.every_s", "must be at least 1"));
+        }
+        let url = match self.url.trim() {
+            "" if is_pagerduty => PAGERDUTY_URL,
+            "" => return Err(InvalidKey::stating("watchdog.url", "is required")),
+            url if url.starts_with("http://") || url.starts_with("https://") => url,
+            _ => return Err(InvalidKey::stating("watchdog.url", "must begin with https:// or http://")),
+        };
+        let text = match (self.secret.0.as_str(), self.secret_file.as_str()) {
+            ("", "") => return Err(InvalidKey::stating("watchdog", "needs secret or secret_file")),
+            ("", file) => {
+                std::fs::File::open(Path::new(file)).and_then(crate::config::input::read_secret).map_err(|error| {
+                    let file = super::input::displayed_secret_path(Path::new(file));
+                    InvalidKey::stating("watchdog.secret_file", format!("{file} cannot be read: {error}"))
+                })?
+            }
+            (text, "") => text.to_owned(),
+            _ => return Err(InvalidKey::stating("watchdog.secret", "and watchdog.secret_file cannot both be set")),
+        };
+        let key = if self.secret_file.is_empty() { "watchdog.secret" } else { "watchdog.secret_file" };
+        if is_pagerduty && text.chars().count() != ROUTING_KEY_CHARS {
+            return Err(InvalidKey::because(
+                key,
+                format!("a PagerDuty routing key has {ROUTING_KEY_CHARS} characters"),
+            ));
+        }
+        let secret =
+            Secret::parse(&text).map_err(|error| InvalidKey::because(key, format!("invalid secret: {error}")))?;
+        let format = self.format.clone();
+        let allow_private = self.allow_private;
+        Ok(Some(Direct { url: url.to_owned(), secret, format, allow_private, timeout: SEND_TIMEOUT }))
     }
-    let secret = Secret::parse(&text).map_err(|error| InvalidKey::because(key, format!("invalid secret: {error}")))?;
-    let format = config.format.clone();
-    let allow_private = config.allow_private;
-    Ok(Some(Direct { url: url.to_owned(), secret, format, allow_private, timeout: SEND_TIMEOUT }))
 }

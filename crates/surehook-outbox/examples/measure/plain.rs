@@ -87,6 +87,7 @@ fn delivery() -> Delivery {
         aggregate_name: String::new(),
         webhook_name: String::new(),
         replay: false,
+        has_new_id: false,
         event_created_at: jiff::Timestamp::UNIX_EPOCH,
         headers: "{}".into(),
         body: None,

@@ -9,7 +9,7 @@ use crate::model::scope::Selector;
 use crate::model::settings::{SettingsChange, StoredEndpoint};
 use crate::model::target::NATIVE;
 use crate::store::Database;
-use crate::store::endpoints::endpoint_rows::{self, EndpointError, SaveError};
+use crate::store::endpoints::endpoint_rows::{self, EndpointError};
 use crate::store::endpoints::overlaps::has_overlap;
 
 /// An endpoint's settings, created by [`Outbox::endpoint`](crate::Outbox::endpoint) or
@@ -120,13 +120,9 @@ impl EndpointBuilder {
         let mut session = database.session().await?;
         let transaction = session.transaction().await?;
         let endpoint = match endpoint_rows::find(&transaction, name).await {
-            Ok(stored) if self.declares(&stored) => {
-                endpoint_rows::update(&transaction, name, change).await.map_err(SaveError::released)
-            }
+            Ok(stored) if self.declares(&stored) => endpoint_rows::update(&transaction, name, change).await,
             Ok(_) => Err(EndpointError::NameTaken(name.clone())),
-            Err(EndpointError::NotFound(_)) => {
-                endpoint_rows::add(&transaction, name, NATIVE, change).await.map_err(SaveError::released)
-            }
+            Err(EndpointError::NotFound(_)) => endpoint_rows::add(&transaction, name, NATIVE, change).await,
             Err(error) => Err(error),
         }?;
         transaction.commit().await?;

@@ -92,6 +92,7 @@ impl Sender {
             aggregate_name: String::new(),
             webhook_name: String::new(),
             replay: false,
+            has_new_id: false,
             event_created_at: now,
             headers: "{}".into(),
             body: None,

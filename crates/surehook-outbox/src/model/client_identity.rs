@@ -13,7 +13,7 @@ use x509_cert::der::Decode as _;
 use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 use super::endpoint::{InvalidSetting, invalid};
-use super::setting_error::SettingError;
+use super::invalid_reason::InvalidReason;
 use crate::tls;
 
 /// The most PEM text of a certificate chain, and of a key, in bytes.
@@ -71,17 +71,17 @@ impl CertificateSummary {
 
 impl NewClientIdentity {
     /// Validates the pair, and keeps only the certificates and the key of its text. Errors never quote the key.
-    pub(crate) fn parse(self, stored: Option<&ClientIdentity>) -> Result<ClientIdentity, SettingError> {
+    pub(crate) fn parse(self, stored: Option<&ClientIdentity>) -> Result<ClientIdentity, InvalidSetting> {
         let given = self.key.as_ref().map(ExposeSecret::expose_secret);
         for (setting, pem) in [(CERTIFICATE, self.certificate.as_str()), (KEY, given.unwrap_or_default())] {
             if pem.len() > IDENTITY_BYTES_MAX {
-                return Err(invalid(setting, format!("larger than {IDENTITY_BYTES_MAX} bytes")).into());
+                return Err(invalid(setting, format!("larger than {IDENTITY_BYTES_MAX} bytes")));
             }
         }
         let certificate = tls::certificates_only(&self.certificate).map_err(|problem| invalid(CERTIFICATE, problem))?;
         let included = self.certificate.contains("PRIVATE KEY-----").then_some(self.certificate.as_str());
         let pem = given.or(included).or(stored.map(|stored| stored.key.expose_secret()));
-        let pem = pem.ok_or(SettingError::MissingClientKey)?;
+        let pem = pem.ok_or(InvalidReason::MissingClientKey)?;
         let key = private_key(pem)?;
         let label = match key {
             PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",

@@ -21,8 +21,10 @@ pub struct Delivery {
     pub aggregate_name: String,
     /// Which webhook of the event.
     pub webhook_name: String,
-    /// Whether it is a replay or a redelivery.
+    /// Whether it is a replay, or a redelivery under its original id.
     pub replay: bool,
+    /// Whether it is a redelivery under a new id, which the receiver cannot have seen.
+    pub has_new_id: bool,
     /// When the event was created.
     pub event_created_at: Timestamp,
     /// Headers of the format, a JSON object.

@@ -11,8 +11,8 @@ use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 use url::{Host, Url};
 use uuid::Uuid;
 
+use crate::model::invalid_reason::InvalidReason;
 use crate::model::ranges::AddressRanges;
-use crate::model::setting_error::SettingError;
 use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, set};
 use crate::model::sql_enum::impl_sql_enum;
 use crate::model::{credentials, mask};
@@ -266,10 +266,12 @@ pub struct InvalidSetting {
     pub setting: &'static str,
     /// Why the value is invalid.
     pub problem: String,
+    /// The same as a value, for the problems that have one.
+    pub reason: Option<InvalidReason>,
 }
 
 pub(crate) fn invalid(setting: &'static str, problem: impl Into<String>) -> InvalidSetting {
-    InvalidSetting { setting, problem: problem.into() }
+    InvalidSetting { setting, problem: problem.into(), reason: None }
 }
 
 /// Validates everything that needs no database, and normalizes the URL.
@@ -289,7 +291,7 @@ pub fn check(endpoint: &mut Endpoint) -> Result<(), InvalidSetting> {
         rate_max_per_s: endpoint.rate_max_per_s,
         ..SettingsChange::default()
     };
-    Ok(limits.apply(&mut settings)?)
+    limits.apply(&mut settings)
 }
 
 /// The maximum number of custom headers per endpoint.
@@ -313,11 +315,11 @@ pub(super) fn check_name(name: &str) -> Result<(), InvalidSetting> {
 /// Validates and normalizes a webhook URL, including numeric address forms (`0x7f.1`, `127.1`, `2130706433`). The
 /// addresses of a host name are checked later, on every connect.
 pub fn check_url(url: &str, allow_private: bool) -> Result<Url, InvalidSetting> {
-    Ok(parse_url(url, allow_private, &AddressRanges::default())?)
+    parse_url(url, allow_private, &AddressRanges::default())
 }
 
-pub(super) fn parse_url(url: &str, allow_private: bool, ranges: &AddressRanges) -> Result<Url, SettingError> {
-    let fault = |problem: String| SettingError::from(invalid("url", problem));
+pub(super) fn parse_url(url: &str, allow_private: bool, ranges: &AddressRanges) -> Result<Url, InvalidSetting> {
+    let fault = |problem: String| invalid("url", problem);
     let url = url.trim();
     let masked = mask::url(&credentials::redact(url));
     if url.contains(|c: char| c.is_ascii_control() || c.is_whitespace()) {
@@ -355,7 +357,7 @@ pub(super) fn parse_url(url: &str, allow_private: bool, ranges: &AddressRanges) 
         }
     };
     match private {
-        Some(host) if !allow_private => Err(SettingError::PrivateAddress(host)),
+        Some(host) if !allow_private => Err(InvalidReason::PrivateAddress(host).into()),
         _ => Ok(parsed),
     }
 }

@@ -15,11 +15,11 @@ use super::endpoint::{
     Conflict, EndpointState, HEADERS_MAX, InvalidSetting, OnDead, Scope, check_name, invalid, parse_url,
     subscriber_name,
 };
+use super::invalid_reason::InvalidReason;
 use super::owner::{self, check_owner};
 use super::ranges::AddressRanges;
 use super::scope::{self, MULTIPLE, Selector};
 use super::send_mode::SendMode;
-use super::setting_error::SettingError;
 use super::target::NATIVE;
 use crate::tls;
 
@@ -245,7 +245,7 @@ impl Settings {
     }
 
     /// Validates the settings that depend on each other or on the format, and normalizes the URL.
-    pub(crate) fn check(&mut self, name: &str, format: &str) -> Result<(), SettingError> {
+    pub(crate) fn check(&mut self, name: &str, format: &str) -> Result<(), InvalidSetting> {
         check_name(name)?;
         self.check_send_mode()?;
         if !self.url.is_empty() {
@@ -255,30 +255,26 @@ impl Settings {
             owner::check_settings(self)?;
         }
         if subscriber_name(&self.url).is_some() && format != NATIVE {
-            return Err(invalid("format", "in-process subscribers support only the native format").into());
+            return Err(invalid("format", "in-process subscribers support only the native format"));
         }
         if self.client_identity.is_some() && !self.url.starts_with("https://") {
-            return Err(SettingError::CertificateWithoutTls);
+            return Err(InvalidReason::CertificateWithoutTls.into());
         }
         let secret = |text: &SecretString| Secret::parse(text.expose_secret()).map_err(|error| error.to_string());
         parsed("secret", Some(&self.secret), secret)?;
         parsed("secret_next", self.secret_next.as_ref(), secret)?;
         if self.headers.len() > HEADERS_MAX {
-            return Err(invalid("headers", format!("more than {HEADERS_MAX} custom headers")).into());
+            return Err(invalid("headers", format!("more than {HEADERS_MAX} custom headers")));
         }
         for (name, value) in &self.headers {
             check_custom_header_for(format, name, value)
-                .map_err(|error| SettingError::Header { name: name.clone(), problem: error.to_string() })?;
+                .map_err(|error| InvalidReason::Header { name: name.clone(), problem: error.to_string() })?;
         }
         if self.event_types.as_ref().is_some_and(|types| types.is_empty() || types.iter().any(String::is_empty)) {
-            return Err(
-                invalid("event_types", "an event type is empty; leave the setting out to receive every type").into()
-            );
+            return Err(invalid("event_types", "an event type is empty; leave the setting out to receive every type"));
         }
         if self.expect_status.is_none() && self.expect_within_s.or(self.expect_result_within_s).is_some() {
-            return Err(
-                invalid("expect_status", "a build deadline needs the context to wait for; * matches any").into()
-            );
+            return Err(invalid("expect_status", "a build deadline needs the context to wait for; * matches any"));
         }
         Ok(())
     }
@@ -320,7 +316,7 @@ impl SettingsChange {
     }
 
     /// Validates each given value on its own, and copies it. [`Settings::check`] validates the result.
-    pub(crate) fn apply(mut self, settings: &mut Settings) -> Result<(), SettingError> {
+    pub(crate) fn apply(mut self, settings: &mut Settings) -> Result<(), InvalidSetting> {
         owner::check_change(settings.owner.as_deref(), self.owner.as_deref())?;
         settings.timeout_fixed |= self.timeout_ms.is_some();
         if self.expect_status.clone().map(context_glob) == Some(Ok(None)) {
@@ -476,7 +472,7 @@ mod tests {
             ("rate_max_per_s", SettingsChange { rate_max_per_s: Some(-1), ..unchanged() }),
             ("accept_statuses", SettingsChange { accept_statuses: Some(vec![301, 600]), ..unchanged() }),
         ] {
-            let error = InvalidSetting::from(change.apply(&mut Settings::default()).unwrap_err());
+            let error = change.apply(&mut Settings::default()).unwrap_err();
             assert_eq!(error.setting, setting);
         }
     }

@@ -26,7 +26,7 @@ pub mod publishing;
 pub mod retention;
 
 pub use self::postgres::connection::{ConnectionSettings, SettingsError};
-pub use self::postgres::database::{Database, DatabaseError, Sessions};
+pub use self::postgres::database::{Database, DatabaseError, SessionError, Sessions};
 use self::postgres::macros::read_row;
 pub use self::postgres::master_keys::MasterKeys;
 pub use self::postgres::pooler::Pooler;

@@ -17,7 +17,7 @@ use super::lock_wait::in_time;
 use super::reports::{Report, merge};
 use super::{Shared, orphans};
 use crate::error::error_chain;
-use crate::store::lanes::record::{self, Batch, Extras, LaneState, Release, Written};
+use crate::store::lanes::record::{self, Batch, LaneState, Release, Written};
 use crate::store::lanes::workers::{self, Freed};
 use crate::store::{DatabaseError, Transaction};
 use crate::supervision::log_throttle::LogThrottle;
@@ -271,12 +271,11 @@ async fn flush(
     let (transaction, lane_id) = granted.unzip();
     let due_by = if lane_id.is_some() { began + LOCKED_RETRY_MAX } else { began };
     let (batch, mut taken) = waiting.take(due_by, lane_id);
-    let extras: Extras = taken.values().flat_map(|report| report.extras.clone()).collect();
 
     let written = match transaction {
         _ if taken.is_empty() => Ok(record::Recorded::default()),
-        Some(transaction) => in_time(record::record_in(transaction, shared.id, &batch, &extras)).await,
-        None => write(shared, &batch, &extras).await,
+        Some(transaction) => in_time(record::record_in(transaction, shared.id, &batch)).await,
+        None => write(shared, &batch).await,
     };
 
     let recorded = match written {
@@ -395,9 +394,9 @@ fn with_lane(report: &Report, act: impl FnOnce(&LaneState)) {
     }
 }
 
-async fn write(shared: &Shared, batch: &Batch, extras: &Extras) -> Result<record::Recorded, DatabaseError> {
+async fn write(shared: &Shared, batch: &Batch) -> Result<record::Recorded, DatabaseError> {
     let mut session = shared.database.worker_session().await?;
-    record::record_with_extras(&mut session, shared.id, batch, extras).await
+    record::record(&mut session, shared.id, batch).await
 }
 
 async fn note_success(

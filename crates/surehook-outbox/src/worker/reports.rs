@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::unrecorded::{RESULTS_MAX, ResultCharge};
 use crate::store::lanes::claim::ClaimedLane;
-use crate::store::lanes::record::{Attempt, DeadLetter, Extras, LaneState, Release};
+use crate::store::lanes::record::{Attempt, DeadLetter, LaneState, Release};
 
 /// Beyond the limit on unrecorded results, an active lane can report one attempt and its release.
 const REPORTS_PER_LANE: usize = 2;
@@ -19,7 +19,6 @@ pub(super) struct Report {
     pub(super) endpoint_id: Uuid,
     pub(super) lane: Option<LaneState>,
     pub(super) attempts: Vec<Attempt>,
-    pub(super) extras: Extras,
     pub(super) dead: Vec<DeadLetter>,
     pub(super) replays_delivered: Vec<(i64, Uuid)>,
     pub(super) pauses: Vec<(i64, Uuid, String)>,
@@ -49,9 +48,7 @@ impl Report {
         for attempt in &self.attempts {
             bytes += attempt.response_body.as_ref().map_or(0, Vec::capacity);
             bytes += attempt.error.as_ref().map_or(0, String::len);
-        }
-        for extra in self.extras.values() {
-            bytes += extra.response_headers.as_ref().map_or(0, Bytes::len);
+            bytes += attempt.response_headers.as_ref().map_or(0, Bytes::len);
         }
         for letter in &self.dead {
             bytes += letter.delivery.headers.len() + letter.delivery.body.as_ref().map_or(0, Bytes::len);
@@ -123,7 +120,6 @@ pub(super) fn merge(old: &mut Report, new: Report) {
         now.last_error = now.last_error.take().or(before.last_error);
     }
     old.attempts.extend(new.attempts);
-    old.extras.extend(new.extras);
     old.dead.extend(new.dead);
     old.replays_delivered.extend(new.replays_delivered);
     old.pauses.extend(new.pauses);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::subscriber::Subscribers;
 use crate::model::retry::AttemptOutcome;
+use crate::store::operate::new_paths::PathRenderer;
 use crate::supervision::liveness::Liveness;
 
 /// Called after each attempt.
@@ -35,6 +36,8 @@ pub struct WorkerSettings {
     pub observer: Option<Observer>,
     /// Handlers within this process.
     pub subscribers: Subscribers,
+    /// Renders a URL template again after the URL has changed. Without it, such a delivery is left to other workers.
+    pub path_renderer: Option<PathRenderer>,
     /// Tracks the liveness of the worker's loops.
     pub pulse: Liveness,
     /// A loop without progress for this long is reported as stalled in `outbox_workers`.
@@ -60,6 +63,7 @@ impl Default for WorkerSettings {
             node: format!("process {}", std::process::id()),
             observer: None,
             subscribers: Subscribers::default(),
+            path_renderer: None,
             pulse: Liveness::default(),
             stalled_after: Duration::from_secs(60),
         }

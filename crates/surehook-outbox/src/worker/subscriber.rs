@@ -18,7 +18,6 @@ use crate::http::Sent;
 use crate::model::delivery::Delivery;
 use crate::model::endpoint::subscriber_name;
 use crate::model::retry::{AttemptResponse, Head};
-use crate::store::operate::new_paths::PathRenderer;
 
 /// A handler's failure counts as a rejection, not as an outage.
 const FAILED: AttemptResponse = AttemptResponse::Status(500, None);
@@ -71,8 +70,6 @@ where
 #[derive(Clone, Default)]
 pub struct Subscribers {
     by_name: HashMap<String, Arc<dyn Subscriber>>,
-    /// It is here because the released `WorkerSettings` cannot gain a field.
-    pub(crate) path_renderer: Option<PathRenderer>,
 }
 
 impl fmt::Debug for Subscribers {

@@ -56,8 +56,12 @@ pub struct Token {
     pub push: Vec<String>,
     /// Repositories (or patterns) that it may read.
     pub read: Vec<String>,
+    /// Repositories (or patterns) whose commit statuses it may report.
+    pub status: Vec<String>,
+    pub owner: Option<String>,
     pub created_at: Timestamp,
     pub last_used_at: Option<Timestamp>,
+    pub expires_at: Option<Timestamp>,
     pub revoked_at: Option<Timestamp>,
 }
 
@@ -72,16 +76,12 @@ pub struct NewToken {
     pub push: Vec<String>,
     /// Like `push`, but read-only.
     pub read: Vec<String>,
-}
-
-/// The properties of a token that [`Token`] and [`NewToken`] lack.
-#[derive(Clone, Debug, Default)]
-pub struct TokenExtras {
-    pub expires_at: Option<Timestamp>,
-    /// Repositories (or patterns) whose commit statuses it may report.
+    /// Like `push`, but for reporting commit statuses.
     pub status: Vec<String>,
     /// The owner whose endpoints and deliveries it may read. Such a token has no other permission.
     pub owner: Option<String>,
+    /// When it stops working.
+    pub expires_at: Option<Timestamp>,
 }
 
 /// Why a token was not created.
@@ -120,19 +120,12 @@ pub enum Revoked {
 
 /// Creates a token and returns its value, which cannot be retrieved later. On error nothing is stored.
 pub async fn create(database: &Database, new: NewToken) -> Result<(Token, String), TokenError> {
-    create_with(database, new, TokenExtras::default()).await.map(|(token, _, text)| (token, text))
-}
-
-pub async fn create_with(
-    database: &Database,
-    new: NewToken,
-    TokenExtras { expires_at, status, owner }: TokenExtras,
-) -> Result<(Token, TokenExtras, String), TokenError> {
-    if !new.is_admin && new.push.is_empty() && new.read.is_empty() && status.is_empty() && owner.is_none() {
+    let NewToken { note, is_admin, push, read, status, owner, expires_at } = new;
+    if !is_admin && push.is_empty() && read.is_empty() && status.is_empty() && owner.is_none() {
         return Err(TokenError::NoGrant);
     }
-    let push = normal_patterns(&new.push)?;
-    let read = normal_patterns(&new.read)?;
+    let push = normal_patterns(&push)?;
+    let read = normal_patterns(&read)?;
     let status = normal_patterns(&status)?;
     let text = new_text(if owner.is_some() { OWNER_PREFIX } else { PREFIX })?;
     let mut session = database.session().await?;
@@ -142,8 +135,7 @@ pub async fn create_with(
         INSERT INTO tokens (token_hash, note, is_admin, expires_at, owner) VALUES ($1, $2, $3, $4, $5)
         RETURNING token_id, created_at"
     );
-    let row =
-        transaction.fetch_one(&INSERT_TOKEN, &[&hash(&text), &new.note, &new.is_admin, &expires_at, &owner]).await?;
+    let row = transaction.fetch_one(&INSERT_TOKEN, &[&hash(&text), &note, &is_admin, &expires_at, &owner]).await?;
     let token_id: Uuid = row.try_get(0)?;
     let created_at: Timestamp = row.try_get(1)?;
     for (access, patterns) in [("push", &push), ("read", &read)] {
@@ -159,21 +151,24 @@ pub async fn create_with(
     );
     transaction.run(&INSERT_STATUS_GRANTS, &[&token_id, &status]).await?;
     transaction.commit().await?;
-    let note = new.note;
-    let is_admin = new.is_admin;
-    let token = Token { token_id, note, is_admin, push, read, created_at, last_used_at: None, revoked_at: None };
-    Ok((token, TokenExtras { expires_at, status, owner }, text))
+    let token = Token {
+        token_id,
+        note,
+        is_admin,
+        push,
+        read,
+        status,
+        owner,
+        created_at,
+        last_used_at: None,
+        expires_at,
+        revoked_at: None,
+    };
+    Ok((token, text))
 }
 
 /// Lists tokens, newest first.
 pub async fn list(database: &Database, with_revoked: bool) -> Result<Vec<Token>, DatabaseError> {
-    Ok(list_with_extras(database, with_revoked).await?.into_iter().map(|(token, _)| token).collect())
-}
-
-pub async fn list_with_extras(
-    database: &Database,
-    with_revoked: bool,
-) -> Result<Vec<(Token, TokenExtras)>, DatabaseError> {
     let session = database.session().await?;
     statement!(
         LIST_TOKENS = "
@@ -189,10 +184,9 @@ pub async fn list_with_extras(
     let rows = session.fetch_all(&LIST_TOKENS, &[&with_revoked]).await?;
     rows.iter()
         .map(|row| {
-            let token = read_row!(row => Token {
-                token_id, note, is_admin, push, read, created_at, last_used_at, revoked_at,
-            });
-            Ok((token, read_row!(row => TokenExtras { expires_at, status, owner })))
+            Ok(read_row!(row => Token {
+                token_id, note, is_admin, push, read, status, owner, created_at, last_used_at, expires_at, revoked_at,
+            }))
         })
         .collect()
 }
@@ -435,13 +429,13 @@ mod tests {
     #[tokio::test]
     async fn an_owner_token_has_no_git_access_and_is_malformed_for_earlier_releases() {
         let (database, _kept) = database().await;
-        let extras = TokenExtras { owner: Some("acme".into()), ..TokenExtras::default() };
-        let (_, _, text) = create_with(&database, NewToken::default(), extras.clone()).await.unwrap();
+        let owned = NewToken { owner: Some("acme".into()), ..NewToken::default() };
+        let (_, text) = create(&database, owned.clone()).await.unwrap();
         for access in [Access::Read, Access::Push] {
             assert_eq!(authorize(&database, &text, "acme", access).await.unwrap(), Verdict::Forbidden);
         }
-        let admin = NewToken { is_admin: true, ..NewToken::default() };
-        assert!(matches!(create_with(&database, admin, extras).await, Err(TokenError::Database(_))));
+        let admin = NewToken { is_admin: true, ..owned };
+        assert!(matches!(create(&database, admin).await, Err(TokenError::Database(_))));
     }
 
     #[tokio::test]

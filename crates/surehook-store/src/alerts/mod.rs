@@ -40,7 +40,8 @@ pub enum AlertChange {
     Unchanged,
 }
 
-/// An alert, with its title and the facts for its first steps. [`Alert`] is released, so it cannot gain fields.
+/// A row of `alerts`, with its title and the facts for its first steps. Pages and the watchdog also use [`Alert`], and
+/// derive those two from their own cause.
 #[derive(Clone, Debug)]
 pub struct StoredAlert {
     pub alert: Alert,

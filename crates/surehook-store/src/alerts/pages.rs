@@ -1,16 +1,16 @@
 //! The tables `alert_pages` and `alert_page_numbers`: what was sent about the alerts.
 
 use jiff::SignedDuration;
-use surehook_core::model::alerts::problem::page::{NamedMember, Page, PageMessage, PageNumbers};
+use surehook_core::model::alerts::Alert;
+use surehook_core::model::alerts::problem::page::{Page, PageMessage, PageNumbers};
 use surehook_core::model::alerts::problem::{Cause, Kind};
-use surehook_core::model::alerts::{Alert, kind_names};
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::{ALERT_COLUMNS, read_alert, scopes};
+use super::read_alert;
 
 const PRUNED_MAX: i64 = 1_000;
 
@@ -91,30 +91,6 @@ pub async fn prune(client: &impl Sql, retention_days: i32) -> Result<bool, Datab
         has_more |= client.run(statement, &[&retention_days, &PRUNED_MAX]).await? == PRUNED_MAX.unsigned_abs();
     }
     Ok(has_more)
-}
-
-/// Stores a page for each trigger that a release before 0.5.0 left unresolved. It also stands for the alerts of its kind
-/// and scope that were withheld.
-pub async fn take_over(transaction: &impl Sql) -> Result<(), DatabaseError> {
-    statement!(TAKE_OVER_ALERTS = include_str!("sql/pages_take_over.sql"), ALERT_COLUMNS);
-    let rows = transaction.fetch_all(&TAKE_OVER_ALERTS, &[&Vec::from_iter(kind_names())]).await?;
-    let read = |row: &Row| Ok((read_alert(row)?, row.try_get("is_sent")?));
-    let earlier: Vec<(Alert, bool)> = rows.iter().map(read).collect::<Result<_, DatabaseError>>()?;
-    let subjects = Vec::from_iter(earlier.iter().map(|(alert, _)| alert.subject.as_str()));
-    let scopes = scopes::read(transaction, &subjects).await?;
-    for (alert, _) in earlier.iter().filter(|(_, is_sent)| *is_sent) {
-        let Some(kind) = Kind::parse(&alert.kind) else { continue };
-        let message = PageMessage::new(Alert { resolved_at: None, ..alert.clone() }, 1);
-        let number = numbers(transaction).await?.take_next(&alert.kind, &alert.subject);
-        let mut page = Page::inherited(message, kind, number, scopes.scope(kind, &alert.subject));
-        for (other, _) in earlier.iter().filter(|(other, is_sent)| !is_sent && other.kind == alert.kind) {
-            if scopes.scope(kind, &other.subject) == page.scope {
-                page.named.push(NamedMember::all_of(kind, &other.subject, other.opened_at));
-            }
-        }
-        insert(transaction, &page).await?;
-    }
-    Ok(())
 }
 
 /// Stores the state of a page and its members.

@@ -52,9 +52,6 @@ pub use self::remotes::secrets::SecretKind;
 use self::remotes::secrets::Table;
 use crate::repositories::identity::DEFAULT_PUBLIC_URL;
 
-/// Release 0.7.0 stored these after the exclusions of a connection with a selection. See `m0133_forge_selection`.
-const IGNORED_EXCLUDES: [&str; 2] = ["*", "../needs surehook 0.7"];
-
 /// A forge connection.
 #[derive(Clone, Debug)]
 pub struct Forge {
@@ -371,11 +368,6 @@ pub async fn count_rejected_hook(client: &impl Sql, id: Uuid, reason: &str) -> R
     client.run(&COUNT_REJECTED_HOOK, &[&id, &reason, &HOOKS_REJECTED_MAX]).await.map(drop)
 }
 
-fn chosen_excludes(row: &Row) -> Result<Vec<String>, DatabaseError> {
-    let excludes: Vec<String> = row.try_get("excludes")?;
-    Ok(excludes.strip_suffix(&IGNORED_EXCLUDES.map(String::from)).unwrap_or(&excludes).to_vec())
-}
-
 /// The columns of a [`Forge`]. Needs `forges AS f`.
 const FORGE_COLUMNS: &str = fragment!(include_str!("sql/forges_columns.sql"), CA_CERTIFICATES = "f.ca_certificates");
 /// The same without the certificates, which can be large.
@@ -392,7 +384,7 @@ fn from_row(row: &Row) -> Result<Forge, DatabaseError> {
         last_hook_at, last_listing_at, last_success_at, next_listing_at, created_at, as_of;
         settings: read_row!(row => ForgeSettings {
             org, interval_s, includes, allow_private, ca_certificates, paused;
-            excludes: chosen_excludes(row)?,
+            excludes: row.try_get("excludes")?,
             kind: row.try_get::<_, &str>("kind")?.parse().map_err(|_| invalid("kind"))?,
             url: ForgeUrl::parse(row.try_get("url")?).map_err(|_| invalid("url"))?,
             clone_url_from: row.try_get::<_, &str>("clone_url_from")?.parse().map_err(|_| invalid("clone_url_from"))?,

@@ -276,8 +276,7 @@ pub async fn set_observed_state(
 pub async fn is_suspended(database: &Database, repository: &Repository) -> Result<bool, DatabaseError> {
     statement!(
         HAS_REASON_CODE = "
-        SELECT (coalesce((SELECT code FROM repository_reason_codes WHERE repository_id = $1 AND message = $2),
-                         surehook_released_reason_code($2)) = $3) IS TRUE"
+        SELECT EXISTS (SELECT FROM repository_reason_codes WHERE repository_id = $1 AND message = $2 AND code = $3)"
     );
     let code = ReasonCode::CaptureSuspended.as_str();
     let session = database.session().await?;

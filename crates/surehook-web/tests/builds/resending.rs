@@ -73,9 +73,12 @@ async fn only_never_withholds_the_events_of_an_application() {
 
 #[tokio::test]
 async fn a_redelivery_is_sent_whatever_its_id_looks_like() {
-    let as_of_0_6_0 = "UPDATE outbox_deliveries SET has_new_id = false";
+    let migrated_from_0_6_0 = concat!(
+        "UPDATE outbox_deliveries SET has_new_id = false;",
+        include_str!("../../../surehook-outbox/migrations/m0208_new_ids.sql")
+    );
     let original_expired = "DELETE FROM outbox_deliveries WHERE seq = 1";
-    for change in [as_of_0_6_0, original_expired] {
+    for change in [migrated_from_0_6_0, original_expired] {
         let test = TestApp::new().await;
         let receiver = Receiver::accepting().await;
         let checkout = prepare(&test, APP, &receiver, json!({ "send": "never" })).await;

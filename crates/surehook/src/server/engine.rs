@@ -13,7 +13,7 @@ use surehook_capture::routing::render_path;
 use surehook_core::config::file::Config;
 use surehook_core::model::alerts::problem::LocalProblems;
 use surehook_core::telemetry::metrics::Metrics;
-use surehook_outbox::internal::{Listener, WorkerParts, paths};
+use surehook_outbox::internal::{Listener, WorkerParts};
 use surehook_outbox::{Database, Liveness, Loops, Subscribers, Wake, WorkerBuilder, WorkerHandle, WorkerSettings};
 use surehook_store::installation::leases::Lease;
 use surehook_web::health::Health;
@@ -52,7 +52,7 @@ pub(super) struct Engine {
 
 fn worker_settings(config: &Config, metrics: &Metrics, liveness: &Liveness) -> WorkerSettings {
     let observed = metrics.clone();
-    let settings = WorkerSettings {
+    WorkerSettings {
         poll: Duration::from_millis(config.worker.poll_ms),
         lanes_per_claim: config.worker.lanes_per_claim,
         deliveries_per_read: config.worker.deliveries_per_read,
@@ -63,10 +63,10 @@ fn worker_settings(config: &Config, metrics: &Metrics, liveness: &Liveness) -> W
         node: surehook_core::config::process_name(),
         observer: Some(Arc::new(move |seen| observed.observe(seen))),
         subscribers: Subscribers::default(),
+        path_renderer: Some(render_path),
         pulse: liveness.clone(),
         stalled_after: Duration::from_secs(config.alerts.worker_stuck_s.into()),
-    };
-    paths::with_renderer(settings, render_path)
+    }
 }
 
 impl Engine {

@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use surehook_core::model::endpoints::filter::RefFilter;
 use surehook_outbox::store::Database;
 use surehook_outbox::store::installation::migrate::migrate;
 use surehook_receiver::runner::RunnerCommand;
@@ -101,6 +102,9 @@ impl World {
                 timeout: None,
                 log_bytes_max: LOG_BYTES_MAX,
                 runner: RunnerCommand::new(crate::world::program()),
+                filter: RefFilter::default(),
+                prune_after: None,
+                reports: None,
             }
         }
     }

@@ -182,7 +182,4 @@ async fn a_cause_selects_exactly_its_group() {
     let dismissal = dead_letters::dismiss_many(&app.app, request(json!({ "cause": "dns" }))).await.unwrap();
     assert_eq!(view(dismissal)["dismissed"], 1);
     assert_eq!(app.count("SELECT sum(seq)::bigint FROM outbox_dlq WHERE state <> 'dead'").await, 10 + 20 + 30);
-    let older_workers_step = "UPDATE outbox_jobs SET after_delivery_id = gen_random_uuid()";
-    let refusal = app.sql.batch_execute(older_workers_step).await.unwrap_err();
-    assert_eq!(refusal.as_db_error().unwrap().constraint(), Some("outbox_jobs_cause_needs_newer_worker"));
 }

@@ -15,7 +15,6 @@ use crate::model::client_identity::ClientIdentity;
 use crate::model::delivery::parse_headers;
 use crate::model::endpoint::{EndpointState, InvalidSetting, invalid};
 use crate::model::ranges::AddressRanges;
-use crate::model::setting_error::SettingError;
 use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};
 use crate::model::{credentials, mask, scope};
 use crate::store::installation::encryption::{Cipher, EndpointSecrets, new_secret};
@@ -54,37 +53,6 @@ impl From<tokio_postgres::Error> for EndpointError {
     }
 }
 
-/// Why an endpoint was not added or changed. Unlike [`EndpointError`], it keeps the details of an invalid setting.
-#[derive(Debug)]
-pub enum SaveError {
-    /// A setting is invalid.
-    Invalid(SettingError),
-    /// Any other failure.
-    Other(EndpointError),
-}
-
-impl From<SettingError> for SaveError {
-    fn from(error: SettingError) -> Self {
-        Self::Invalid(error)
-    }
-}
-
-impl<E: Into<EndpointError>> From<E> for SaveError {
-    fn from(error: E) -> Self {
-        Self::Other(error.into())
-    }
-}
-
-impl SaveError {
-    /// Converts it to the released type.
-    pub fn released(self) -> EndpointError {
-        match self {
-            Self::Invalid(error) => EndpointError::Invalid(error.into()),
-            Self::Other(error) => error,
-        }
-    }
-}
-
 /// Adds an endpoint with the default settings and this change. Generates a secret if the change has none. The default
 /// scope of an owned endpoint is `OWNER/*`, without pushes.
 pub async fn add(
@@ -92,7 +60,7 @@ pub async fn add(
     name: &str,
     format: &str,
     mut change: SettingsChange,
-) -> Result<StoredEndpoint, SaveError> {
+) -> Result<StoredEndpoint, EndpointError> {
     change.use_default_scope = change.scope.is_none() && change.scopes.is_none();
     let settings = Settings { secret: new_secret()?, ..Settings::default() };
     save(client, (Uuid::new_v4(), name, format), settings, change).await
@@ -103,7 +71,7 @@ pub async fn update(
     transaction: &impl Sql,
     name_or_id: &str,
     change: SettingsChange,
-) -> Result<StoredEndpoint, SaveError> {
+) -> Result<StoredEndpoint, EndpointError> {
     statement!(LOCK_ENDPOINT = BY_NAME_OR_ID, SETTINGS_COLUMNS, OTHER_COLUMNS, LOCK = "FOR UPDATE");
     let stored = select(transaction, name_or_id, &LOCK_ENDPOINT).await?;
     save(transaction, (stored.endpoint_id, &stored.name, &stored.format), stored.settings, change).await
@@ -266,7 +234,7 @@ async fn save(
     (endpoint_id, name, format): (Uuid, &str, &str),
     mut settings: Settings,
     change: SettingsChange,
-) -> Result<StoredEndpoint, SaveError> {
+) -> Result<StoredEndpoint, EndpointError> {
     let old_url = settings.url.clone();
     change.apply(&mut settings)?;
     settings.check(name, format)?;
@@ -308,16 +276,14 @@ async fn save(
     }
     match client.fetch_one(&save_endpoint(), &parameters).await {
         Ok(row) => Ok(from_row(client, &row)?),
-        Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => {
-            Err(EndpointError::NameTaken(name.into()).into())
-        }
+        Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => Err(EndpointError::NameTaken(name.into())),
         Err(error) => Err(error.into()),
     }
 }
 
-async fn check_owned(client: &impl Sql, owner: &str, name: &str, endpoint_id: Uuid) -> Result<(), SaveError> {
+async fn check_owned(client: &impl Sql, owner: &str, name: &str, endpoint_id: Uuid) -> Result<(), EndpointError> {
     if is_id_of_another_endpoint(client, name, endpoint_id).await? {
-        return Err(EndpointError::NameTaken(name.into()).into());
+        return Err(EndpointError::NameTaken(name.into()));
     }
     // The fan-out would give them to this endpoint, because it does not read purges.
     if purge_conditions::has_staged_events_of_erased(client, owner).await? {

@@ -89,7 +89,7 @@ pub async fn add_with_options(
 ) -> Result<Endpoint, EndpointError> {
     let settings = EndpointChange { url: Some(new.url), scope: Some(new.scope), secret: new.secret, ..new.settings };
     let change = change.added_to(SettingsChange::from(settings));
-    Ok(rows::add(transaction, &new.name, &new.format, change).await.map_err(rows::SaveError::released)?.into())
+    Ok(rows::add(transaction, &new.name, &new.format, change).await?.into())
 }
 
 /// Creates the endpoint of an in-process subscriber if it is missing. Its events are queued until a worker with that
@@ -138,7 +138,7 @@ pub async fn set_in(
     name_or_id: &str,
     change: EndpointChange,
 ) -> Result<Endpoint, EndpointError> {
-    Ok(rows::update(transaction, name_or_id, change.into()).await.map_err(rows::SaveError::released)?.into())
+    Ok(rows::update(transaction, name_or_id, change.into()).await?.into())
 }
 
 /// Pauses deliveries to an endpoint. Updates one row, whatever the size of the backlog. May be repeated.

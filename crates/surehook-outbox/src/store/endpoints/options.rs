@@ -78,7 +78,7 @@ fn from_row(row: &Row) -> Result<DeliveryOptions, DatabaseError> {
 /// Validates and stores a change, which workers apply from their next claim. On error nothing changes. May be repeated.
 pub async fn set(client: &impl Sql, endpoint_id: Uuid, change: &DeliveryOptionsChange) -> Result<(), EndpointError> {
     let mut new = Settings::default();
-    change.added_to(SettingsChange::default()).apply(&mut new).map_err(|error| EndpointError::Invalid(error.into()))?;
+    change.added_to(SettingsChange::default()).apply(&mut new)?;
     let pem = new.ca_certificates;
     let prefix = new.signature_prefix;
     let statuses = change.accept_statuses.is_some().then_some(new.accept_statuses);

@@ -55,7 +55,7 @@ pub(super) async fn work(
     statement!(
         SAVE_CURSOR = "
         UPDATE outbox_jobs
-           SET after_event_at = $2, after_lane_id = $3, after_seq = $4, after_delivery_id = $5, cause_checked_id = $5
+           SET after_event_at = $2, after_lane_id = $3, after_seq = $4, after_delivery_id = $5
          WHERE job_id = $1"
     );
     transaction

@@ -354,6 +354,7 @@ fn delivery(row: &Row) -> Option<delivery::Delivery> {
         aggregate_name: row.get("aggregate_name"),
         webhook_name: row.get("webhook_name"),
         replay: row.get("replay"),
+        has_new_id: row.get("has_new_id"),
         event_created_at: row.get("event_created_at"),
         headers: row.get("headers"),
         body: row.get::<_, Option<Vec<u8>>>("body").map(Bytes::from),

@@ -20,7 +20,7 @@ pub(crate) struct Overtaker {
     pub(crate) has_worked: bool,
 }
 
-/// A pending delivery that is not a replay.
+/// A pending delivery that is neither a replay nor a redelivery.
 pub(crate) struct OrdinaryDelivery {
     pub(crate) seq: i64,
     pub(crate) delivery_id: Uuid,
@@ -70,7 +70,7 @@ pub(crate) async fn overtakers(session: &Session, lane: &ClaimedLane) -> Result<
     rows.iter().map(|row| Ok(read_row!(row => Overtaker { seq, has_worked }))).collect()
 }
 
-/// The deliveries behind that head that are not replays, in order.
+/// The deliveries behind that head that are neither replays nor redeliveries, in order.
 pub(crate) async fn ordinary_deliveries(
     session: &Session,
     lane: &ClaimedLane,
@@ -83,7 +83,7 @@ pub(crate) async fn ordinary_deliveries(
                -- LIMIT 1 forces one lookup per event.
                LATERAL (SELECT event_type FROM outbox_events
                          WHERE event_id = d.event_id AND created_at = d.event_created_at LIMIT 1) AS e
-         WHERE d.lane_id = $1 AND d.seq > $2 AND d.seq <= $3 AND NOT d.replay ORDER BY d.seq"
+         WHERE d.lane_id = $1 AND d.seq > $2 AND d.seq <= $3 AND NOT d.replay AND NOT d.has_new_id ORDER BY d.seq"
     );
     let rows = session.fetch_all(&LIST_ORDINARY_DELIVERIES, &[&lane.lane_id, &(lane.done_seq + 1), &until_seq]).await?;
     rows.iter().map(|row| Ok(read_row!(row => OrdinaryDelivery { seq, delivery_id, event_type }))).collect()

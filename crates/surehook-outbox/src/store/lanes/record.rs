@@ -12,6 +12,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -76,6 +77,12 @@ pub struct Attempt {
     pub status_code: Option<u16>,
     /// The error message.
     pub error: Option<String>,
+    /// Why there was no response.
+    pub cause: Option<FailureCause>,
+    /// A more precise code for `cause`, or the code of a withheld delivery.
+    pub cause_code: Option<&'static str>,
+    /// The response's headers, as they are stored.
+    pub response_headers: Option<Bytes>,
     /// The first bytes of the response body.
     pub response_body: Option<Vec<u8>>,
     /// Database time at its start.
@@ -139,19 +146,6 @@ pub struct Batch {
     pub pauses: Vec<(i64, Uuid, String)>,
 }
 
-/// The columns of an attempt that were added after the release of [`Attempt`], which cannot gain a field.
-#[derive(Clone, Debug)]
-pub(crate) struct Extra {
-    /// Why there was no response.
-    pub(crate) cause: Option<FailureCause>,
-    /// A more precise code for `cause`.
-    pub(crate) code: Option<&'static str>,
-    pub(crate) response_headers: Option<bytes::Bytes>,
-}
-
-/// By lane, sequence number and attempt.
-pub(crate) type Extras = HashMap<(i64, i64, u32), Extra>;
-
 impl Batch {
     /// Nothing but lanes and attempts.
     fn is_plain(&self) -> bool {
@@ -190,31 +184,20 @@ pub struct Written {
     pub is_due: bool,
 }
 
-const RECORD_TEMPLATE: &str = fragment!(include_str!("sql/record.sql"));
-
 /// Locks lanes in id order, checks their epoch and owner, and writes lanes and attempts. Skips locked lanes, so that
 /// one producer's open transaction does not delay the others.
-pub const RECORD: &str = fragment!(RECORD_TEMPLATE, CAUSES = "NULL", HEADERS = "NULL", CODES = "NULL");
+pub const RECORD: &str = fragment!(include_str!("sql/record.sql"));
 
 /// Records a batch for `worker`. Safe to repeat after an error, because results that are already stored are skipped.
 pub async fn record(session: &mut Session, worker: Uuid, batch: &Batch) -> Result<Recorded, DatabaseError> {
-    record_with_extras(session, worker, batch, &Extras::new()).await
-}
-
-pub(crate) async fn record_with_extras(
-    session: &mut Session,
-    worker: Uuid,
-    batch: &Batch,
-    extras: &Extras,
-) -> Result<Recorded, DatabaseError> {
     point("record.gathered");
     // A single statement needs no explicit transaction, except that crash tests stop the process before the commit.
     if batch.is_plain() && !crash::is_watched() {
-        let (recorded, _) = write(&*session, worker, batch, extras).await?;
+        let (recorded, _) = write(&*session, worker, batch).await?;
         point("record.committed");
         return Ok(recorded);
     }
-    record_in(session.transaction().await?, worker, batch, extras).await
+    record_in(session.transaction().await?, worker, batch).await
 }
 
 /// Like [`record`], in a transaction that may already have locked some of the lanes. Commits it.
@@ -222,9 +205,8 @@ pub(crate) async fn record_in(
     transaction: Transaction<'_>,
     worker: Uuid,
     batch: &Batch,
-    extras: &Extras,
 ) -> Result<Recorded, DatabaseError> {
-    let (recorded, previous_seq) = write(&transaction, worker, batch, extras).await?;
+    let (recorded, previous_seq) = write(&transaction, worker, batch).await?;
 
     // Only the lanes in `previous_seq` were written. An earlier call has stored the dead letters up to that number.
     for letter in &batch.dead {
@@ -283,20 +265,14 @@ async fn pause_gone_endpoints(
 }
 
 /// Writes lanes and attempts. Also returns the previous `done_seq` of each lane that the worker still held.
-async fn write(
-    sql: &impl Sql,
-    worker: Uuid,
-    batch: &Batch,
-    extras: &Extras,
-) -> Result<(Recorded, HashMap<i64, i64>), DatabaseError> {
+async fn write(sql: &impl Sql, worker: Uuid, batch: &Batch) -> Result<(Recorded, HashMap<i64, i64>), DatabaseError> {
     let lanes = &batch.lanes;
     let attempts = &batch.attempts;
-    let extra = |a: &Attempt| extras.get(&(a.lane_id, a.seq, a.attempt));
 
-    statement!(RECORD_WITH_EXTRAS = RECORD_TEMPLATE, CAUSES = "$25", HEADERS = "$26", CODES = "$27");
+    statement!(RECORD_RESULTS = RECORD);
     let rows = sql
         .fetch_all(
-            &RECORD_WITH_EXTRAS,
+            &RECORD_RESULTS,
             &[
                 &worker,
                 &column(lanes, |l| l.lane_id),
@@ -322,9 +298,9 @@ async fn write(
                 &column(attempts, |a| a.started_at),
                 &column(attempts, |a| milliseconds(a.duration)),
                 &column(lanes, |l| i64::from(milliseconds(l.lease))),
-                &column(attempts, |a| extra(a)?.cause.map(<&str>::from)),
-                &column(attempts, |a| extra(a)?.response_headers.as_deref()),
-                &column(attempts, |a| extra(a)?.code),
+                &column(attempts, |a| a.cause.map(<&str>::from)),
+                &column(attempts, |a| a.response_headers.as_deref()),
+                &column(attempts, |a| a.cause_code),
             ],
         )
         .await?;

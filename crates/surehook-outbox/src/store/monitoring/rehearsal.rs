@@ -50,10 +50,7 @@ impl TemporaryEndpoint {
         };
         let stored = endpoint_rows::add(transaction, &format!("self-check-{aggregate_id}"), NATIVE, change).await;
         let stored = stored.map_err(|error| {
-            DatabaseError::Unsuitable(format!(
-                "cannot add an endpoint: {}",
-                crate::error::error_chain(&error.released())
-            ))
+            DatabaseError::Unsuitable(format!("cannot add an endpoint: {}", crate::error::error_chain(&error)))
         })?;
         // A rollback does not return a number to its sequence, so the lane gets a negative id. A new lane reads the jobs.
         statement!(

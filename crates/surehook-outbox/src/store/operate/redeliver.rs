@@ -5,9 +5,8 @@ use uuid::Uuid;
 use super::dead_letters::{DeadLetterState, find_dead_letter};
 use super::outdated::{Original, Topic};
 use super::replay::{ReplaySettings, Replayed, replay_in};
-use crate::store::postgres::reader_plans::fetch_planned;
 use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Plan, Transaction, read_row};
+use crate::store::{Database, DatabaseError, Transaction, read_row};
 
 /// Appends a finished delivery to its lane, with the same body. A dead letter is [replayed](super::replay()).
 ///
@@ -49,22 +48,6 @@ pub async fn redeliver_in(
         (None, Some(entry)) if entry.pending => Replayed::AlreadyReplaying,
         (None, Some(entry)) => append(transaction, &entry, settings).await?,
     })
-}
-
-/// Whether the delivery at this position is a redelivery under a new id.
-pub(crate) async fn has_new_id(database: &Database, lane_id: i64, seq: i64) -> Result<bool, DatabaseError> {
-    // 0.6.0 does not set the column, so its redeliveries are recognized by their originals.
-    // `OFFSET 0` finds those by their event, and not by a scan of the lane.
-    statement!(
-        HAS_NEW_ID = "
-        SELECT FROM outbox_deliveries AS d
-         WHERE d.lane_id = $1 AND d.seq = $2 AND (d.has_new_id OR EXISTS (
-               SELECT FROM (SELECT lane_id, seq, webhook_name, delivery_id FROM outbox_deliveries
-                             WHERE event_id = d.event_id OFFSET 0) AS original
-                WHERE original.lane_id = d.lane_id AND original.seq < d.seq
-                  AND original.webhook_name = d.webhook_name AND original.delivery_id <> d.delivery_id))"
-    );
-    Ok(!fetch_planned(Plan::Indexed, database, &HAS_NEW_ID, &[&lane_id, &seq]).await?.is_empty())
 }
 
 /// A row of `outbox_deliveries`, with the state of its lane and endpoint.

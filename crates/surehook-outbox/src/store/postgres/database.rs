@@ -11,7 +11,7 @@ use tokio_postgres::{AsyncMessage, Client};
 use super::conditions::ConditionPoll;
 use super::connection::{ConnectionSettings, Connector};
 use super::connection_sharing::{Purpose, Queues, SharedPools, is_refusal};
-pub use super::error::DatabaseError;
+pub use super::error::{DatabaseError, SessionError};
 use super::metered::refused;
 use super::pool::{self, Connections, Manager, Object, Pool};
 use super::pooler::{ParameterTypes, Pooler};

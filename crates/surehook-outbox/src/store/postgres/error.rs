@@ -1,7 +1,6 @@
 //! The error type of all database operations, and its classification.
 
 use crate::error::error_chain;
-use deadpool_postgres::{HookError, PoolError, TimeoutType};
 use tokio_postgres::error::{DbError, Severity, SqlState};
 
 /// A failed database operation.
@@ -11,8 +10,8 @@ pub enum DatabaseError {
     #[error("invalid database URL; expected postgres://user:password@host:5432/name")]
     Url(#[source] tokio_postgres::Error),
     /// No connection is available: PostgreSQL is unreachable or rejected the login, or the pool stayed exhausted.
-    #[error("{}", connection_failure(.0))]
-    Session(PoolError),
+    #[error("{0}")]
+    Session(SessionError),
     /// A statement failed.
     #[error("PostgreSQL query failed{}", detail(.0))]
     Statement(#[from] tokio_postgres::Error),
@@ -40,21 +39,37 @@ pub enum DatabaseError {
     Pool(#[from] deadpool_postgres::BuildError),
 }
 
-/// Includes the causes. The pool's own messages speak of objects and hooks, so it is not exposed as the source.
-fn connection_failure(error: &PoolError) -> String {
-    let cause = match error {
-        PoolError::PostCreateHook(HookError::Message(attempts)) => {
-            return format!("cannot connect to PostgreSQL {attempts}");
-        }
-        PoolError::Backend(error) | PoolError::PostCreateHook(HookError::Backend(error)) => match error.as_db_error() {
-            Some(error) => format!("{} ({})", error.message(), error.code().code()),
-            None => error_chain(error),
-        },
-        PoolError::Timeout(TimeoutType::Wait) => "all connections of the pool are busy".into(),
-        PoolError::Timeout(_) => "the server did not respond in time".into(),
-        PoolError::Closed | PoolError::NoRuntimeSpecified => error.to_string(),
-    };
-    format!("cannot connect to PostgreSQL: {cause}")
+/// Why no connection is available. The message includes the causes.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SessionError {
+    /// The server rejected the login, or the session could not be set up.
+    #[error("cannot connect to PostgreSQL: {}", rejection(.0))]
+    Rejected(tokio_postgres::Error),
+    /// No server could be reached.
+    #[error("cannot connect to PostgreSQL {reason}")]
+    Unreachable {
+        /// Which servers were tried, and why each failed.
+        reason: String,
+        /// The code of the first failure, such as `connection_refused`.
+        code: Option<&'static str>,
+    },
+    /// No connection of the pool became free in time.
+    #[error("cannot connect to PostgreSQL: all connections of the pool are busy")]
+    PoolExhausted,
+    /// The server did not respond in time.
+    #[error("cannot connect to PostgreSQL: the server did not respond in time")]
+    Timeout,
+    /// The pool has been closed.
+    #[error("cannot connect to PostgreSQL: the pool has been closed")]
+    Closed,
+}
+
+fn rejection(error: &tokio_postgres::Error) -> String {
+    match error.as_db_error() {
+        Some(error) => format!("{} ({})", error.message(), error.code().code()),
+        None => error_chain(error),
+    }
 }
 
 fn detail(error: &tokio_postgres::Error) -> String {
@@ -82,7 +97,7 @@ impl DatabaseError {
 
     pub(crate) fn server_error(&self) -> Option<&DbError> {
         match self {
-            Self::Statement(error) | Self::Session(PoolError::Backend(error)) => error.as_db_error(),
+            Self::Statement(error) | Self::Session(SessionError::Rejected(error)) => error.as_db_error(),
             _ => None,
         }
     }
@@ -103,7 +118,7 @@ impl DatabaseError {
     pub fn code(&self) -> Option<&SqlState> {
         match self {
             Self::Statement(error) | Self::Url(error) => error.code(),
-            Self::Session(PoolError::Backend(error)) => error.code(),
+            Self::Session(SessionError::Rejected(error)) => error.code(),
             _ => None,
         }
     }

@@ -1,50 +1,32 @@
 //! Classifies database errors. The product's `Cause` lists the codes.
 
-use std::collections::VecDeque;
 use std::error::Error;
 use std::sync::Arc;
 
-use deadpool_postgres::{HookError, PoolError, TimeoutType};
-use parking_lot::Mutex;
-
+use super::error::SessionError;
 use crate::error::{sources, system_code};
 use crate::store::DatabaseError;
 
 pub(super) const TOO_MANY_CONNECTIONS: &str = "too_many_connections";
-const REMEMBERED_MAX: usize = 64;
-
-/// The latest failures to connect, with their codes. The released [`DatabaseError`] has room only for their messages.
-static REMEMBERED: Mutex<VecDeque<(String, &'static str)>> = Mutex::new(VecDeque::new());
-
-/// Keeps the code of a failure to connect, for the error that has this message.
-pub(super) fn remember(message: &str, code: Option<&'static str>) {
-    let Some(code) = code else { return };
-    let mut remembered = REMEMBERED.lock();
-    remembered.retain(|(known, _)| known != message);
-    remembered.push_front((message.to_owned(), code));
-    remembered.truncate(REMEMBERED_MAX);
-}
 
 /// The code of an error, if it is one of the database or its driver.
 pub(crate) fn database_code(error: &(dyn Error + 'static)) -> Option<&'static str> {
     let shared = || error.downcast_ref::<Arc<DatabaseError>>().map(Arc::as_ref);
     match error.downcast_ref::<DatabaseError>().or_else(shared) {
-        Some(DatabaseError::Session(error)) => pool_code(error),
+        Some(DatabaseError::Session(error)) => session_code(error),
         Some(DatabaseError::Statement(error)) => driver_code(error),
         Some(_) => None,
         None => driver_code(error.downcast_ref()?),
     }
 }
 
-fn pool_code(error: &PoolError) -> Option<&'static str> {
+fn session_code(error: &SessionError) -> Option<&'static str> {
     match error {
-        PoolError::Backend(error) | PoolError::PostCreateHook(HookError::Backend(error)) => driver_code(error),
-        PoolError::PostCreateHook(HookError::Message(message)) => {
-            REMEMBERED.lock().iter().find(|(known, _)| known == message).map(|(_, code)| *code)
-        }
-        PoolError::Timeout(TimeoutType::Wait) => Some("pool_exhausted"),
-        PoolError::Timeout(_) => Some("timeout"),
-        PoolError::Closed | PoolError::NoRuntimeSpecified => None,
+        SessionError::Rejected(error) => driver_code(error),
+        SessionError::Unreachable { code, .. } => *code,
+        SessionError::PoolExhausted => Some("pool_exhausted"),
+        SessionError::Timeout => Some("timeout"),
+        SessionError::Closed => None,
     }
 }
 

@@ -21,6 +21,7 @@ use tokio_util::task::TaskTracker;
 use super::connection::refusals::LastRefusal;
 use super::connection::{ConnectError, Connector};
 use super::deadline::{Deadlines, Traffic};
+use super::error::SessionError;
 use super::error_code::TOO_MANY_CONNECTIONS;
 use super::schema::Schema;
 use super::session_settings;
@@ -143,27 +144,27 @@ pub(super) async fn configure(
             object.configured_at = Some(Instant::now());
             return Ok(object);
         }
-        Ok(Err(error)) => PoolError::Backend(error),
-        Err(_) => PoolError::Timeout(TimeoutType::Recycle),
+        Ok(Err(error)) => SessionError::Rejected(error),
+        Err(_) => SessionError::Timeout,
     };
     drop(Object::take(object));
     Err(DatabaseError::Session(error))
 }
 
-/// Converts to the public error type, in which only a hook error can carry a message of our own.
+/// Converts the pool's error, whose own messages speak of objects and hooks.
 pub(super) fn error(error: PoolError<ConnectError>) -> DatabaseError {
     DatabaseError::Session(match error {
         PoolError::Backend(error) | PoolError::PostCreateHook(HookError::Backend(error)) => match error {
-            ConnectError::Rejected(error) => PoolError::Backend(error),
-            ConnectError::Failed(reason, code) => {
-                super::error_code::remember(&reason, code);
-                PoolError::PostCreateHook(HookError::message(reason))
-            }
+            ConnectError::Rejected(error) => SessionError::Rejected(error),
+            ConnectError::Failed(reason, code) => SessionError::Unreachable { reason, code },
         },
-        PoolError::PostCreateHook(HookError::Message(reason)) => PoolError::PostCreateHook(HookError::Message(reason)),
-        PoolError::Timeout(kind) => PoolError::Timeout(kind),
-        PoolError::Closed => PoolError::Closed,
-        PoolError::NoRuntimeSpecified => PoolError::NoRuntimeSpecified,
+        PoolError::PostCreateHook(HookError::Message(reason)) => {
+            SessionError::Unreachable { reason: reason.into(), code: None }
+        }
+        PoolError::Timeout(TimeoutType::Wait) => SessionError::PoolExhausted,
+        PoolError::Timeout(_) => SessionError::Timeout,
+        // Every pool has a runtime, or it would not have been built.
+        PoolError::Closed | PoolError::NoRuntimeSpecified => SessionError::Closed,
     })
 }
 

@@ -11,7 +11,6 @@ mod sending;
 mod withholding;
 
 use std::collections::VecDeque;
-use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -306,10 +305,8 @@ impl LaneRun {
             return self.dead_letter_unsent(missing(seq), seq, *head, DeathReason::RowMissing, "its row is missing");
         };
 
-        if self.may_withhold(&delivery)
-            && let ControlFlow::Break(step) = Box::pin(self.withhold_unless_requested(&delivery, *head)).await
-        {
-            return step;
+        if self.is_withheld(&delivery) {
+            return self.withhold(&delivery, *head);
         }
 
         if self.lane.crashes >= CRASHES_MAX && seq == self.lane.done_seq + 1 {
@@ -391,6 +388,7 @@ fn missing(seq: i64) -> Delivery {
         aggregate_name: String::new(),
         webhook_name: String::new(),
         replay: false,
+        has_new_id: false,
         event_created_at: jiff::Timestamp::UNIX_EPOCH,
         headers: "{}".into(),
         body: None,

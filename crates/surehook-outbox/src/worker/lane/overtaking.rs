@@ -78,7 +78,7 @@ impl LaneRun {
         let range = Range { lane_id: self.lane.lane_id, after_seq: seq - 1, until_seq: seq, format };
         let mut read = self.feed.request(range).await.ok()?;
         let mut delivery = read.deliveries.pop()?;
-        if self.may_withhold(&delivery) || self.should_release(0) {
+        if self.is_withheld(&delivery) || self.should_release(0) {
             return None;
         }
         let (sent, details) = self.send(&mut delivery, &mut Head::default(), Turn::OutOfTurn).await.ok()?;

@@ -12,7 +12,7 @@ use crate::model::retry::{AttemptOutcome, DeathReason, Head, Next, Verdict};
 use crate::model::send_mode::{WITHHELD, WITHHELD_CODE};
 use crate::store::lanes::claim;
 use crate::store::lanes::failing_lanes::OrdinaryDelivery;
-use crate::store::lanes::record::{Attempt, DeadLetter, Ends, Extra, LaneState, Release};
+use crate::store::lanes::record::{Attempt, DeadLetter, Ends, LaneState, Release};
 use crate::worker::ObservedAttempt;
 use crate::worker::assess::Assessment;
 use crate::worker::reports::Report;
@@ -65,6 +65,7 @@ impl LaneRun {
         let (ends, stays) = self.consequences(&verdict);
 
         let succeeded = ends == Some(Ends::Published);
+        let cause = (sent.status_code.is_none() && !succeeded).then_some(details.cause);
         let mut report = Report {
             succeeded,
             attempts: vec![Attempt {
@@ -76,18 +77,15 @@ impl LaneRun {
                 ends,
                 status_code: sent.status_code,
                 error: if succeeded { None } else { sent.error.clone() },
+                cause,
+                cause_code: cause.and(details.code),
+                response_headers: details.stored_headers,
                 response_body: sent.response_body,
                 started_at: self.shared.clock.at(sent.started),
                 duration: sent.duration,
             }],
             ..Report::default()
         };
-
-        let cause = (sent.status_code.is_none() && !succeeded).then_some(details.cause);
-        if cause.is_some() || details.stored_headers.is_some() {
-            let extra = Extra { cause, code: cause.and(details.code), response_headers: details.stored_headers };
-            report.extras.insert((self.lane.lane_id, seq, verdict.head.attempts), extra);
-        }
 
         if succeeded && delivery.replay {
             report.replays_delivered.push((self.lane.lane_id, delivery.delivery_id));
@@ -161,9 +159,8 @@ impl LaneRun {
     }
 
     fn add_withheld(&self, report: &mut Report, seq: i64, delivery_id: Uuid, head: Head) {
-        report.attempts.push(self.unsent_attempt(seq, delivery_id, head, Ends::Skipped, WITHHELD));
-        let extra = Extra { cause: None, code: Some(WITHHELD_CODE), response_headers: None };
-        report.extras.insert((self.lane.lane_id, seq, head.attempts + 1), extra);
+        let attempt = self.unsent_attempt(seq, delivery_id, head, Ends::Skipped, WITHHELD);
+        report.attempts.push(Attempt { cause_code: Some(WITHHELD_CODE), ..attempt });
     }
 
     fn unsent_attempt(&self, seq: i64, delivery_id: Uuid, head: Head, ends: Ends, message: &str) -> Attempt {
@@ -176,6 +173,9 @@ impl LaneRun {
             ends: Some(ends),
             status_code: None,
             error: Some(message.to_owned()),
+            cause: None,
+            cause_code: None,
+            response_headers: None,
             response_body: None,
             started_at: self.shared.clock.now(),
             duration: Duration::ZERO,
@@ -196,10 +196,9 @@ impl LaneRun {
             lane_id = self.lane.lane_id, seq, reason = reason.as_str(), "delivery dead-lettered: {message}"
         );
 
-        let extra = Extra { cause: Some(FailureCause::NotSent), code: None, response_headers: None };
+        let attempt = self.unsent_attempt(seq, delivery.delivery_id, head, Ends::Failed, message);
         let report = Report {
-            attempts: vec![self.unsent_attempt(seq, delivery.delivery_id, head, Ends::Failed, message)],
-            extras: [((self.lane.lane_id, seq, head.attempts + 1), extra)].into(),
+            attempts: vec![Attempt { cause: Some(FailureCause::NotSent), ..attempt }],
             dead: vec![DeadLetter {
                 lane_id: self.lane.lane_id,
                 seq,

@@ -107,7 +107,7 @@ impl LaneRun {
     /// A worker that has no renderer leaves the delivery as it is.
     async fn render_path(&self, delivery: &mut Delivery) -> Result<(), NotSent> {
         let shared = &self.shared;
-        let Some(renderer) = shared.settings.subscribers.path_renderer else { return Ok(()) };
+        let Some(renderer) = shared.settings.path_renderer else { return Ok(()) };
 
         let mut updated = delivery.clone();
         let update = async {

@@ -7,8 +7,7 @@
 
 WITH polled AS (
     SELECT r.repository_id, r.storage_id, r.clone_url, r.state, m.url, m.failures,
-           -- An error without a stored code is recognized by its text.
-           m.failures > 0 AND (coalesce(c.code, surehook_released_reason_code(m.last_error)) = $2) IS TRUE AS is_locked,
+           m.failures > 0 AND (c.code = $2) IS TRUE AS is_locked,
            count(*) OVER (PARTITION BY r.storage_id) AS total
       FROM remotes AS m JOIN repositories AS r USING (repository_id)
            LEFT JOIN repository_reason_codes AS c ON c.repository_id = r.repository_id AND c.message = m.last_error

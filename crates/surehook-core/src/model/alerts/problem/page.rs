@@ -62,7 +62,7 @@ pub struct Page {
 }
 
 impl Page {
-    /// A page that an earlier release or process has sent. It takes the members that its problem turns out to have.
+    /// A page that an earlier process has sent. It takes the members that its problem turns out to have.
     pub fn inherited(message: PageMessage, kind: Kind, number: i32, scope: String) -> Self {
         let Alert { alert_id, opened_at, .. } = message.alert;
         let named = vec![NamedMember::all_of(kind, &message.alert.subject, opened_at)];

@@ -1,6 +1,6 @@
 //! Creates, reads, cancels and resumes purges: the jobs that erase the history of a removed endpoint or of an owner.
 //!
-//! They have their own table, because released programs fail on an unknown kind in `outbox_jobs`.
+//! They have their own table, because their cursor, counters and steps differ from those in `outbox_jobs`.
 
 mod erase;
 mod owner;

@@ -25,7 +25,7 @@
 -- Returns the first deliveries whose bodies fit in {BYTES_MAX} together, and at least one, in no order. The steps are
 -- numbered from the innermost query.
 SELECT t.seq, t.delivery_id, t.event_id, t.event_type, t.aggregate_id, t.aggregate_name, t.webhook_name, t.replay,
-       t.event_created_at, t.headers,
+       t.has_new_id, t.event_created_at, t.headers,
        -- A body that alone exceeds the limit is NULL. So is one that is erased or was not found. The worker then
        -- discards `headers`, and loads both once it has reserved the memory.
        CASE WHEN octet_length(t.body) <= {BYTES_MAX}::bigint THEN t.body END AS body,
@@ -49,7 +49,7 @@ SELECT t.seq, t.delivery_id, t.event_id, t.event_type, t.aggregate_id, t.aggrega
                              THEN (SELECT q.aggregate_name FROM outbox_dlq AS q
                                     WHERE q.delivery_id = d.delivery_id) END,
                         '') AS aggregate_name,
-               d.webhook_name, d.replay, d.event_created_at,
+               d.webhook_name, d.replay, d.has_new_id, d.event_created_at,
                -- A replay prefers the headers and the body of its dead letter, but never takes only one of them.
                coalesce(CASE WHEN d.replay
                              THEN (SELECT q.headers::text FROM outbox_dlq AS q

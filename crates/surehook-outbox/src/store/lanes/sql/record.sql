@@ -22,10 +22,9 @@
 -- $24  The milliseconds of a full lease, for a lane that is kept.
 --
 -- Arrays with one element for each attempt:
--- $13 to $23                    The columns of outbox_attempts from `lane_id` to `duration_ms`, as step 4 lists them.
---                               `ends` says how the delivery ended, and is NULL unless this attempt ended it.
--- {CAUSES}, {HEADERS}, {CODES}  Its `cause`, `response_headers` and `cause_code`. These are $25 to $27, except in the
---                               public constant RECORD, which has 24 parameters and passes NULL.
+-- $13 to $23  The columns of outbox_attempts from `lane_id` to `duration_ms`, as step 4 lists them. `ends` says how
+--             the delivery ended, and is NULL unless this attempt ended it.
+-- $25 to $27  Its `cause`, `response_headers` and `cause_code`.
 --
 -- Returns at most one row for each lane:
 --   `mine` is true   The lane was recorded. `done_seq` is its value from before, `last_seq` includes new deliveries,
@@ -100,8 +99,7 @@ WITH said AS (
     SELECT a.lane_id, a.seq, a.attempt, a.delivery_id, a.outcome, a.ends, a.status_code, a.error, a.response_body,
            a.started_at, a.duration_ms, $1, clock_timestamp(), a.cause, a.response_headers, a.cause_code
       FROM unnest($13::bigint[], $14::bigint[], $15::integer[], $16::uuid[], $17::text[], $18::text[], $19::integer[],
-                  $20::text[], $21::bytea[], $22::timestamptz[], $23::integer[],
-                  {CAUSES}::text[], {HEADERS}::bytea[], {CODES}::text[])
+                  $20::text[], $21::bytea[], $22::timestamptz[], $23::integer[], $25::text[], $26::bytea[], $27::text[])
         AS a (lane_id, seq, attempt, delivery_id, outcome, ends, status_code, error, response_body, started_at,
               duration_ms, cause, response_headers, cause_code)
       -- An attempt is new if it is for a delivery after the previous head, or is a further attempt of that head. An

@@ -85,7 +85,7 @@ SELECT 'dead_letters' AS kind, w.endpoint_id::text AS subject, w.name AS name, q
 UNION ALL
 -- An endpoint that was paused because it responded with 410.
 SELECT 'endpoint_gone', endpoint_id::text, name, false, format('endpoint %s is paused: %s', name, state_reason)
-  FROM watched WHERE state = 'paused' AND outbox_is_gone(state_reason, gone_reason)
+  FROM watched WHERE state = 'paused' AND state_reason = gone_reason
 UNION ALL
 -- A circuit that stays open.
 SELECT 'circuit_open', w.endpoint_id::text, w.name, false,

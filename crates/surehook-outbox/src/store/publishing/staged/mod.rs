@@ -208,6 +208,7 @@ fn claimed(row: &Row, offer: Offer<'_>) -> Option<ClaimedLane> {
         aggregate_name: row.get("aggregate_name"),
         webhook_name: row.get("event_type"),
         replay: false,
+        has_new_id: false,
         event_created_at: row.get("created_at"),
         headers: "{}".into(),
         body: Some(Bytes::copy_from_slice(row.get("payload"))),

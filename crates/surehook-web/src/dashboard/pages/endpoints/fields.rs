@@ -337,7 +337,8 @@ pub(super) fn retries(values: &Params) -> Markup {
 #[cfg(test)]
 mod tests {
     use surehook_core::model::message::Setting;
-    use surehook_outbox::internal::endpoints::SettingError;
+    use surehook_outbox::InvalidSetting;
+    use surehook_outbox::internal::endpoints::InvalidReason;
     use utoipa::PartialSchema as _;
 
     use super::*;
@@ -392,7 +393,8 @@ mod tests {
 
     #[test]
     fn an_error_names_fields_instead_of_flags() {
-        let html = ui::problem(&SettingError::PrivateAddress("10.0.0.1".into()).into()).into_string();
+        let html =
+            ui::problem(&InvalidSetting::from(InvalidReason::PrivateAddress("10.0.0.1".into())).into()).into_string();
         assert!(html.contains("URL: 10.0.0.1 is not a public address; use “Allow private addresses” to"), "{html}");
         assert!(html.contains("or “Allowed ranges” for") && !html.contains("--"), "{html}");
     }

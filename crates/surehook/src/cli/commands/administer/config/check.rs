@@ -8,8 +8,8 @@ use std::process::ExitCode;
 use rustix::fs::Access;
 use serde_json::json;
 use surehook_core::config::file::{Config, HttpConfig};
+use surehook_core::config::urls;
 use surehook_core::config::validate::{self, InvalidKey};
-use surehook_core::config::{urls, watchdog_destination};
 use surehook_core::listener::Tls;
 use surehook_git::command::{Git, GitSettings};
 use surehook_outbox::error_chain;
@@ -50,7 +50,7 @@ async fn problems(globals: &Globals, config: &Config) -> Vec<InvalidKey> {
         check_ports(config),
         git.map(drop).map_err(|error| InvalidKey::because("git.program", error_chain(&error))),
         globals.database_url.as_deref().map_or(Ok(()), check_database_url),
-        watchdog_destination(&config.watchdog).map(drop),
+        config.watchdog.direct().map(drop),
     ];
     results.into_iter().filter_map(Result::err).collect()
 }

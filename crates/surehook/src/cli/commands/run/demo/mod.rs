@@ -22,13 +22,14 @@ use surehook_app::wording::shell_quote;
 use surehook_app::{App, AppError, ErrorKind};
 use surehook_capture::repository::hosted::Storage;
 use surehook_core::config::file::Config;
+use surehook_core::model::endpoints::filter::RefFilter;
 use surehook_outbox::Database;
-use surehook_outbox::internal::endpoints::{self, SaveError, SettingsChange};
+use surehook_outbox::internal::endpoints::{self, SettingsChange};
 use surehook_outbox::model::endpoint::Scope;
 use surehook_outbox::store::operate::database_time;
 use surehook_receiver::reports::{CONTEXT, ReportSettings};
 use surehook_receiver::runner::RunnerCommand;
-use surehook_receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverOptions, ReceiverSettings};
+use surehook_receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverSettings};
 use surehook_webhook::secret::Secret;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -270,7 +271,6 @@ async fn start_receiver(
         context: CONTEXT.into(),
         public_url: Some(url(format!("http://{address}/"))?),
     };
-    let options = ReceiverOptions { reports: Some(reports), ..ReceiverOptions::default() };
     let settings = ReceiverSettings {
         listener,
         database: database.clone(),
@@ -283,8 +283,11 @@ async fn start_receiver(
         timeout: Some(BUILD_WITHIN),
         log_bytes_max: LOG_BYTES_MAX,
         runner: RunnerCommand::current_exe().map_err(|error| broken(error.to_string()))?,
+        filter: RefFilter::default(),
+        prune_after: None,
+        reports: Some(reports),
     };
-    Receiver::start_with(settings, options, stop).await.map_err(|error| broken(error.to_string()))
+    Receiver::start(settings, stop).await.map_err(|error| broken(error.to_string()))
 }
 
 /// Adds the endpoints of the receiver that builds, the flaky one and the silent one.
@@ -321,10 +324,7 @@ async fn add_endpoints(
     ];
     let mut ids = [Uuid::nil(); 3];
     for (index, settings) in changes.into_iter().enumerate() {
-        ids[index] = endpoints::add(&database.session().await?, &names[index], "native", settings)
-            .await
-            .map_err(SaveError::released)?
-            .endpoint_id;
+        ids[index] = endpoints::add(&database.session().await?, &names[index], "native", settings).await?.endpoint_id;
         step("endpoint", &format!("{}: {}", names[index], roles[index]));
     }
     Ok(ids)

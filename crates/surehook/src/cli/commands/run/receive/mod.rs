@@ -18,7 +18,7 @@ use surehook_core::config::file::DatabaseConfig;
 use surehook_outbox::error_chain;
 use surehook_receiver::runner::RunnerCommand;
 use surehook_receiver::store::Build;
-use surehook_receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverOptions, ReceiverSettings};
+use surehook_receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverSettings};
 use surehook_store::postgres::Role;
 use surehook_webhook::secret::{Secret, Secrets};
 use tokio::net::TcpListener;
@@ -147,8 +147,8 @@ async fn receive(globals: Globals, args: ReceiveArgs) -> Result<ExitCode, CliErr
     };
     let (listener, address) = bind(args.listen).await?;
     let reports = args.reports.read(address).await?;
-    let options = ReceiverOptions { filter: args.filter.into_filter(), prune_after: args.prune_after, reports };
-    options.filter.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+    let filter = args.filter.into_filter();
+    filter.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     let mut signals = Signals::for_service()?;
     let connected = connect_with(&globals, Role::Receive, &DatabaseConfig::default(), CONNECTIONS_MAX).await?;
     let settings = ReceiverSettings {
@@ -165,9 +165,12 @@ async fn receive(globals: Globals, args: ReceiveArgs) -> Result<ExitCode, CliErr
         runner: RunnerCommand::current_exe().map_err(|error| {
             CliError::new(format!("Cannot locate this executable: {error}."), "Start it by its full path.")
         })?,
+        filter,
+        prune_after: args.prune_after,
+        reports,
     };
     let shutdown = CancellationToken::new();
-    let receiver = match Receiver::start_with(settings, options, shutdown.clone()).await {
+    let receiver = match Receiver::start(settings, shutdown.clone()).await {
         Ok(receiver) => receiver,
         Err(error) => {
             connected.close().await;

@@ -149,9 +149,9 @@ async fn connect(
     config: &Config,
     role: Role,
 ) -> Result<(Connected, Option<WatchdogSettings>), CliError> {
-    let to = config.watchdog.direct().map_err(|message| {
+    let to = config.watchdog.direct().map_err(|error| {
         CliError::new(
-            format!("{message}."),
+            format!("{}.", error.message),
             format!("See {}.", manual::page("docs/reference/configuration.md#watchdog")),
         )
     })?;

@@ -1,10 +1,10 @@
-//! Why an endpoint's settings are invalid, in more detail than the released [`InvalidSetting`] can hold.
+//! The reasons for an [`InvalidSetting`] of which the product needs more than the text and the column.
 
 use super::endpoint::{InvalidSetting, invalid};
 
-/// An invalid setting. A problem has its own variant if the product needs more than its text and its column.
+/// A reason for an [`InvalidSetting`] that a program can recognize.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SettingError {
+pub enum InvalidReason {
     /// The URL has this host, which is not public and not allowed.
     PrivateAddress(String),
     /// The endpoint has a client certificate, but its URL does not use TLS.
@@ -18,34 +18,26 @@ pub enum SettingError {
         /// Why it is invalid.
         problem: String,
     },
-    /// Any other problem.
-    Other(InvalidSetting),
 }
 
-impl From<InvalidSetting> for SettingError {
-    fn from(error: InvalidSetting) -> Self {
-        Self::Other(error)
-    }
-}
-
-impl From<SettingError> for InvalidSetting {
-    fn from(error: SettingError) -> Self {
-        match error {
-            SettingError::PrivateAddress(host) => invalid(
+impl From<InvalidReason> for InvalidSetting {
+    fn from(reason: InvalidReason) -> Self {
+        let error = match &reason {
+            InvalidReason::PrivateAddress(host) => invalid(
                 "url",
                 format!(
                     "{host} is not a public address; use --allow-private to allow loopback and private addresses, or \
                      --allow-range for one network"
                 ),
             ),
-            SettingError::CertificateWithoutTls => {
+            InvalidReason::CertificateWithoutTls => {
                 invalid("url", "a client certificate needs an https:// URL; --no-client-cert removes it")
             }
-            SettingError::MissingClientKey => {
+            InvalidReason::MissingClientKey => {
                 invalid("client_key", "the certificate needs its private key; pass --client-key-file")
             }
-            SettingError::Header { name, problem } => invalid("headers", format!("{name:?}: {problem}")),
-            SettingError::Other(error) => error,
-        }
+            InvalidReason::Header { name, problem } => invalid("headers", format!("{name:?}: {problem}")),
+        };
+        Self { reason: Some(reason), ..error }
     }
 }
