@@ -24,9 +24,44 @@ a column that no release had. If a conversion also changes what commands print o
 
 from rows import ChangedColumns, Conversion, DeletedRows, DroppedColumn, DroppedTable, Row, Tables  # noqa: F401
 
+DELETIONS_MARKER = "!refs/..deletions"
+SELECTION_MARKER = ["*", "../needs surehook 0.7"]
+
 
 def keeps_retained_settings(old: Row, new: Row, _tables: Tables) -> bool:
     return old["retained_settings"].items() <= new["retained_settings"].items()
+
+
+def is_pending_redelivery(old: Row, new: Row, tables: Tables) -> bool:
+    """Whether `has_new_id` is unchanged, or now marks a pending delivery that repeats another."""
+    if new["has_new_id"] == old["has_new_id"]:
+        return True
+    lane = next(lane for lane in tables["outbox_lanes"] if lane["lane_id"] == old["lane_id"])
+    same = ("lane_id", "event_id", "webhook_name")
+    ids = {row["delivery_id"] for row in tables["outbox_deliveries"] if row.key(same) == new.key(same)}
+    return new["has_new_id"] and old["seq"] > lane["done_seq"] and len(ids) > 1
+
+
+def has_deletions_marker(old: Row) -> bool:
+    return DELETIONS_MARKER in (old["routing"] or {}).get("filter", {}).get("refs", [])
+
+
+def skips_deletions(old: Row, new: Row, _tables: Tables) -> bool:
+    stored = old["routing"]["filter"]
+    refs = [pattern for pattern in stored["refs"] if pattern != DELETIONS_MARKER]
+    return new["routing"] == old["routing"] | {"filter": stored | {"refs": refs, "skip_deletions": True}}
+
+
+def has_current_message(old: Row, new: Row, tables: Tables) -> bool:
+    table, column = ("remotes", "last_error") if old["code"] == "mirror_locked" else ("repositories", "state_reason")
+    is_current = tables.has(table, repository_id=old["repository_id"], **{column: new["message"]})
+    return is_current or new["message"] == old["message"]
+
+
+def has_page_if_sent(old: Row, new: Row, tables: Tables) -> bool:
+    key = f"surehook:{old['kind']}:{old['subject']}"
+    has_page = tables.has("alert_pages", page_id=old["alert_id"], dedup_key=key, resolved_at=None)
+    return new["told"] == "muted" and has_page == (old["told"] == "open")
 
 
 CONVERSIONS: list[Conversion] = [
@@ -36,4 +71,26 @@ CONVERSIONS: list[Conversion] = [
     # Releases up to 0.11.0 add retained settings when they change a default.
     ChangedColumns("endpoints", ["retained_settings"], check=keeps_retained_settings),
     ChangedColumns("forges", ["retained_settings"], check=keeps_retained_settings),
+    # Releases up to 0.6.0 do not mark a redelivery under a new id.
+    ChangedColumns("outbox_deliveries", ["has_new_id"], check=is_pending_redelivery),
+    # Releases up to 0.3.0 mark a pause for 410 Gone only by its wording.
+    ChangedColumns(
+        "endpoints",
+        ["gone_reason"],
+        where=lambda old: old["state"] == "paused" and (old["state_reason"] or "").startswith("it answered 410"),
+        check=lambda old, new, _tables: new["gone_reason"] == old["state_reason"],
+    ),
+    # Those releases also replace a repository's message without saving its code.
+    ChangedColumns("repository_reason_codes", ["message"], check=has_current_message),
+    # Release 0.4.0 stores `skip_deletions` as a ref exclusion.
+    ChangedColumns("endpoints", ["routing"], where=has_deletions_marker, check=skips_deletions),
+    # Release 0.7.0 appends two exclusions to a selection.
+    ChangedColumns(
+        "forges",
+        ["excludes"],
+        where=lambda old: old["excludes"][-2:] == SELECTION_MARKER,
+        check=lambda old, new, _tables: new["excludes"] == old["excludes"][:-2],
+    ),
+    # Releases before 0.5.0 record in `told` what they have sent.
+    ChangedColumns("alerts", ["told"], where=lambda old: old["told"] in (None, "open"), check=has_page_if_sent),
 ]
