@@ -181,7 +181,7 @@ class SinceFormat1:
         self.fixture.load()
         before = rows.read(self.site)
         self.assert_only_migrate_upgrades(before)
-        self.fixture.migrate()
+        self.site.migrate()
         check_listings()
         comparison = rows.Comparison(before, rows.read(self.site), CONVERSIONS)
         for conversion, count in comparison.checked.items():

@@ -31,7 +31,7 @@ def observe(fixture, old_root):
     """Runs the probe on the stored data. Returns the requests by their cause and endpoint, and the open alerts."""
     site = fixture.site
     fixture.load(ARCHIVE, old_root)
-    fixture.migrate()
+    site.migrate()
     fixture.start_receiver()
     probe = Probe(site, fixture.number)
     probe.run()

@@ -47,11 +47,6 @@ class Fixture:
         self.scenario.each("relocate", old_root)
         self.site.move_column("inbox_builds", "folder", old_root, "inbox")
 
-    def migrate(self) -> None:
-        """Upgrades both databases. Services do that themselves, and other commands refuse an earlier format."""
-        self.site.cli("migrate")
-        self.site.run(self.site.binary, "migrate", "--receiver", "--database-url", self.site.url("inbox"))
-
     def restore(self, backup):
         self.unpack(INSTALLATION_ARCHIVE, "--anchored", "--exclude=data")
         self.site.cli(f"restore {backup}")

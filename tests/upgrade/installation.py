@@ -161,6 +161,11 @@ class Installation(ExitStack):
         self.outputs.append((line, output))
         return output
 
+    def migrate(self) -> None:
+        """Creates or upgrades both databases. Services do that themselves, and other commands refuse an earlier format."""
+        self.run(*self.command("migrate"))
+        self.run(self.binary, "migrate", "--receiver", "--database-url", self.url("inbox"))
+
     def start(self, line, *arguments):
         """Starts a service. Returns its process and its address."""
         process = self.spawn(*self.command(line), "--listen", "127.0.0.1:0", *arguments)

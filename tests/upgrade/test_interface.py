@@ -17,13 +17,13 @@ class Interface(unittest.TestCase):
 
     def test_newer_schema_is_refused(self):
         site = self.site
+        site.migrate()
         for database, component, line in (
             ("surehook", "outbox", "worker --listen 127.0.0.1:0"),
             ("surehook", "repositories", "serve --listen 127.0.0.1:0"),
             ("surehook", "repositories", "repo list"),
             ("inbox", "inbox", "receive list"),
         ):
-            site.cli("receive list" if database == "inbox" else "repo list")
             site.sql(f"INSERT INTO surehook_migrations VALUES ('{component}', '99991231_future', '')", database)
             result = site.attempt(*site.command(line))
             self.assertEqual(result.returncode, 1, line)

@@ -233,7 +233,7 @@ class SinceFormat3(SinceFormat2):
 
     def test_exported_manifest_applies(self):
         self.fixture.load()
-        self.fixture.migrate()
+        self.site.migrate()
         self.fixture.start_receiver()
         site = self.site
         self.assertEqual(site.cli("apply -f exported.toml --prune")["changes"], [])

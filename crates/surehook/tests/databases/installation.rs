@@ -44,12 +44,11 @@ async fn a_command_beside_a_starting_server_does_not_report_a_missing_installati
             world.command("", &["repo", "list"]).env_remove("SUREHOOK_DATABASE_URL").env("SUREHOOK_DATA", &data),
         )
     };
+    assert_mentions(&list(1), &["no surehook installation"]);
     // A server takes this lock before it creates the cluster.
     let server = std::fs::File::open(&data).unwrap();
     server.lock_shared().unwrap();
     assert!(!list(0).contains("warning"));
-    server.unlock().unwrap();
-    assert_mentions(&list(1), &["no surehook installation"]);
 }
 
 #[tokio::test]
