@@ -216,8 +216,12 @@ async fn disk_older_than_the_database_is_held_and_then_reports_only_the_current_
     let preview = world.run(&["repo", "confirm", "app", "--dry-run", "--data", restored.data.to_str().unwrap()]);
     assert!(preview.contains("stale copy") && preview.contains("refs/heads/later: deleted"), "{preview}");
     assert!(preview.contains("With --skip"), "{preview}");
+    let plain = ["repo", "confirm", "app", "--data", restored.data.to_str().unwrap()];
+    let refusal = world.command(&world.database_url, &plain).output().unwrap();
+    let message = String::from_utf8_lossy(&refusal.stderr);
+    assert!(!refusal.status.success() && message.contains("--skip") && message.contains("--send"), "{message}");
     assert_eq!(world.push_events().await, 7);
-    world.run(&["repo", "confirm", "app", "--data", restored.data.to_str().unwrap()]);
+    world.run(&["repo", "confirm", "app", "--send", "--data", restored.data.to_str().unwrap()]);
     let now = world.until_delivered(&world.sql, 9).await;
     let fresh: Vec<&Event> = now.iter().filter(|recorded| !ids(&original).contains(recorded.id.as_str())).collect();
     let of = |name: &str| {

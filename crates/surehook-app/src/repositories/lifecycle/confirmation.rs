@@ -26,6 +26,9 @@ pub struct ConfirmRepository {
     /// Send nothing for the refs that appeared, disappeared or went back without a push.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skip: bool,
+    /// Send those refs. A stale copy needs this or `skip`, because its older refs are sent as force pushes and deletions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub send: bool,
 }
 
 /// The state of a repository after a confirmation.
@@ -105,8 +108,16 @@ pub async fn preview_confirmation(app: &App, name: &str, skip: bool) -> Result<C
 
 /// Ends the hold of a repository or of its new refs, retries its suspended capture, or marks it as gone from its forge.
 pub async fn confirm(app: &App, name: &str, request: ConfirmRepository) -> Result<ConfirmedRepository, AppError> {
+    if request.skip && request.send {
+        return Err(AppError::invalid("The refs cannot be both skipped and sent.").hint("Set only skip or send."));
+    }
     let repository = find(app, name).await?;
     let subject = subject(app, &repository, request.skip).await?;
+    let is_stale_copy = matches!(&subject, Subject::Hold(plan) if plan.is_stale_copy);
+    if is_stale_copy && !request.skip && !request.send {
+        return Err(missing_choice(&repository.name));
+    }
+
     let ConfirmationPreview { name, meaning, explanation, updates, skipped_refs, .. } =
         describe(&repository, &subject, request.skip);
     let (state, details) = match subject {
@@ -117,6 +128,16 @@ pub async fn confirm(app: &App, name: &str, request: ConfirmRepository) -> Resul
     let events = app.audited("repository.confirm", &name, details, change).await?;
     app.wake_workers().await;
     Ok(ConfirmedRepository { name, state: state.into(), events, skipped_refs, meaning, explanation, updates })
+}
+
+/// Only an operator knows whether putting the copy back was meant as a rollback.
+fn missing_choice(name: &str) -> AppError {
+    let message = format!("{name} is a stale copy that lacks recorded pushes, so you must choose what is sent.");
+    AppError::conflict(message).hint(format!(
+        "To send nothing for what is lost: surehook repo confirm {name} --skip\n\
+         To send its older refs as force pushes and deletions: surehook repo confirm {name} --send\n\
+         In the API, set skip or send."
+    ))
 }
 
 async fn subject(app: &App, repository: &Repository, skip: bool) -> Result<Subject, AppError> {

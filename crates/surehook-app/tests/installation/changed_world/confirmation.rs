@@ -71,7 +71,9 @@ async fn confirm(test: &TestApp, skip: bool) -> Value {
     let known = events(test, 0).await.len();
     let preview = view(Box::pin(lifecycle::preview_confirmation(&test.app, "app", skip)).await.unwrap());
     assert_held(test).await;
-    let result = view(Box::pin(lifecycle::confirm(&test.app, "app", request(json!({ "skip": skip })))).await.unwrap());
+    // Only a stale copy needs the choice.
+    let choice = json!({ "skip": skip, "send": !skip && preview["meaning"] == "stale_copy" });
+    let result = view(Box::pin(lifecycle::confirm(&test.app, "app", request(choice))).await.unwrap());
     test.capture().await;
     let describe = |update: &Value| ["ref", "before", "after"].map(|field| update[field].as_str().unwrap()).join(" ");
     let previewed = Vec::from_iter(preview["updates"].as_array().unwrap().iter().map(describe));
@@ -83,6 +85,19 @@ async fn confirm(test: &TestApp, skip: bool) -> Value {
     }
     assert_eq!(alerts(test, "repository_held").await, Vec::<String>::new());
     result
+}
+
+#[tokio::test]
+async fn a_stale_copy_stays_held_without_exactly_one_choice() {
+    let test = TestApp::new().await;
+    let path = add_repository(&test, true).await;
+    roll_back(&test, &path).await;
+    for choice in [json!({}), json!({ "skip": false }), json!({ "skip": true, "send": true })] {
+        let error = Box::pin(lifecycle::confirm(&test.app, "app", request(choice))).await.unwrap_err();
+        assert!(error.with_hint().to_string().contains("skip or send"), "{error}");
+        assert_held(&test).await;
+    }
+    assert_eq!(events(&test, KNOWN).await, Vec::<String>::new());
 }
 
 #[tokio::test]

@@ -266,7 +266,7 @@ kinds! {
         "Show the cause: surehook repo show {name}",
         "Restore the refs or the current directory, and it resumes.",
         "To accept pushes again, and send nothing for what is lost: surehook repo confirm {name} --skip",
-        "To send the refs on disk as force pushes and deletions: surehook repo confirm {name}",
+        "To send the refs on disk as force pushes and deletions: surehook repo confirm {name} --send",
     ];
     /// The creation, import or deletion of a repository has not finished for 10 minutes.
     RepositoryUnfinished = "repository_unfinished", "A change of a repository has not finished",

@@ -88,8 +88,9 @@ pub(crate) enum RepoCommand {
         surehook repo confirm team/app --skip\n  surehook repo confirm team/app\n\n\
         It says which of these cases applies, and what it sends:\n\n\
         A repository with 20 or more refs lost over half of them without a push. Sends their deletion.\n\n\
-        Its directory is a stale copy, such as a restored snapshot. Sends its older refs as force pushes and deletions. \
-        With --skip, you can push the lost commits again, and only what receivers have not seen is sent.\n\n\
+        Its directory is a stale copy, such as a restored snapshot. You must choose. \
+        With --skip, you can push the lost commits again, and only what receivers have not seen is sent. \
+        --send sends its older refs as force pushes and deletions.\n\n\
         The server kept crashing while it captured the repository. Retries the capture, and confirms no deletion.\n\n\
         Refs appeared without a push, as in a migration. Sends each of them as created.\n\n\
         The token of a forge connection no longer sees the repository. Marks it as gone, and sends nothing.")]
@@ -99,6 +100,9 @@ pub(crate) enum RepoCommand {
         /// Send nothing for the refs that appeared, disappeared or went back without a push
         #[arg(long)]
         skip: bool,
+        /// Send those refs. A stale copy needs this or --skip
+        #[arg(long, conflicts_with = "skip")]
+        send: bool,
         /// Show what would be sent, and change nothing
         #[arg(long)]
         dry_run: bool,
@@ -255,12 +259,12 @@ async fn execute(client: Client<'_>, command: RepoCommand, out: Out) -> Result<(
             let now = client.now().await?;
             out.one(&details, || text::details(&details, now))
         }
-        RepoCommand::Confirm { name, skip, dry_run: true } => {
+        RepoCommand::Confirm { name, skip, dry_run: true, .. } => {
             let preview = client.preview_confirmation(&name, skip).await?;
             out.one(&preview, || text::confirmation_preview(&preview, skip))
         }
-        RepoCommand::Confirm { name, skip, dry_run: false } => {
-            let confirmed = client.confirm_repository(&name, ConfirmRepository { skip }).await?;
+        RepoCommand::Confirm { name, skip, send, dry_run: false } => {
+            let confirmed = client.confirm_repository(&name, ConfirmRepository { skip, send }).await?;
             out.one(&confirmed, || text::confirmed(&confirmed))
         }
         RepoCommand::Rename { name, new_name } => out

@@ -51,8 +51,8 @@ pub(super) fn confirmation_preview(preview: &ConfirmationPreview, skip: bool) ->
     if preview.skipped_refs > 0 {
         lines.push(format!("It would skip {}.", count(preview.skipped_refs, "ref", "refs")));
     }
-    if preview.meaning == "stale_copy" && !skip && !preview.updates.is_empty() {
-        lines.push("With --skip, it sends no rollbacks, and you can push the lost commits again.".into());
+    if preview.meaning == "stale_copy" && !skip {
+        lines.push("That needs --send. With --skip, it sends no rollbacks, and you can push the lost commits again.".into());
     }
     lines.push("Nothing was changed.".into());
     lines.join("\n")
