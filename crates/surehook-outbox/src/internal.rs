@@ -115,6 +115,7 @@ pub mod event_webhooks {
         EventWebhook, decisive_deliveries, list, replace_body, withdraw, withheld_among,
     };
     pub use crate::store::operate::outdated::rule::outdating_event;
+    pub use crate::store::operate::outdated::tags::has_higher_tag;
     pub use crate::store::operate::redeliver::redeliver_in;
 }
 

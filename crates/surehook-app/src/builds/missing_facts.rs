@@ -116,7 +116,9 @@ impl<'a> MissingBuild<'a> {
             notes.push(format!("The commit's build names no ref, so it is assumed to be that of {other}"));
         }
 
+        let has_higher_tag = super::rescue::has_higher_tag(&database.session().await?, build).await?;
         Ok(MissDiagnosis {
+            has_higher_tag,
             cause: self.cause(database, &labeled, ci).await?,
             webhook: self.webhook_outcome(database, is_for_admin).await?,
             ci: ci.unwrap_or(CiKind::External),

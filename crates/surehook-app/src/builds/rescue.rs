@@ -7,6 +7,7 @@ use surehook_core::model::builds::{ExpectationState, Policy};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::internal::event_webhooks::{self, EventWebhook};
 use surehook_outbox::store::operate::{self, DeliveryStatus, LaneStatus, ReplaySettings, Replayed};
+use surehook_outbox::store::Sql;
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::deadline_checks::BuildCheck;
 use surehook_store::builds::expected::{self, ExpectedBuild};
@@ -26,6 +27,14 @@ const UNSCHEDULED_INTERVAL: SignedDuration = SignedDuration::from_mins(2);
 
 pub(super) fn may_be_rescued(build: &ExpectedBuild, deadline: &BuildDeadline) -> bool {
     Policy::of(deadline).may_rescue() && !build.is_sent
+}
+
+/// Whether the build is that of a tag which a higher version outdates.
+pub(super) async fn has_higher_tag(client: &impl Sql, build: &ExpectedBuild) -> Result<bool, DatabaseError> {
+    if !build.push.ref_name.starts_with("refs/tags/") {
+        return Ok(false);
+    }
+    event_webhooks::has_higher_tag(client, build.endpoint_id, build.push.event_id).await
 }
 
 /// The rescues of one run of the deadline check.
@@ -134,9 +143,12 @@ impl Rescues<'_> {
     /// `None` unless a newer event outdates the build's. That event's build can still cover it, or turn out to be unneeded.
     async fn outdated(&self, build: &ExpectedBuild) -> Result<Option<RescueProof>, DatabaseError> {
         let endpoint_id = build.endpoint_id;
-        let newer =
-            event_webhooks::outdating_event(&self.database.session().await?, endpoint_id, build.push.event_id).await?;
-        let Some(newer) = newer else { return Ok(None) };
+        let session = self.database.session().await?;
+        let Some(newer) = event_webhooks::outdating_event(&session, endpoint_id, build.push.event_id).await? else {
+            let has_higher_tag = has_higher_tag(&session, build).await?;
+            return Ok(has_higher_tag.then_some(RescueProof::Refuted(RescueObstacle::NewerTag)));
+        };
+        drop(session);
 
         let is_awaited = match expected::find(self.database, endpoint_id, newer).await? {
             Some(newer) => newer.expectation.state == ExpectationState::Expected,

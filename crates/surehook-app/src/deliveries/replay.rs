@@ -22,7 +22,7 @@ use crate::{App, AppError};
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ReplayOptions {
-    /// Send it even if it is outdated by a newer event of its ref or pull request, or an earlier replay was delivered.
+    /// Send it even if it is outdated by a higher tag or a newer event of its ref or pull request, or an earlier replay was delivered.
     pub force: bool,
     /// Use a new delivery id, so that a receiver that drops duplicates processes it again.
     pub new_id: bool,
@@ -193,7 +193,8 @@ fn queued(
         ),
         Replayed::Outdated { by, published, subject } => {
             let newer = describe_newer(&subject, by, published);
-            (format!("{newer}, so this one would arrive out of order."), force)
+            let dismiss = format!("If it is a dead letter that is not needed, run: surehook dlq dismiss {id}");
+            (format!("{newer}, so this one would arrive out of order."), format!("{force}\n{dismiss}"))
         }
         Replayed::EndpointRemoved => {
             (format!("The endpoint of delivery {id} was removed."), super::REMOVED_ENDPOINT_HINT.into())

@@ -22,7 +22,7 @@ pub struct BackfillRequest {
     pub since: TimeSpec,
     /// The most deliveries enqueued per second, from 1 to 100,000. Defaults to 100.
     pub rate: Option<i32>,
-    /// Also send an event that is outdated by a newer one of its ref or pull request.
+    /// Also send an event that is outdated by a higher tag or a newer event of its ref or pull request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }
@@ -56,7 +56,7 @@ pub struct BackfillPreview {
     pub items: i64,
     /// Deliveries that would arrive after a newer event of the same repository.
     pub late: i64,
-    /// Deliveries that would be skipped, because a newer event of their ref or pull request outdates them.
+    /// Deliveries that would be skipped, because a higher tag or a newer event of their ref or pull request outdates them.
     #[serde(default)]
     pub outdated: i64,
     pub counts: Vec<EventTypeCount>,

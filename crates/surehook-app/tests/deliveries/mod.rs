@@ -4,5 +4,6 @@ mod deleted_repositories;
 mod guarantees;
 mod history;
 mod lost_history;
+mod outdated_tags;
 mod redeliveries;
 mod sending;

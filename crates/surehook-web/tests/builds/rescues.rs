@@ -194,6 +194,26 @@ async fn an_endpoint_without_a_url_only_alerts_until_it_is_changed() {
 }
 
 #[tokio::test]
+async fn only_the_highest_tag_of_each_prefix_is_rescued() {
+    let receiver = Receiver::accepting().await;
+    let test = observed_app().await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let checkout = prepare(&test, APP, &receiver, json!({ "send": "if-missing" })).await;
+    for tag in ["@scope/a@1.0", "@scope/b@1.0", "@scope/b@1.1"] {
+        checkout.commit("file", tag).await;
+        deliver(&test, &checkout, &format!("HEAD:refs/tags/{tag}")).await;
+    }
+
+    assert_eq!(check.states_after(2).await, "expected missing expected");
+    test.drained().await;
+    let mut rescued = Vec::from_iter(receiver.requests().iter().map(|request| body(request)["ref"].to_string()));
+    rescued.sort();
+    assert_eq!(rescued, [r#""refs/tags/@scope/a@1.0""#, r#""refs/tags/@scope/b@1.1""#]);
+    assert_eq!(test.count("SELECT count(*) FROM expected_builds WHERE rescue_obstacle = 'newer_tag'").await, 1);
+}
+
+#[tokio::test]
 async fn pipeline_filtered_ends_an_expectation_unless_it_may_hide_a_push() {
     let filtered = || MockResponse::with_header(204, "Pipeline-Filtered", "true");
     let receiver = Receiver::with_responses([MockResponse::status(200)], filtered()).await;

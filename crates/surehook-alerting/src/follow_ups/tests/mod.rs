@@ -60,6 +60,7 @@ fn lost_webhook() -> MissDiagnosis {
         deliveries_page: Some("Recent Deliveries"),
         precedent: Some(EarlierBuild { context: Some("ci/test".into()), is_of_same_ref: true }),
         is_outdated: false,
+        has_higher_tag: false,
         has_url: false,
         can_be_remembered: true,
         notes: Vec::new(),

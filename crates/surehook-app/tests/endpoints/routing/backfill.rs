@@ -118,7 +118,7 @@ async fn a_backfill_after_a_filter_fix_does_not_roll_a_ref_back() {
 }
 
 #[tokio::test]
-async fn a_backfill_warns_if_an_old_release_follows_a_newer_one() {
+async fn a_backfill_warns_if_an_old_event_follows_a_newer_one() {
     let site = Site::new().await;
     for name in ["filtered", "unfiltered", "unchanged"] {
         site.add(name, json!({ "tags": ["v2*"] })).await;
@@ -126,7 +126,7 @@ async fn a_backfill_warns_if_an_old_release_follows_a_newer_one() {
     site.add("unused", json!({ "tags": ["x*"] })).await;
     let work = site.checkout().await;
     site.push_file(&work, "a").await;
-    for (events, tag) in [(2, "main:refs/tags/v1.0"), (3, "main:refs/tags/v2.0")] {
+    for (events, tag) in [(2, "main:refs/tags/vendor"), (3, "main:refs/tags/v2.0")] {
         site.push(&work, tag).await;
         site.settled(events).await;
     }
@@ -143,7 +143,7 @@ async fn a_backfill_warns_if_an_old_release_follows_a_newer_one() {
         let repeated = order_warning(&site, name).await;
         assert!(!repeated.contains("after a newer event"), "{name}: {repeated}");
     }
-    assert_eq!(site.field("filtered", "ref"), ["refs/tags/v2.0", "refs/tags/v1.0"]);
+    assert_eq!(site.field("filtered", "ref"), ["refs/tags/v2.0", "refs/tags/vendor"]);
 }
 
 #[tokio::test]

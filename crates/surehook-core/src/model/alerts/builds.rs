@@ -114,6 +114,8 @@ pub struct MissDiagnosis {
     pub precedent: Option<EarlierBuild>,
     /// The ref has a later push, which a build of this one could undo.
     pub is_outdated: bool,
+    /// It is a tag, and its build could undo that of a later one with a higher version.
+    pub has_higher_tag: bool,
     /// surehook can send the webhook to the CI server.
     pub has_url: bool,
     /// `--remember` applies to it.

@@ -13,10 +13,11 @@ use crate::model::endpoint::{Endpoint, EndpointState};
 use crate::model::settings::StoredEndpoint;
 use crate::store::endpoints::endpoint_rows;
 use crate::store::endpoints::scoped_events::IS_BUILT_IN;
-use crate::store::operate::{ReplaySettings, SubjectOf, replay_in};
+use crate::store::operate::outdated::Placement;
+use crate::store::operate::{ReplaySettings, SubjectOf, replay_placed};
 use crate::store::postgres::reader_plans::disable_jit;
 use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Transaction, column};
+use crate::store::{Database, DatabaseError, Transaction};
 
 /// The result of [`catch_up`].
 #[derive(Debug)]
@@ -186,16 +187,12 @@ async fn replay_in_order(
     statement!(REPLAY_TOGETHER = include_str!("sql/catch_up_replay_together.sql"), IS_BUILT_IN);
     let mut replayed = transaction.run(&REPLAY_TOGETHER, &[&endpoint_id, &lane_ids]).await?;
     // The others can be outdated, or block their lane.
-    statement!(
-        LIST_REMAINING_LETTERS = "
-        SELECT e.delivery_id FROM outbox_dlq AS e
-         WHERE e.endpoint_id = $1 AND e.state = 'dead' ORDER BY e.event_created_at, e.seq"
-    );
-    let remaining =
-        column(&transaction.fetch_all(&LIST_REMAINING_LETTERS, &[&endpoint_id]).await?, |row| row.get::<_, Uuid>(0));
+    statement!(LIST_REMAINING_LETTERS = include_str!("sql/catch_up_remaining_letters.sql"));
     let settings = ReplaySettings { subject_of: Some(subject_of), new_id: false };
-    for delivery_id in remaining {
-        let outcome = admission::transient(replay_in(transaction, delivery_id, &settings)).await?;
+    for letter in transaction.fetch_all(&LIST_REMAINING_LETTERS, &[&endpoint_id]).await? {
+        let delivery_id = letter.try_get("delivery_id")?;
+        let placement = if letter.try_get("is_sent_in_order")? { Placement::InEventOrder } else { Placement::Last };
+        let outcome = admission::transient(replay_placed(transaction, delivery_id, &settings, placement)).await?;
         if outcome.skip_word().is_none() {
             replayed += 1;
         }

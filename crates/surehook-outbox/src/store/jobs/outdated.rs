@@ -1,7 +1,7 @@
 //! Keeps a backfill from sending an event that is outdated by the `OutdatedRule`, which could roll a deployment back.
 //!
-//! The newest push of each ref and the outdated events of pull requests are found once, and stored with the job. A
-//! transaction applies them as a local setting, and [`IS_WANTED`] then rejects outdated events in every query.
+//! The newest push of each ref and the outdated tags and events of pull requests are found once, and stored with the
+//! job. A transaction applies them as a local setting, and [`IS_WANTED`] then rejects outdated events in every query.
 
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::fragments::{ENQUEUED_WEBHOOKS, EVENT_ORDER, IS_WANTED, PUSH_SUBJECT};
 use crate::store::endpoints::scoped_events::IN_SCOPES;
 use crate::store::operate::outdated::rule::{COUNTED_DELIVERY, Counted, OUTDATING_CHANGES, OutdatedRule, SubjectKind};
+use crate::store::operate::outdated::tags::OUTDATED_TAGS;
 use crate::store::postgres::reader_plans::disable_jit;
 use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Transaction};
@@ -36,6 +37,9 @@ pub(super) async fn find_newest(
 statement! {
     fn find_newest_events(rule: OutdatedRule) = include_str!("sql/outdated_find_newest.sql"),
         PULL_REQUEST_EVENTS = if rule.covers(SubjectKind::PullRequest) { PULL_REQUEST_EVENTS } else { "" },
+        OUTDATED_TAGS,
+        PUSHES = TAGS_IN_SCOPES,
+        IS_IN_QUESTION = "true",
         PUSH_SUBJECT,
         EVENT_ORDER,
         IN_SCOPES,
@@ -46,6 +50,11 @@ statement! {
         NEEDS_NO_BUILD = rule.needs_no_build();
     shapes = OutdatedRule::SHAPES.map(find_newest_events);
 }
+
+/// The pushes of tags among `{IN_SCOPES}`.
+const TAGS_IN_SCOPES: &str = "
+    SELECT e.event_id, e.aggregate_id, e.payload, e.created_at, e.position_in_call FROM {IN_SCOPES} AS e
+     WHERE CASE WHEN e.event_type = 'RepositoryPushed' THEN starts_with(outbox_push_ref(e.payload), 'refs/tags/') END";
 
 /// Adds the id of each outdated event of a pull request that endpoint `$1` has no delivery of. [`find_newest_events`]
 /// replaces the other placeholders.

@@ -49,7 +49,7 @@ pub use lists::{
 pub use outdated::COMPARED_MAX;
 pub use preview::{ReplayPreview, preview_replay, replay_refusal};
 pub use redeliver::redeliver;
-pub(in crate::store) use replay::replay_in;
+pub(in crate::store) use replay::{replay_in, replay_placed};
 pub use replay::{ReplaySettings, Replayed, SubjectOf, replay};
 
 use super::installation::clock;

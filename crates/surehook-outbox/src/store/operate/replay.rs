@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use super::dead_letters::{DeadLetter, DeadLetterState, find_dead_letter};
 use super::head::revive_head;
-use super::outdated::{Original, Topic};
+use super::outdated::{Original, Placement, Topic};
 use crate::crash::point;
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Transaction};
@@ -50,12 +50,13 @@ pub enum Replayed {
         by: Option<Uuid>,
     },
     /// Refused: a newer event with the same subject was delivered, is pending, or was withheld because the forge sends it.
+    /// For a tag in a surehook server's database, a later one with a higher version counts too.
     Outdated {
         /// The newer delivery. Nil if the history that would show it was removed without a summary.
         by: Uuid,
         /// Whether the newer delivery is published rather than pending or withheld.
         published: bool,
-        /// The common subject.
+        /// The common subject, or a pattern such as `refs/tags/v*` for a higher tag.
         subject: String,
     },
     /// Refused: the endpoint was removed.
@@ -106,6 +107,16 @@ pub(in crate::store) async fn replay_in(
     delivery_id: Uuid,
     settings: &ReplaySettings,
 ) -> Result<Replayed, DatabaseError> {
+    replay_placed(transaction, delivery_id, settings, Placement::Last).await
+}
+
+/// Like [`replay_in`], for a caller that may move the replay afterwards.
+pub(in crate::store) async fn replay_placed(
+    transaction: &Transaction<'_>,
+    delivery_id: Uuid,
+    settings: &ReplaySettings,
+    placement: Placement,
+) -> Result<Replayed, DatabaseError> {
     let Some(letter) = find_dead_letter(transaction, delivery_id).await? else { return Ok(Replayed::Unknown) };
     if letter.body_bytes.is_none() {
         return Ok(Replayed::BodyMissing);
@@ -116,7 +127,8 @@ pub(in crate::store) async fn replay_in(
     };
     // Comparing payloads is slow, so only deliveries added from now on are compared under the lane's lock.
     let guard = match topic {
-        Some(topic) => {
+        Some(mut topic) => {
+            topic.placement = placement;
             let compared_until = last_seq(transaction, &letter).await?;
             Some((topic.outdated_by(transaction, 0).await?, topic, compared_until))
         }

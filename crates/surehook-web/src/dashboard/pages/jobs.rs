@@ -25,7 +25,7 @@ pub(super) fn routes() -> Routes {
 pub(super) fn skipped(counts: &BTreeMap<String, i64>) -> Markup {
     let explain = |(reason, count): (&String, &i64)| {
         let reason = match reason.as_str() {
-            "outdated" => "superseded by a newer event of the same ref or pull request",
+            "outdated" => "superseded by a higher tag or a newer event of the same ref or pull request",
             "body_missing" => "the body is no longer stored",
             other => &other.replace('_', " "),
         };

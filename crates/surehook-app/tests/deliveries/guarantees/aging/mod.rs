@@ -93,6 +93,12 @@ async fn a_letter_that_fails_again_after_a_success_pages_again() {
 }
 
 #[tokio::test]
+async fn a_tag_stays_outdated_after_the_higher_one_has_expired() {
+    let steps = [(0, Push(TAG), Rejects), (1, Push(TAG), Builds), (6, ReplayAll, Builds)];
+    assert_eq!(compare(&AgingStory::written(&steps)).await.requests, [""; 0]);
+}
+
+#[tokio::test]
 #[ignore = "takes seconds"]
 async fn a_dismissed_letter_stays_outdated() {
     for action in [Push(MAIN), Publish] {

@@ -281,6 +281,15 @@ fn remedy(build: &AlertedBuild, diagnosis: &MissDiagnosis) -> Vec<String> {
     }
 
     let redeliver = format!("surehook delivery redeliver {}", short_id(build.delivery_id));
+    if diagnosis.has_higher_tag {
+        let mut steps = vec!["A higher version has followed it, so its build could roll that release back".to_owned()];
+        if diagnosis.has_url {
+            steps.push(format!("To build it anyway: {redeliver} --force"));
+        }
+        steps.push(format!("If it is not needed: surehook build dismiss {}", short_id(build.delivery_id)));
+        return steps;
+    }
+
     let repeat = match number_in(&build.ref_name) {
         Some(_) => "close and reopen the pull request",
         None if is_tag(&build.ref_name) => "delete the tag and push it again",

@@ -62,7 +62,7 @@ kinds! {
     Some(Error), explained_by: [EndpointFailing, OldestPending], remedy: [
         "Show the errors: surehook dlq list --endpoint {name}",
         "They are no longer retried. Fix the receiver, then replay them: surehook dlq replay --endpoint {name}",
-        "Dismiss any that are not needed. The alert resolves when all are delivered, dismissed or outdated.",
+        "A replay skips outdated ones, such as an older release's tag. Send those with --force, or dismiss them.",
     ];
     /// An endpoint is paused because it responded with 410, or was disabled.
     EndpointGone = "endpoint_gone", "A receiver is gone, and its webhooks wait",

@@ -87,7 +87,7 @@ impl RescueObstacle {
             Self::MayBeBuilt => "the CI server has a build that may be this one",
             Self::OtherCommitBuilt => "the CI server has since built another version, as in a rollback",
             Self::Outdated => "a newer update has replaced it",
-            Self::NewerTag => "a newer tag exists",
+            Self::NewerTag => "a newer tag has a higher version",
             Self::MayOverrideSkip => "it may include an earlier push that asks to skip CI",
             Self::MayBeFromBuild => {
                 "a build may have pushed it, and the CI server is not known to build its author's pushes"
@@ -121,9 +121,6 @@ impl RescueEvidence {
 
         let class = &self.update.class;
         for newer in self.newer_neighbors() {
-            if class.is_tag() && newer.class == *class {
-                return Some(RescueObstacle::NewerTag);
-            }
             if !class.is_tag() && newer.is_forced {
                 return Some(RescueObstacle::Outdated);
             }

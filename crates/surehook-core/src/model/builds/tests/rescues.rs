@@ -2,7 +2,7 @@
 
 use super::timeline::{Timeline, check, row};
 use crate::model::builds::rescue::RescueObstacle::{
-    MayBeBuilt, MayBeFromBuild, NewerTag, OtherCommitBuilt, Outdated, Unreadable,
+    MayBeBuilt, MayBeFromBuild, OtherCommitBuilt, Outdated, Unreadable,
 };
 use crate::model::builds::status::StatusState::{Pending, Success};
 
@@ -79,15 +79,11 @@ fn a_rollback_prevents_a_rescue_and_the_build_of_the_previous_push_does_not() {
 }
 
 #[test]
-fn only_the_newest_tag_is_rescued() {
+fn a_tag_is_not_rescued_after_a_later_one_was_built() {
     let beside = |name, seconds, tag: &str| row(name).tag().neighbor(seconds, &format!("refs/tags/{tag}"), "b");
     check([
-        beside("a later tag", 20, "v2").expect_obstacle(Some(NewerTag)),
-        beside("also with a lower version", 20, "v0").expect_obstacle(Some(NewerTag)),
-        beside("an earlier tag, even with a higher version", -20, "v2").expect_obstacle(None),
-        beside("a higher version in the same poll", 0, "v10").expect_obstacle(Some(NewerTag)),
-        beside("a lower version in the same poll", 0, "v0.9").expect_obstacle(None),
-        beside("an unknown order", 0, "v1-rc2").expect_obstacle(Some(NewerTag)),
+        beside("a later tag", 20, "v0").expect_obstacle(None),
+        beside("that is built", 20, "v0").status(30, "b", "ci", Success).expect_obstacle(Some(OtherCommitBuilt)),
         beside("another family", 20, "docs-1").expect_obstacle(None),
         beside("unless it is built", 20, "docs-1")
             .status(30, "b", "ci", Success)

@@ -11,9 +11,10 @@
 NOT e.is_erased
 AND {IS_SELECTED}
 AND CASE
-    -- A push is outdated if the object has a newer one for its ref.
+    -- A push is outdated if the object has a newer one for its ref, or has its id as a key.
     WHEN e.event_type = 'RepositoryPushed' AND (SELECT current_setting('surehook.newest_pushes', true) <> '')
     THEN ((SELECT current_setting('surehook.newest_pushes')::jsonb) -> {PUSH_SUBJECT})::numeric > {EVENT_ORDER}
+         OR (SELECT current_setting('surehook.newest_pushes')::jsonb) ? e.event_id::text
     -- A forge's event is outdated if its id is a key of the object.
     WHEN starts_with(e.event_type, 'surehook.relay.') AND (SELECT current_setting('surehook.newest_pushes', true) <> '')
     THEN (SELECT current_setting('surehook.newest_pushes')::jsonb) ? e.event_id::text

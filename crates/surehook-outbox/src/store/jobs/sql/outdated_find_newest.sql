@@ -10,10 +10,11 @@
 --                        (fragments_is_wanted.sql).
 -- {COUNTED_DELIVERY}     The delivery by which event `newer` outdates older ones at the endpoint of `own`, if it has
 --                        one (rule_counted_delivery.sql).
+-- {OUTDATED_TAGS}        The tags in the scopes that a higher version outdates (tags_outdated.sql).
 -- {PULL_REQUEST_EVENTS}  A UNION ALL with the outdated events of pull requests, or nothing without their table.
 --
 -- Returns a JSON object as text. It maps each ref to the order of its newest push that outdates the others, and the id
--- of each outdated event of a pull request to null.
+-- of each outdated tag or event of a pull request to null.
 SELECT coalesce(jsonb_object_agg(key, value), '{}')::text
   FROM (SELECT {PUSH_SUBJECT}, max({EVENT_ORDER}) FROM {IN_SCOPES} AS e
          -- CASE fixes the order of evaluation, so that only the deliveries of wanted events are read.
@@ -22,5 +23,8 @@ SELECT coalesce(jsonb_object_agg(key, value), '{}')::text
                                 (SELECT e.event_id, e.created_at AS queued_since) AS newer,
                                 LATERAL ({COUNTED_DELIVERY}) AS counted) END
          GROUP BY 1
+        UNION ALL
+        SELECT e.event_id::text, NULL::numeric
+          FROM (SELECT $1::uuid AS endpoint_id) AS own CROSS JOIN LATERAL ({OUTDATED_TAGS}) AS e
         {PULL_REQUEST_EVENTS}) AS entry (key, value)
  WHERE key IS NOT NULL

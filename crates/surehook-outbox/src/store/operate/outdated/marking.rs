@@ -1,4 +1,6 @@
 //! Marks outdated dead letters, which then cause no alert, and clears a mark that no longer holds.
+//!
+//! A tag that only a higher version outdates gets no mark, because nothing has built it.
 
 use tokio_postgres::Row;
 
@@ -48,7 +50,7 @@ async fn set_marks(
     for row in candidates {
         let letter = read_row!(row => Original { delivery_id, endpoint_id, ordering_key, event_id, event_created_at });
         if let Some(topic) = Topic::read(client, letter, subject_of).await?
-            && topic.outdated_by(client, 0).await?.is_some() == is_outdated
+            && topic.replaced_by(client, 0).await?.is_some() == is_outdated
         {
             confirmed.push(topic.letter.delivery_id);
         }

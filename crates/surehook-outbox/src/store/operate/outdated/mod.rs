@@ -1,11 +1,12 @@
 //! Checks whether a delivery that is about to be sent again is outdated.
 //!
-//! `rule` decides for pushes and pull requests. Other subjects, such as an alert's, are compared within the lane.
-//! `expired` extends both beyond the retention period.
+//! `rule` decides for pushes and pull requests, and `tags` between different tags. Other subjects, such as an alert's,
+//! are compared within the lane. `expired` extends these checks beyond the retention period.
 
 pub(in crate::store) mod expired;
 pub(crate) mod marking;
 pub(crate) mod rule;
+pub(crate) mod tags;
 
 use jiff::Timestamp;
 use rule::{COUNTED_DELIVERY, Counted, NewerDelivery, OutdatedRule, SubjectKind};
@@ -56,7 +57,16 @@ pub(super) async fn is_blocker_outdated(client: &impl Sql, delivery_id: Uuid) ->
     let counted = if Original::from(&letter).is_ordered() { Counted::AheadOfLane } else { Counted::All };
     let rule = OutdatedRule::read(client).await?;
     let newer = rule.newest_event(client, letter.endpoint_id, letter.event_id, counted).await?;
-    Ok(newer.is_some() || expired::is_presumed_outdated(client, delivery_id).await?)
+    let higher_tag = tags::find(client, rule, (letter.endpoint_id, letter.event_id), counted).await?;
+    Ok(newer.is_some() || higher_tag.is_some() || expired::is_presumed_outdated(client, delivery_id).await?)
+}
+
+/// Where a delivery that is sent again ends up among the pending ones of its lane.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::store) enum Placement {
+    Last,
+    /// The caller sorts the lane afterwards, so a higher tag that is pending follows it.
+    InEventOrder,
 }
 
 /// How the newer events with the same subject are found.
@@ -79,7 +89,9 @@ pub(super) struct Topic {
     pub(super) position: i32,
     rule: OutdatedRule,
     search: SubjectSearch,
+    is_tag: bool,
     is_presumed_outdated: bool,
+    pub(super) placement: Placement,
 }
 
 impl Topic {
@@ -135,7 +147,9 @@ impl Topic {
                 && expired::lacks_summary(client, rule, (letter.endpoint_id, letter.event_id), false).await?;
 
         let position = row.try_get("position_in_call")?;
-        Ok(Some(Self { letter, subject_of, subject, position, rule, search, is_presumed_outdated }))
+        let is_tag = indexed_ref.is_some_and(|name| name.starts_with("refs/tags/"));
+        let placement = Placement::Last;
+        Ok(Some(Self { letter, subject_of, subject, position, rule, search, is_tag, is_presumed_outdated, placement }))
     }
 
     pub(super) fn is_ordered(&self) -> bool {
@@ -148,6 +162,18 @@ impl Topic {
         client: &impl Sql,
         after_seq: i64,
     ) -> Result<Option<Replayed>, DatabaseError> {
+        if let Some(refusal) = self.replaced_by(client, after_seq).await? {
+            return Ok(Some(refusal));
+        }
+        let counted = match self.placement {
+            Placement::Last => Counted::All,
+            Placement::InEventOrder => Counted::AheadOfLane,
+        };
+        self.higher_tag(client, counted).await
+    }
+
+    /// Like [`Self::outdated_by`], but only a newer event with the same subject counts.
+    async fn replaced_by(&self, client: &impl Sql, after_seq: i64) -> Result<Option<Replayed>, DatabaseError> {
         if let SubjectSearch::Rule(kind) = self.search {
             return self.apply_rule(client, kind, Counted::All).await;
         }
@@ -173,11 +199,27 @@ impl Topic {
 
     /// Like [`Self::outdated_by`], for a dead letter that blocks an ordered lane and is sent before the rest of it.
     pub(super) async fn outdated_at_head_by(&self, client: &impl Sql) -> Result<Option<Replayed>, DatabaseError> {
-        match self.search {
-            SubjectSearch::Rule(kind) => self.apply_rule(client, kind, Counted::AheadOfLane).await,
-            SubjectSearch::LaneAndRef => self.apply_rule(client, SubjectKind::Ref, Counted::AheadOfLane).await,
-            SubjectSearch::Lane => Ok(self.decide(None)),
+        let refusal = match self.search {
+            SubjectSearch::Rule(kind) => self.apply_rule(client, kind, Counted::AheadOfLane).await?,
+            SubjectSearch::LaneAndRef => self.apply_rule(client, SubjectKind::Ref, Counted::AheadOfLane).await?,
+            SubjectSearch::Lane => self.decide(None),
+        };
+        if refusal.is_some() {
+            return Ok(refusal);
         }
+        self.higher_tag(client, Counted::AheadOfLane).await
+    }
+
+    async fn higher_tag(&self, client: &impl Sql, counted: Counted) -> Result<Option<Replayed>, DatabaseError> {
+        if !self.is_tag {
+            return Ok(None);
+        }
+        let higher = tags::find(client, self.rule, (self.letter.endpoint_id, self.letter.event_id), counted).await?;
+        Ok(higher.map(|tag| Replayed::Outdated {
+            by: tag.delivery_id,
+            published: tag.is_published,
+            subject: format!("{}*", tag.prefix),
+        }))
     }
 
     async fn apply_rule(

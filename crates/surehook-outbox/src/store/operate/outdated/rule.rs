@@ -2,7 +2,7 @@
 //!
 //! An event is outdated if a newer one about the same ref or pull request was delivered to the endpoint, is pending
 //! there, or was withheld because the forge sends it. A withheld event that is known to need no build does not count.
-//! `create` and `delete` are webhooks of a push event.
+//! `create` and `delete` are webhooks of a push event. A tag is also outdated by a higher one; see `tags`.
 //!
 //! In the SQL fragments, `own` has the `endpoint_id`, `event_id` and `created_at` of the event in question.
 
@@ -95,7 +95,7 @@ pub(in crate::store) struct OutdatedRule {
     pub(super) has_builds: bool,
 }
 
-/// Returns the newest event that outdates this one at the endpoint, and so all of its deliveries. Returns `None` also
+/// Returns the newest event that has replaced this one at the endpoint, and so all of its deliveries. Returns `None` also
 /// for an event that has expired, or is neither a push nor a change of a pull request. Returns the nil
 /// id if such an event may have been removed without a summary.
 pub async fn outdating_event(

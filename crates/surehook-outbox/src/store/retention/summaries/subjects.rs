@@ -5,11 +5,12 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use crate::store::operate::outdated::expired::any_subject;
-use crate::store::operate::outdated::rule::{COUNTED_DELIVERY, Counted, OutdatedRule};
+use crate::store::operate::outdated::rule::{COUNTED_DELIVERY, Counted, OutdatedRule, SubjectKind};
+use crate::store::operate::outdated::tags::{OUTDATED_TAGS, TAG_VERSION, TAGS_WITH_PREFIX};
 use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
 use crate::store::retention::PartitionRange;
 use crate::store::retention::rows::Page;
-use crate::store::{DatabaseError, Sql};
+use crate::store::{DatabaseError, Sql, column};
 
 /// Summaries that one statement deletes.
 const FORGOTTEN_PAGE: i64 = 2_000;
@@ -86,9 +87,38 @@ pub(super) async fn review_kept(
 
     let Some(row) = client.fetch_optional(&FIND_LAST_KEPT_EVENT, &[&after, &size]).await? else { return Ok(None) };
     let until: Uuid = row.try_get(0)?;
-    client.run(&save_newest(OutdatedRule::read(client).await?, KEPT_EVENTS), &[&after, &until]).await?;
+    let rule = OutdatedRule::read(client).await?;
+    client.run(&save_newest(rule, KEPT_EVENTS), &[&after, &until]).await?;
+    if rule.covers(SubjectKind::Ref) {
+        save_higher_tags(client, rule, (after, until)).await?;
+    }
     client.run(&RELEASE_EVENTS, &[&after, &until, &ended_since]).await?;
     Ok(Some(until))
+}
+
+/// Stores in each listed tag with `after` < id ≤ `until` the expiring delivery of a higher one that outdates it.
+async fn save_higher_tags(
+    client: &impl Sql,
+    rule: OutdatedRule,
+    (after, until): (Uuid, Uuid),
+) -> Result<(), DatabaseError> {
+    statement!(
+        SAVE_HIGHER_TAGS = "
+        UPDATE outbox_kept_events AS k
+           SET higher_tag_delivery_id = u.delivery_id, is_higher_tag_published = u.is_published
+          FROM unnest($1::uuid[], $2::uuid[], $3::uuid[], $4::boolean[])
+            AS u (event_id, endpoint_id, delivery_id, is_published)
+         WHERE k.event_id = u.event_id AND k.endpoint_id = u.endpoint_id"
+    );
+
+    let rows = client.fetch_all(&find_outdated_tags(rule), &[&after, &until]).await?;
+    if rows.is_empty() {
+        return Ok(());
+    }
+    let [event_ids, endpoint_ids, delivery_ids] =
+        ["event_id", "endpoint_id", "delivery_id"].map(|name| column(&rows, |row| row.get::<_, Uuid>(name)));
+    let are_published = column(&rows, |row| row.get::<_, bool>("is_published"));
+    client.run(&SAVE_HIGHER_TAGS, &[&event_ids, &endpoint_ids, &delivery_ids, &are_published]).await.map(drop)
 }
 
 /// Deletes a page of the summaries that no listed event needs.
@@ -125,4 +155,17 @@ statement! {
     shapes = OutdatedRule::SHAPES
         .into_iter()
         .flat_map(|rule| [EXPIRING_EVENTS, KEPT_EVENTS].map(|page| save_newest(rule, page)));
+}
+
+statement! {
+    fn find_outdated_tags(rule: OutdatedRule) = include_str!("sql/subjects_outdated_tags.sql"),
+        TAG_VERSION,
+        OUTDATED_TAGS,
+        PUSHES = "{TAGS_WITH_PREFIX} AND e.created_at < (SELECT events_read_until FROM outbox_retention)",
+        TAGS_WITH_PREFIX,
+        IS_IN_QUESTION = "newer.event_id BETWEEN $1 AND $2",
+        COUNTED_DELIVERY,
+        COUNTS_PENDING = Counted::Ended.counts_pending(),
+        NEEDS_NO_BUILD = rule.needs_no_build();
+    shapes = OutdatedRule::SHAPES.map(find_outdated_tags);
 }

@@ -121,7 +121,7 @@ pub(crate) enum DeliveryCommand {
         /// Use a new delivery id, so that a receiver that drops duplicates builds again
         #[arg(long)]
         new_id: bool,
-        /// Send it even if it is outdated by a newer event of its ref or pull request
+        /// Send it even if it is outdated by a higher tag or a newer event of its ref or pull request
         #[arg(long = "force")]
         anyway: bool,
     },

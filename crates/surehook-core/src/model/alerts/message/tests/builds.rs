@@ -53,6 +53,7 @@ fn diagnosis(cause: MissCause) -> MissDiagnosis {
         deliveries_page: Some("Recent Deliveries"),
         precedent: Some(EarlierBuild { context: Some("ci/test".into()), is_of_same_ref: true }),
         is_outdated: false,
+        has_higher_tag: false,
         has_url: false,
         can_be_remembered: true,
         notes: Vec::new(),
@@ -126,6 +127,7 @@ fn causes() -> Vec<(&'static str, PageMessage)> {
         ("an accepted webhook", MAIN, MissDiagnosis { webhook: WebhookOutcome::Delivered(Some(response)), ..lost() }),
         ("a refused rescue", MAIN, MissDiagnosis { webhook: withheld, has_url: true, ..lost() }),
         ("a push that has a newer one", MAIN, MissDiagnosis { is_outdated: true, ..lost() }),
+        ("an older release", "refs/tags/v1.2", MissDiagnosis { has_higher_tag: true, has_url: true, ..lost() }),
     ];
     let of_case = |(name, ref_name, facts)| (name, message(vec![diagnosed(build("acme/api", ref_name), &facts)]));
     cases.into_iter().map(of_case).collect()

@@ -23,7 +23,7 @@ pub(crate) struct ReplayArgs {
     /// The dead letters to replay.
     #[command(flatten)]
     chosen: ChosenArgs,
-    /// Replay even if it is outdated by a newer event of its ref or pull request, or an earlier replay was delivered
+    /// Replay even if it is outdated by a higher tag or a newer event of its ref or pull request, or an earlier replay was delivered
     #[arg(long)]
     force: bool,
     /// Use a new delivery id, so that a receiver that drops duplicates builds again
@@ -115,7 +115,9 @@ fn skipped_lines(verb: &str, skipped: &BTreeMap<String, i64>) -> impl Iterator<I
     skipped.iter().map(move |(reason, letters)| {
         let reason = match reason.as_str() {
             "outdated" => {
-                "outdated by a newer event of the same ref or pull request (--force replays these too)".into()
+                "outdated by a higher tag or a newer event of the same ref or pull request \
+                 (--force replays these too, and `dlq dismiss` gives them up)"
+                    .into()
             }
             other => other.replace('_', " "),
         };

@@ -20,7 +20,7 @@ pub(crate) struct BackfillArgs {
     /// Count the deliveries without creating them
     #[arg(long)]
     dry_run: bool,
-    /// Also send an event that is outdated by a newer one of its ref or pull request. The CI may then deploy the older commit
+    /// Also send an event that is outdated by a higher tag or a newer event of its ref or pull request. The CI may then deploy the older commit
     #[arg(long)]
     force: bool,
     /// Maximum deliveries to enqueue per second
@@ -72,7 +72,7 @@ fn other_commands(name: &str) -> String {
 fn warn_outdated(items: i64, verb: &str) {
     if items > 0 {
         warn(&format!(
-            "{} {verb} skipped, because the same ref or pull request has a newer event. To send outdated events too, add --force.",
+            "{} {verb} skipped, because the same ref or pull request has a newer event, or a higher tag was sent. To send outdated events too, add --force.",
             count(items, "event", "events")
         ));
     }
