@@ -11,6 +11,7 @@ from functools import partial
 import behavior
 import formats
 import recordings
+import restores
 import rows
 import scenario_1
 from comparison import differences
@@ -57,6 +58,9 @@ class SinceFormat1:
         self.expected = self.fixture.expected
         self.listings = corrected_listings(self.number, self.expected["listings"])
 
+    # The ids of the webhooks that the release sent, and that a restore makes dead letters instead.
+    outdated: frozenset[str] = frozenset()
+
     def drain(self, **statuses):
         self.fixture.start_receiver()
         self.server, address = self.fixture.scenario.drain(**statuses)
@@ -89,7 +93,10 @@ class SinceFormat1:
                     found.setdefault((request["endpoint"], aggregates.get(headers["x-webhook-id"])), []).append(sent)
             return found
 
-        self.assertEqual(lanes(self.site.receiver.requests), lanes(self.expected["requests"]))
+        expected = [each for each in self.expected["requests"] if each["headers"]["x-webhook-id"] not in self.outdated]
+        self.assertEqual(lanes(self.site.receiver.requests), lanes(expected))
+        letters = self.site.sql("SELECT delivery_id FROM outbox_dlq WHERE reason = 'outdated' AND state = 'dead'")
+        self.assertEqual(set(letters.split()), self.outdated)
         for request in self.site.receiver.received("rotating"):
             headers = request["headers"]
             signed = f"{headers['webhook-id']}.{headers['webhook-timestamp']}.{request['body']}".encode()
@@ -225,6 +232,8 @@ class SinceFormat1:
 
     def test_backup_restores(self):
         self.fixture.restore("backup")
+        self.outdated = restores.outdated_pushes(self.site)
+        self.assertTrue(self.outdated)
         address = self.drain()
         self.assert_pending_work_arrived()
         self.assert_repositories_work(address)

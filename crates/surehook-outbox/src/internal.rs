@@ -119,6 +119,11 @@ pub mod event_webhooks {
     pub use crate::store::operate::redeliver::redeliver_in;
 }
 
+/// The lanes that wait for a capture after a restore.
+pub mod parking {
+    pub use crate::store::lanes::parking::{park_events, park_restored, release};
+}
+
 /// The rows that retention has kept.
 pub mod kept {
     pub use crate::store::retention::kept::{

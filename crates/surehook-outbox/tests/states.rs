@@ -56,10 +56,10 @@ fn outcomes() -> Words {
 }
 
 fn reasons() -> Words {
-    use DeathReason::{CrashedWorker, MaxAge, MaxAttempts, MaxUnanswered, RowMissing};
-    let all = [MaxAttempts, MaxUnanswered, MaxAge, RowMissing, CrashedWorker];
+    use DeathReason::{CrashedWorker, MaxAge, MaxAttempts, MaxUnanswered, Outdated, RowMissing};
+    let all = [MaxAttempts, MaxUnanswered, MaxAge, RowMissing, CrashedWorker, Outdated];
     words(all.map(|reason| match reason {
-        MaxAttempts | MaxUnanswered | MaxAge | RowMissing | CrashedWorker => reason.as_str(),
+        MaxAttempts | MaxUnanswered | MaxAge | RowMissing | CrashedWorker | Outdated => reason.as_str(),
     }))
 }
 

@@ -14,6 +14,11 @@ statement!(
 );
 
 statement!(
+    /// A repository has not been captured since the database was restored.
+    pub AWAITS_RECAPTURE = "SELECT EXISTS (SELECT FROM repositories WHERE awaits_recapture)"
+);
+
+statement!(
     /// There is a watched directory, on any storage.
     pub HAS_WATCHES = "SELECT EXISTS (SELECT FROM watches)"
 );

@@ -110,6 +110,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0211_old_reasons",
     "m0212_selection_marker",
     "m0216_forge_push_bodies",
+    "m0230_recapture",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

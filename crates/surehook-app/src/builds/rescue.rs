@@ -6,8 +6,8 @@ use surehook_core::model::builds::verdict::{RescueFacts, RescueProof, WebhookSta
 use surehook_core::model::builds::{ExpectationState, Policy};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::internal::event_webhooks::{self, EventWebhook};
-use surehook_outbox::store::operate::{self, DeliveryStatus, LaneStatus, ReplaySettings, Replayed};
 use surehook_outbox::store::Sql;
+use surehook_outbox::store::operate::{self, DeliveryStatus, LaneStatus, ReplaySettings, Replayed};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::deadline_checks::BuildCheck;
 use surehook_store::builds::expected::{self, ExpectedBuild};

@@ -33,7 +33,7 @@ pub struct DeadLetterQuery {
     pub repository: Option<String>,
     /// An aggregate id, instead of `repository`.
     pub aggregate_id: Option<String>,
-    /// `max_attempts`, `max_unanswered`, `max_age`, `row_missing` or `crashed_worker`.
+    /// `max_attempts`, `max_unanswered`, `max_age`, `row_missing`, `crashed_worker` or `outdated`.
     #[schema(value_type = Option<String>)]
     pub reason: Option<DeadLetterReason>,
     /// The class of the last failure: `http_STATUS`, `unreachable`, `timeout`, `dns`, `certificate`, `private_address`,
@@ -104,7 +104,7 @@ row_view! {
         pub webhook_name: String,
         /// The payload format.
         pub format: String,
-        /// `max_attempts`, `max_unanswered`, `max_age`, `row_missing` or `crashed_worker`.
+        /// `max_attempts`, `max_unanswered`, `max_age`, `row_missing`, `crashed_worker` or `outdated`.
         #[schema(value_type = String)]
         pub reason: DeadLetterReason,
         pub attempts: i32,

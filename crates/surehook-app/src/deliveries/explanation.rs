@@ -84,11 +84,24 @@ impl DeliveryBuild {
 #[serde(tag = "lane", rename_all = "snake_case")]
 pub enum LaneState {
     Idle,
-    Leased { owner: Uuid, node: Option<String>, until: Timestamp },
-    LeaseExpired { owner: Uuid, since: Timestamp },
-    Due { since: Timestamp },
-    BackingOff { until: Timestamp },
+    Leased {
+        owner: Uuid,
+        node: Option<String>,
+        until: Timestamp,
+    },
+    LeaseExpired {
+        owner: Uuid,
+        since: Timestamp,
+    },
+    Due {
+        since: Timestamp,
+    },
+    BackingOff {
+        until: Timestamp,
+    },
     Blocked,
+    /// The database was restored, and its repository has not been captured since.
+    Parked,
 }
 
 impl From<LaneStatus> for LaneState {
@@ -100,6 +113,7 @@ impl From<LaneStatus> for LaneState {
             LaneStatus::Due { since } => Self::Due { since },
             LaneStatus::BackingOff { until } => Self::BackingOff { until },
             LaneStatus::Blocked => Self::Blocked,
+            LaneStatus::Parked => Self::Parked,
         }
     }
 }

@@ -200,6 +200,7 @@ fn reason_label(reason: DeadLetterReason) -> &'static str {
         DeadLetterReason::MaxAge => "retry period expired",
         DeadLetterReason::RowMissing => "stored data is missing",
         DeadLetterReason::CrashedWorker => "workers crashed while sending it",
+        DeadLetterReason::Outdated => "outdated after a restore",
     }
 }
 

@@ -29,6 +29,7 @@ pub(crate) enum WaitKind {
     Due,
     BackingOff,
     BlockedByDeadLetter,
+    AwaitingCapture,
 }
 
 impl Waiting {
@@ -48,6 +49,10 @@ impl Waiting {
             (_, LaneStatus::Blocked, _) => (
                 WaitKind::BlockedByDeadLetter,
                 "The first is a dead letter, and the endpoint is set to block on those.".into(),
+            ),
+            (_, LaneStatus::Parked, _) => (
+                WaitKind::AwaitingCapture,
+                "The database was restored, and no server has captured the repository since.".into(),
             ),
             (_, LaneStatus::Leased { owner, node, until }, _) => {
                 let worker = node.clone().unwrap_or_else(|| owner.to_string());
@@ -75,7 +80,9 @@ impl Waiting {
         let delivery_id = facts.delivery.delivery_id;
         match self.kind {
             WaitKind::EndpointPaused => vec![Action::ResumeEndpoint { endpoint: facts.delivery.endpoint_name.clone() }],
-            WaitKind::NoWorker | WaitKind::LeaseExpired | WaitKind::Due => vec![Action::CheckHealth],
+            WaitKind::NoWorker | WaitKind::LeaseExpired | WaitKind::Due | WaitKind::AwaitingCapture => {
+                vec![Action::CheckHealth]
+            }
             // Skipping is offered only for the delivery that was asked about.
             WaitKind::BackingOff | WaitKind::BlockedByDeadLetter => match facts.head_delivery_id {
                 Some(head) => vec![Action::Retry { delivery_id: head }],

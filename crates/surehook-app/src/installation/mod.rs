@@ -119,6 +119,7 @@ pub async fn pause(app: &App) -> Result<PauseChange, AppError> {
         return Err(AppError::conflict(format!("A worker is running on {}, {result}.", database.settings()))
             .hint("Check that this database is the copy. If it is, stop its servers and workers, and try again."));
     }
+    surehook_store::repositories::recapture::begin(database).await?;
     app.audited("installation.pause", "installation", json!({}), installation::pause(database)).await?;
     Ok(PauseChange { was_paused })
 }

@@ -3,13 +3,13 @@
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_core::model::repositories::cursor::{HighWater, Position};
 use surehook_outbox::crash::point;
-use surehook_outbox::internal::{RoutedBatch, rehearsal};
+use surehook_outbox::internal::{RoutedBatch, parking, rehearsal};
 use surehook_outbox::store::lanes::repeats::note_restored;
 use surehook_outbox::store::publishing::enqueue::NewEvent;
 use surehook_outbox::store::{DatabaseError, Transaction};
-use surehook_store::repositories::RepositoryState;
 use surehook_store::repositories::cursors::{Advance, Advanced, advance_refs};
 use surehook_store::repositories::sequence::{self, LockedRepository};
+use surehook_store::repositories::{RepositoryState, recapture};
 use uuid::Uuid;
 
 use super::numbering::Numbering;
@@ -158,7 +158,16 @@ impl<'a> Batch<'a> {
 
         let events = new_events(&self.events, &aggregate_id, &repository.identity.name);
         self.routed.record(transaction, &events, &[]).await?;
-        Ok(Accepted::Written { high_water, event_ids: self.events.iter().map(|(id, _)| *id).collect() })
+
+        let event_ids = Vec::from_iter(self.events.iter().map(|(id, _)| *id));
+        // A watch finds a repository again that was created after the backup.
+        let is_found_again = repository.committed.sequence == 0 && matches!(self.numbering, Numbering::Restored { .. });
+        if repository.awaits_recapture
+            || (is_found_again && recapture::begin_if_restored(transaction, repository.id).await?)
+        {
+            parking::park_events(transaction, &event_ids).await?;
+        }
+        Ok(Accepted::Written { high_water, event_ids })
     }
 }
 

@@ -185,6 +185,8 @@ pub enum DeathReason {
     RowMissing,
     /// Three workers crashed while handling it.
     CrashedWorker,
+    /// It was pending after a restore, and its ref had a newer push.
+    Outdated,
 }
 
 impl DeathReason {

@@ -4,6 +4,7 @@
 //! - A push is authorized in `permissions`. Its capture advances `cursors`, `evidence` and `sequence`, and reads the
 //!   URLs for its payload from `identity`.
 //! - `lifecycle` renames and deletes, and a rename leaves `former_names` and `departures`.
+//! - `recapture` delays the pushes of a restored database.
 //! - `watches` and `links` locate the repositories that another program hosts.
 
 pub mod cursors;
@@ -16,6 +17,7 @@ pub mod links;
 pub mod lookup;
 pub mod permissions;
 pub(crate) mod reason_codes;
+pub mod recapture;
 pub mod sequence;
 mod storages;
 pub mod watches;

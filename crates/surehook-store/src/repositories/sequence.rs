@@ -17,6 +17,8 @@ pub struct LockedRepository {
     pub identity: RepositoryIdentity,
     pub committed: HighWater,
     pub is_mirror: bool,
+    /// Its new deliveries must be parked; see [`super::recapture`].
+    pub awaits_recapture: bool,
 }
 
 /// Locks the repository's row until the transaction ends.
@@ -27,6 +29,7 @@ pub async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<LockedRepos
         id,
         state: RepositoryState::parse(row.try_get("state")?),
         is_mirror: row.try_get("is_mirror")?,
+        awaits_recapture: row.try_get("awaits_recapture")?,
         identity: identity::from_row(&row)?,
         committed: HighWater { sequence: row.try_get("last_sequence")?, epoch: row.try_get("sequence_epoch")? },
     })

@@ -38,6 +38,7 @@ use super::drift::Drift;
 use super::follow::Follower;
 use super::forges::ForgeListings;
 use super::hook_socket::HookListener;
+use super::recapture::Recapture;
 use super::recovery::{RecoveryBeat, WebhookRecovery};
 use super::scan::Scan;
 use super::self_check::PublicUrlCheck;
@@ -153,6 +154,7 @@ impl StorageContext {
         start(runner, self, move |context| RefMonitor::new(context, &monitored));
         start(runner, self, WatchTests::new);
         start(runner, self, Scan::new);
+        start(runner, self, Recapture::new);
         start(runner, self, CaptureDelays::new);
         if !self.config.public_url.is_empty() {
             start(runner, self, PublicUrlCheck::new);

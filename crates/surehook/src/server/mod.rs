@@ -6,7 +6,8 @@
 //! period, abort the rest without counting it as failed, release the lease, then close the database connections.
 //!
 //! - A capture starts in `backend` for a hosted repository, `hook_socket` for an imported one, `watch/` for a watched
-//!   one, and `follow` for a followed one. `scan` repeats those that a crash has interrupted.
+//!   one, and `follow` for a followed one. `scan` repeats those that a crash has interrupted, and `recapture` those
+//!   that a restore has lost.
 //! - `forges` schedules the listings of forge connections. A forge's webhook only makes a poll due, and a trigger wakes
 //!   the server.
 //! - `lease` keeps the lease that makes this server the active one of its storage.
@@ -37,6 +38,7 @@ mod lease;
 mod listeners;
 mod loops;
 mod pauses;
+mod recapture;
 mod recovery;
 mod scan;
 mod self_check;

@@ -43,7 +43,7 @@ async fn restore_makes_409_count_as_delivered() {
     let work = world.checkout(&url).await;
     for text in ["1", "2", "3"] {
         work.commit("file", text).await;
-        work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
+        work.ok(["push", "--quiet", "origin", &format!("HEAD:refs/heads/branch-{text}")]).await;
     }
     receiver.wait_for(5).await;
     drop(server);

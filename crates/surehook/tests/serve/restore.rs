@@ -251,6 +251,111 @@ async fn disk_older_than_the_database_is_held_and_then_reports_only_the_current_
     assert_eq!((last.before.as_str(), last.after.as_str()), (commits[3].as_str(), commits[4].as_str()));
 }
 
+/// The ref and commit of each request to `path`.
+fn pushes_to(requests: &[surehook_testkit::receiver::Request], path: &str) -> Vec<String> {
+    let describe = |request: &surehook_testkit::receiver::Request| {
+        let body: Value = serde_json::from_str(request.text()).unwrap();
+        format!("{} {}", body["ref"].as_str().unwrap(), body["after"].as_str().unwrap())
+    };
+    requests.iter().filter(|request| request.path == path).map(describe).collect()
+}
+
+#[tokio::test]
+async fn after_a_lost_database_only_the_newest_push_of_each_ref_is_sent() {
+    let world = World::new().await;
+    let mut server = world.serve();
+    let url = world.repository(&server, "app");
+    let receiver = Receiver::accepting().await;
+    let endpoints: [(&str, &[&str]); 4] = [
+        ("idle", &[]),
+        ("behind", &["--format", "github"]),
+        ("unordered", &["--unordered"]),
+        ("blocking", &["--on-dead", "block"]),
+    ];
+    for (name, options) in endpoints {
+        world.endpoint(name, "app", &receiver.url(&format!("/{name}")), options);
+    }
+    let work = world.checkout(&url).await;
+    let mut pushed = Vec::new();
+    let mut push_to = async |name: &str| {
+        let commit = push(&work, &pushed.len().to_string(), &format!("HEAD:{name}")).await;
+        pushed.push(format!("{name} {commit}"));
+    };
+
+    // The backup has one pending push, which is delivered afterwards.
+    world.run(&["endpoint", "pause", "behind"]);
+    push_to("refs/heads/main").await;
+    world.until("the first push", "SELECT count(*) / 3 FROM outbox_status WHERE status = 'published'").await;
+    let backup = world.backup("monday");
+    world.run(&["endpoint", "resume", "behind"]);
+    for name in ["refs/tags/v1", "refs/heads/main", "refs/heads/main", "refs/tags/v2", "refs/heads/main"] {
+        push_to(name).await;
+    }
+    world.drained().await;
+    server.signal("TERM");
+    server.ended().await;
+    let known = receiver.requests().len();
+
+    // A worker runs before the server has captured anything. Its application's event shows that it is sending.
+    let restored = world.restore(&backup).await;
+    let run = |arguments: &[&str]| {
+        let output = world.command(restored.database.url(), arguments).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    };
+    run(&["endpoint", "resume", "behind"]);
+    run(&["endpoint", "add", "shop", "--aggregate", "order", "--allow-private", "--url", &receiver.url("/shop")]);
+    restored.sql.batch_execute("SELECT outbox_enqueue('Paid', 'order', '{}'::bytea)").await.unwrap();
+    let _worker = world.start_with(restored.database.url(), &["worker", "--listen", "127.0.0.1:0"]);
+    assert_eq!(receiver.wait_for(known + 1).await[known].path, "/shop");
+
+    let _server = world.serve_with(restored.database.url());
+    world.until_delivered(&restored.sql, 6).await;
+    let repeated = &receiver.requests()[known..];
+    let newest = [&pushed[1], &pushed[4], &pushed[5]].map(String::as_str);
+    assert_eq!(pushes_to(repeated, "/idle"), newest);
+    assert_eq!(pushes_to(repeated, "/behind"), newest);
+    assert_eq!(BTreeSet::from_iter(pushes_to(repeated, "/unordered")), BTreeSet::from(newest.map(str::to_owned)));
+    assert_eq!(pushes_to(repeated, "/blocking"), pushed[1..]);
+    let letters = "SELECT string_agg(endpoint_name, ' ' ORDER BY endpoint_name) FROM outbox_dlq
+                    WHERE reason = 'outdated' AND is_outdated";
+    let letters: String = restored.sql.query_one(letters, &[]).await.unwrap().get(0);
+    assert_eq!(letters, "behind behind behind idle idle unordered unordered");
+
+    // Nothing is lost: the dead letters can be sent.
+    let known = receiver.requests().len();
+    run(&["dlq", "replay", "--endpoint", "behind", "--force"]);
+    let replayed = receiver.wait_for(known + 3).await;
+    assert_eq!(pushes_to(&replayed[known..], "/behind"), [&pushed[0], &pushed[2], &pushed[3]].map(String::as_str));
+}
+
+#[tokio::test]
+async fn a_failover_repeats_every_lost_push() {
+    let world = World::new().await;
+    let mut server = world.serve();
+    let url = world.repository(&server, "app");
+    let receiver = Receiver::accepting().await;
+    world.endpoint("ci", "app", &receiver.url("/"), &[]);
+    let backup = world.backup("standby");
+    let work = world.checkout(&url).await;
+    for text in ["1", "2", "3"] {
+        push(&work, text, "HEAD:refs/heads/main").await;
+    }
+    world.drained().await;
+    server.signal("TERM");
+    server.ended().await;
+
+    // A promoted standby has the same data as this dump, and no command of surehook has prepared it.
+    let standby = postgres::empty_database().await;
+    let settings = surehook_outbox::Database::connect(standby.url(), "test", 1).unwrap();
+    let version = settings.major_version().await.unwrap();
+    let dump = backup.join("database.dump");
+    surehook_store::postgres::dump::restore(settings.settings(), version, &dump, None).await.unwrap();
+    let _server = world.serve_with(standby.url());
+    world.until_delivered(&standby.client().await, 3).await;
+    let requests = receiver.requests();
+    assert_eq!(pushes_to(&requests[3..], "/"), pushes_to(&requests[..3], "/"));
+}
+
 #[tokio::test]
 async fn an_empty_database_is_refused_until_the_operator_starts_over() {
     let world = World::new().await;

@@ -66,6 +66,7 @@ impl Restore {
         // pg_restore commits asynchronously if that is the default.
         diagnostics::flush_commits(database).await?;
         surehook_store::prepare(database).await?;
+        surehook_store::repositories::recapture::begin(database).await?;
         if is_paused {
             surehook_store::installation::pause(database).await?;
         } else {

@@ -369,6 +369,7 @@ fn pending(facts: &Explanation, cause: Option<&Cause>, kind: Option<WaitKind>) -
         (Some(WaitKind::NoWorker), _) => "no worker is running".into(),
         (_, LaneStatus::BackingOff { until }) => format!("next attempt {}", when(*until, facts.as_of)),
         (_, LaneStatus::Leased { .. }) => "sending now".into(),
+        (_, LaneStatus::Parked) => "waiting for a capture after the restore".into(),
         _ => "next attempt is due".to_owned(),
     };
     let failure = failure(cause);

@@ -120,6 +120,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0210_job_causes",
     "m0213_deletions_marker",
     "m0228_higher_tags",
+    "m0229_parked_lanes",
     "m0215_escaped_templates",
     "m0222_unseen_arrivals",
     "m0223_one_timeout",

@@ -123,7 +123,7 @@ pub(in crate::store) async fn renumber(
 ) -> Result<(), DatabaseError> {
     let last_moved = moved.last().copied().unwrap_or(done_seq);
     let mut order = moved.to_vec();
-    order.extend((done_seq + 1..last_moved).filter(|seq| !moved.contains(seq)));
+    order.extend((done_seq + 1..last_moved).filter(|seq| moved.binary_search(seq).is_err()));
 
     // `$3` lists the numbers that follow `$2`, in their new order. A unique key is checked for each row, so the
     // deliveries first move to numbers that no lane reaches.

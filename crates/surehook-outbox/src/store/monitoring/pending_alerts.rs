@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use crate::store::lanes::failing_lanes::renumber;
+use crate::store::lanes::unsent::{self, UnsentEnd};
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Transaction, read_row};
 
@@ -56,15 +56,10 @@ pub async fn skip(transaction: &Transaction<'_>, alerts: &[&PendingAlert]) -> Re
         return Ok(false);
     }
 
-    // A lane advances only over its first deliveries.
-    renumber(transaction, *lane_id, done_seq, &positions).await?;
-    statement!(RECORD_STALE_ALERTS = include_str!("sql/pending_alerts_record.sql"));
-    let rows = transaction.fetch_all(&RECORD_STALE_ALERTS, &[lane_id, &positions, &STALE_ALERT]).await?;
-    statement!(PASS_STALE_ALERTS = include_str!("sql/pending_alerts_advance.sql"));
-    transaction.run(&PASS_STALE_ALERTS, &[lane_id, &positions]).await?;
+    let delivery_ids =
+        unsent::end(transaction, (*lane_id, done_seq), &positions, UnsentEnd::Skipped, STALE_ALERT).await?;
 
     // Skipping a replay makes its dead letter unresolved again.
-    let delivery_ids = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<Uuid>, _>>()?;
     statement!(
         REOPEN_STALE_LETTERS = "
         UPDATE outbox_dlq SET state = 'dead', updated_at = clock_timestamp()

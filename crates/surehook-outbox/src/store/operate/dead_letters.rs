@@ -28,6 +28,8 @@ pub enum DeadLetterReason {
     RowMissing,
     /// Workers crashed repeatedly while sending it.
     CrashedWorker,
+    /// It was pending after a restore, and its ref had a newer push.
+    Outdated,
 }
 impl_sql_enum!(DeadLetterReason);
 

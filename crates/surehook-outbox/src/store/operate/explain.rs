@@ -45,6 +45,8 @@ pub enum LaneStatus {
     },
     /// A dead letter at its head blocks it until an operator acts.
     Blocked,
+    /// The database was restored, and its repository has not been captured since.
+    Parked,
 }
 
 /// The facts that explain a delivery's status.
@@ -112,6 +114,7 @@ fn explanation(row: &Row) -> Result<Explanation, DatabaseError> {
         (Some((owner, since)), _) => LaneStatus::LeaseExpired { owner, since },
         (None, Some(until)) if until > as_of => LaneStatus::BackingOff { until },
         (None, Some(since)) => LaneStatus::Due { since },
+        (None, None) if row.try_get("is_parked")? => LaneStatus::Parked,
         (None, None) => LaneStatus::Blocked,
     };
     let head: Option<Uuid> = row.try_get("head_delivery_id")?;

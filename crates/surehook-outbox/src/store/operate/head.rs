@@ -73,7 +73,7 @@ pub async fn retry_endpoint(database: &Database, endpoint_id: Uuid) -> Result<u6
         LIST_BLOCKING_HEADS = "
         SELECT d.delivery_id
           FROM outbox_lanes AS l JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id AND d.seq = l.done_seq + 1
-         WHERE l.endpoint_id = $1 AND l.ready_at = 'infinity'"
+         WHERE l.endpoint_id = $1 AND l.ready_at = 'infinity' AND l.parked_for IS NULL"
     );
     let blocking = database.session().await?.fetch_all(&LIST_BLOCKING_HEADS, &[&endpoint_id]).await?;
     let mut retried = end_waits(database, endpoint_id).await?;

@@ -49,8 +49,8 @@ pub use lists::{
 pub use outdated::COMPARED_MAX;
 pub use preview::{ReplayPreview, preview_replay, replay_refusal};
 pub use redeliver::redeliver;
-pub(in crate::store) use replay::{replay_in, replay_placed};
 pub use replay::{ReplaySettings, Replayed, SubjectOf, replay};
+pub(in crate::store) use replay::{replay_in, replay_placed};
 
 use super::installation::clock;
 use super::{Database, DatabaseError};

@@ -6,7 +6,8 @@
 WITH waiting AS (
     -- The first pending delivery of a lane, its head, shows which aggregate waits.
     SELECT head.aggregate_id, e.name AS endpoint, min(head.created_at) AS oldest_pending_at,
-           bool_or(l.last_error IS NOT NULL) AS is_retrying, bool_or(l.ready_at = 'infinity') AS is_blocked
+           bool_or(l.last_error IS NOT NULL) AS is_retrying,
+           bool_or(l.ready_at = 'infinity' AND l.parked_for IS NULL) AS is_blocked
       FROM endpoints AS e
      CROSS JOIN LATERAL (
                -- At most 2,000 lanes of each endpoint are read. Those that are due last are blocked or backing off.

@@ -14,7 +14,7 @@ SELECT current_setting('server_version') AS server_version,
          -- LIMIT keeps the planner from reading whole partitions for a hash join.
          CROSS JOIN LATERAL (SELECT created_at FROM outbox_deliveries
                               WHERE lane_id = l.lane_id AND seq = l.done_seq + 1 LIMIT 1) AS d) AS oldest_pending_at,
-       (SELECT count(*) FROM outbox_lanes WHERE ready_at = 'infinity') AS lanes_blocked,
+       (SELECT count(*) FROM outbox_lanes WHERE ready_at = 'infinity' AND parked_for IS NULL) AS lanes_blocked,
        -- How many of the next eight weeks have a partition.
        (SELECT count(*)::integer FROM generate_series(1, 8) AS w
          WHERE date_trunc('week', now(), 'UTC') + w * interval '168 hours'

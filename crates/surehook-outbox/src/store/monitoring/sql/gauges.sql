@@ -26,7 +26,7 @@ SELECT coalesce(sum(l.last_seq - l.done_seq), 0)::bigint + (SELECT count(*) FROM
        coalesce(extract(epoch FROM clock_timestamp() - min(l.ready_at)
                         FILTER (WHERE e.state = 'active' AND e.owner IS NULL AND l.ready_at <= clock_timestamp())),
                 0)::float8 AS oldest_due,
-       count(*) FILTER (WHERE l.ready_at = 'infinity' AND e.owner IS NULL) AS lanes_blocked,
+       count(*) FILTER (WHERE l.ready_at = 'infinity' AND l.parked_for IS NULL AND e.owner IS NULL) AS lanes_blocked,
        (SELECT count(*) FROM outbox_dlq AS q WHERE state = 'dead'
            AND NOT EXISTS (SELECT FROM endpoints AS p
                             WHERE p.endpoint_id = q.endpoint_id AND p.owner IS NOT NULL)) AS dead_letters,

@@ -23,7 +23,7 @@ SELECT (coalesce(lanes.queued, 0) + coalesce(staged.events, 0))::bigint AS pendi
   LEFT JOIN staged ON staged.endpoint_id = p.id
  CROSS JOIN LATERAL (
            SELECT sum(last_seq - done_seq) AS queued, count(*) AS lanes_with_work, count(last_error) AS lanes_failing,
-                  count(*) FILTER (WHERE ready_at = 'infinity') AS lanes_blocked,
+                  count(*) FILTER (WHERE ready_at = 'infinity' AND parked_for IS NULL) AS lanes_blocked,
                   min(ready_at) FILTER (WHERE attempts > 0 AND owner IS NULL AND ready_at < 'infinity') AS next_try_at
              FROM outbox_lanes WHERE endpoint_id = p.id AND ready_at IS NOT NULL) AS lanes
  CROSS JOIN LATERAL (

@@ -11,7 +11,7 @@ SELECT {COLUMNS}, ep.format,
        ep.state AS endpoint_state, ep.state_reason AS endpoint_state_reason, ep.max_attempts, l.owner, l.leased_until,
        w.node, l.attempts AS head_attempts, l.strikes AS head_strikes, l.last_error AS head_last_error,
        -- In the result, `ready_at` is NULL both for an idle lane and for a blocked one.
-       l.ready_at IS NULL AS idle, nullif(l.ready_at, 'infinity') AS ready_at,
+       l.ready_at IS NULL AS idle, nullif(l.ready_at, 'infinity') AS ready_at, l.parked_for IS NOT NULL AS is_parked,
        greatest(s.seq - l.done_seq - 1, 0) AS ahead,
        (SELECT d.delivery_id FROM outbox_deliveries AS d
          WHERE d.lane_id = l.lane_id AND d.seq = l.done_seq + 1 LIMIT 1) AS head_delivery_id,

@@ -114,11 +114,9 @@ fn preview_text(preview: &ReplayPreview) -> String {
 fn skipped_lines(verb: &str, skipped: &BTreeMap<String, i64>) -> impl Iterator<Item = String> {
     skipped.iter().map(move |(reason, letters)| {
         let reason = match reason.as_str() {
-            "outdated" => {
-                "outdated by a higher tag or a newer event of the same ref or pull request \
+            "outdated" => "outdated by a higher tag or a newer event of the same ref or pull request \
                  (--force replays these too, and `dlq dismiss` gives them up)"
-                    .into()
-            }
+                .into(),
             other => other.replace('_', " "),
         };
         format!("{verb} {letters}: {reason}.")

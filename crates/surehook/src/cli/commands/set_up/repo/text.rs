@@ -52,7 +52,9 @@ pub(super) fn confirmation_preview(preview: &ConfirmationPreview, skip: bool) ->
         lines.push(format!("It would skip {}.", count(preview.skipped_refs, "ref", "refs")));
     }
     if preview.meaning == "stale_copy" && !skip {
-        lines.push("That needs --send. With --skip, it sends no rollbacks, and you can push the lost commits again.".into());
+        lines.push(
+            "That needs --send. With --skip, it sends no rollbacks, and you can push the lost commits again.".into(),
+        );
     }
     lines.push("Nothing was changed.".into());
     lines.join("\n")

@@ -1,4 +1,4 @@
--- Advances a locked lane over the skipped deliveries at its front.
+-- Advances a locked lane over the unsent deliveries at its front.
 --
 -- $1  The lane.
 -- $2  The positions that they had before they moved there.

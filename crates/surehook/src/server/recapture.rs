@@ -1,0 +1,89 @@
+//! The task that captures each repository after a restore, and only then lets its pushes be sent.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use surehook_capture::capture::capturer::Capturer;
+use surehook_capture::repository::hosted::Storage;
+use surehook_outbox::internal::conditions::Condition;
+use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};
+use surehook_outbox::{Database, DatabaseError, Wake, error_chain};
+use surehook_store::conditions::AWAITS_RECAPTURE;
+use surehook_store::repositories::{self, recapture};
+use uuid::Uuid;
+
+use super::disks::Disks;
+use super::loops::{RETRY_AFTER, StorageContext};
+
+const EVERY: Duration = Duration::from_secs(1);
+/// After a failed capture, which the scan repeats and reports.
+const AFTER_FAILURE: Duration = Duration::from_secs(10);
+
+pub(super) struct Recapture {
+    database: Database,
+    storage: Storage,
+    capturer: Arc<Capturer>,
+    disks: Disks,
+    wake: Wake,
+}
+
+impl Recapture {
+    pub(super) fn new(context: &StorageContext) -> Self {
+        Self {
+            database: context.database.clone(),
+            storage: context.storage.clone(),
+            capturer: Arc::clone(&context.capturer),
+            disks: context.disks.clone(),
+            wake: context.wake.clone(),
+        }
+    }
+
+    /// Returns whether the capture has succeeded.
+    async fn capture(&self, repository_id: Uuid) -> Result<bool, DatabaseError> {
+        let Some(repository) = repositories::find_by_id(&self.database, repository_id).await? else { return Ok(false) };
+        if self.storage.check().is_err() || self.disks.is_hung(&repository.git_dir(&self.storage.root)) {
+            return Ok(false);
+        }
+        let outcome = self.capturer.capture(repository_id).await;
+        if let Err(error) = &outcome {
+            let error = error_chain(error);
+            tracing::warn!(repository = repository.name, error, "its webhooks wait for a capture after the restore");
+        }
+        Ok(outcome.is_ok())
+    }
+}
+
+impl PeriodicTask for Recapture {
+    type Error = DatabaseError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            loop_name: "recovery",
+            retry_after: RETRY_AFTER,
+            ..TaskSpec::new("recapture", EVERY, "cannot resume sending after the restore")
+        }
+    }
+
+    async fn run_once(&mut self, progress: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        let mut next = NextRun::AfterInterval;
+        for awaited in recapture::list(&self.database, self.storage.storage_id).await? {
+            let repository_id = awaited.repository_id;
+            if awaited.needs_capture && !self.capture(repository_id).await? {
+                next = NextRun::After(AFTER_FAILURE);
+                continue;
+            }
+
+            let letters = recapture::finish(&self.database, repository_id).await?;
+            self.wake.wake();
+            progress.mark_busy();
+            if letters > 0 {
+                tracing::info!(%repository_id, letters, "outdated pushes became dead letters after the restore");
+            }
+        }
+        Ok(next)
+    }
+
+    fn precondition(&self) -> Option<Condition> {
+        Some(Condition::new(&self.database, &AWAITS_RECAPTURE))
+    }
+}
