@@ -51,10 +51,14 @@ def declares(mention: set[str], name: str, path: NamePath) -> bool:
 
     A word in capitals is a placeholder.
     """
-    return name in mention and all(word in path or word.isupper() for word in mention)
+    words_of_path = " ".join(path).split()
+    return set(name.split()) <= mention and all(word in words_of_path or word.isupper() for word in mention)
 
 
 def path_of(line: str) -> NamePath:
+    # The name of a field can contain spaces.
+    if field := re.fullmatch(r"(json|webhook) (.*?) (\$.*) \w+", line):
+        return (f"${field[1]}", *field[2].split(), *members(field[3]))
     match line.split():
         case ["cli", *commands, last]:
             return ("$cli", *commands, *filter(None, last.split("=")))
@@ -62,8 +66,6 @@ def path_of(line: str) -> NamePath:
             return ("$env", variable)
         case ["config", key, _]:
             return ("$config", *members(key))
-        case ["json" | "webhook" as kind, *source, value, _] if value.startswith("$"):
-            return (f"${kind}", *source, *members(value))
         case ["webhook", endpoint, "header", name]:
             return ("$webhook", endpoint, "$header", name)
         case ["metric", name, "label", label]:

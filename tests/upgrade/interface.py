@@ -23,7 +23,7 @@ SELECT event_id FROM outbox_events
 
 def declared(site: Installation) -> set[str]:
     """The help, the settings, the OpenAPI document and the SQL objects of a new installation."""
-    sql_objects.install(site)
+    site.migrate()
     lines = {*command_line(site), *sql_objects.read_catalog(site)}
     for key, setting in site.cli("config show")["settings"].items():
         lines.update(fields(f"config {key}", setting["value"]))

@@ -43,7 +43,7 @@ UPDATE expected_builds SET is_built_in_fork = true, has_awaited_merge = true
  WHERE ref LIKE 'refs/pull/%' AND state = 'dismissed';
 UPDATE expected_builds SET is_untriggered = true, has_release = true WHERE ref = 'refs/heads/doubtful';
 UPDATE build_endings SET reason = 'conflict' WHERE reason = 'closed';
-UPDATE pull_request_changes SET listed_paths = '{{docs/é.md}}', excluded_workflows = '{{7}}'
+UPDATE pull_request_changes SET listed_paths = '{{notes/é.md}}', excluded_workflows = '{{7}}'
  WHERE created_at = (SELECT max(created_at) FROM pull_request_changes);
 UPDATE status_origins SET is_release = true, trigger = 'manual' WHERE NOT is_from_base AND start_failure IS NULL;
 INSERT INTO build_precedents (repository_id, kind, family, context)

@@ -8,11 +8,14 @@ from installation import DATABASES, Installation
 # The start of the SQL comment of an object that remains only for processes of the previous release.
 UNUSED = re.compile(r"(Internal\. )?Unused(\.| since)")
 MIGRATIONS = "SELECT format('sql migration %s %s %s', component, name, text_hash) FROM surehook_migrations"
+# A function has a line for each number of arguments that it takes, so a parameter can gain a default, but not lose it.
 CATALOG = """
 SELECT json_build_array(
-           format('sql function %s(%s) returns %s', proname, pg_get_function_arguments(oid), pg_get_function_result(oid)),
+           format('sql function %s(%s) returns %s, called with %s', proname,
+                  pg_get_function_identity_arguments(oid), pg_get_function_result(oid), arguments),
            array_remove(ARRAY[obj_description(oid, 'pg_proc')], NULL))
-  FROM pg_proc WHERE pronamespace = 'public'::regnamespace;
+  FROM pg_proc, generate_series(pronargs - pronargdefaults, pronargs::integer) AS arguments
+ WHERE pronamespace = 'public'::regnamespace;
 SELECT json_build_array(
            format('sql column %s.%s %s', relname, attname, format_type(atttypid, atttypmod)),
            array_remove(ARRAY[obj_description(c.oid, 'pg_class'), col_description(c.oid, attnum)], NULL))
@@ -20,11 +23,6 @@ SELECT json_build_array(
  WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p', 'v', 'm') AND NOT relispartition
    AND attnum > 0 AND NOT attisdropped;
 """
-
-
-def install(site: Installation) -> None:
-    site.cli("migrate")
-    site.cli("receive list")
 
 
 def migrations(site: Installation) -> set[str]:

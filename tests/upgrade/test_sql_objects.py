@@ -13,7 +13,7 @@ class SqlObjects(unittest.TestCase):
 
     def setUp(self):
         self.site = self.enterContext(Installation(os.environ["SUREHOOK_BINARY"]))
-        sql_objects.install(self.site)
+        self.site.migrate()
 
     def lost(self):
         current = sql_objects.migrations(self.site) | sql_objects.read_catalog(self.site).keys()
