@@ -8,7 +8,7 @@ use super::file::{Config, ConfigError, reference};
 use super::input::read_text;
 use super::validate::InvalidKey;
 
-/// A known key within this edit distance is suggested for an unknown one, if it keeps at least half of its letters.
+/// A known key within this edit distance is suggested for an unknown one, if at most a third of its letters change.
 const TYPO_DISTANCE_MAX: usize = 3;
 
 /// A configuration file that has been read but not validated.
@@ -119,7 +119,7 @@ fn keys(text: &str) -> Vec<Key> {
 fn unknown_key(name: &str) -> String {
     let known = keys(&reference());
     let distance = |key: &&Key| strsim::levenshtein(&key.name, &name.to_ascii_lowercase());
-    let distance_max = TYPO_DISTANCE_MAX.min(name.len() / 2);
+    let distance_max = TYPO_DISTANCE_MAX.min(name.len() / 3);
     let misspelled = known.iter().min_by_key(distance).filter(|key| distance(key) <= distance_max);
     let misplaced = known.iter().find(|key| key.name.rsplit('.').next() == name.rsplit('.').next());
     let hint = misspelled.or(misplaced).map(|key| match key.name.split_once('.') {
@@ -127,8 +127,7 @@ fn unknown_key(name: &str) -> String {
         None if key.is_section => format!(" (did you mean [{}]?)", key.name),
         None => format!(" (did you mean {}, before the first section?)", key.name),
     });
-    let hint = hint.unwrap_or_else(|| format!("; see {}", crate::manual::page("docs/reference/configuration.md")));
-    format!("unknown key {name}{hint}")
+    format!("unknown key {name}{}", hint.unwrap_or_default())
 }
 
 /// Rewrites a message of serde, which quotes the value before it states what it expected.
@@ -153,14 +152,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unknown_key_gets_a_similar_one_or_the_reference() {
+    fn only_a_similar_key_is_suggested() {
         assert_eq!(unknown_key("wokrer"), "unknown key wokrer (did you mean [worker]?)");
-        // Three edits would make this `scan`, `http` or `git`.
-        let unrelated = unknown_key("stop");
-        assert!(
-            unrelated.starts_with("unknown key stop; see ") && unrelated.contains("configuration.md"),
-            "{unrelated}"
-        );
+        // Two edits would make this `http`.
+        assert_eq!(unknown_key("stop"), "unknown key stop");
     }
 
     #[test]

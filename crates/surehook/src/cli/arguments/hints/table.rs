@@ -139,6 +139,9 @@ pub(super) const ROWS: &[Row] = &[
         "use `surehook endpoint pause` or `surehook endpoint resume`",
     ),
     (ENDPOINT_SETTINGS, Flag(&["--retries", "--max-retries"]), "use --max-attempts N or --max-age TIME"),
+    // The parser would suggest an unrelated option for these.
+    (ENDPOINT_SETTINGS, Flag(&["--max-unanswered"]), "use --max-transient-failures N"),
+    (ENDPOINT_SETTINGS, Flag(&["--count-every-silence"]), "use --count-all-failures"),
     (ENDPOINT_SETTINGS, Flag(&["--event", "--events"]), "use --event-type TYPE"),
     (
         ENDPOINT_SETTINGS,
