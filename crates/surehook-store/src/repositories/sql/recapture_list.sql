@@ -10,4 +10,5 @@ SELECT r.repository_id, r.state = 'active' AND m.repository_id IS NULL
    AND CASE WHEN r.state NOT IN ('active', 'unavailable', 'held') THEN true
             WHEN m.repository_id IS NOT NULL THEN m.paused OR NOT m.awaits_refetch
             ELSE r.state = 'active' AND r.storage_id = $1 END
- ORDER BY (SELECT true FROM outbox_lanes WHERE parked_for = r.repository_id::text LIMIT 1) NULLS LAST
+ -- The busy repositories come first, because they are the most likely to have webhooks waiting.
+ ORDER BY r.last_pushed_at DESC NULLS LAST

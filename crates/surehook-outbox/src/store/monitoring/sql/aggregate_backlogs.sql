@@ -11,7 +11,7 @@ WITH waiting AS (
       FROM endpoints AS e
      CROSS JOIN LATERAL (
                -- At most 2,000 lanes of each endpoint are read. Those that are due last are blocked or backing off.
-               SELECT lane_id, done_seq, last_error, ready_at FROM outbox_lanes
+               SELECT lane_id, done_seq, last_error, ready_at, parked_for FROM outbox_lanes
                 WHERE endpoint_id = e.endpoint_id AND ready_at IS NOT NULL
                   -- The key is the aggregate's id, except at an unordered endpoint and for a relayed event.
                   AND (NOT e.ordered OR ordering_key = ANY ($1::text[]) OR ordering_key LIKE '%/%')

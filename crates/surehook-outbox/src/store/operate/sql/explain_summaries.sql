@@ -23,7 +23,7 @@ SELECT {COLUMNS}, ep.format,
                   FROM outbox_status WHERE delivery_id = id ORDER BY created_at DESC, seq DESC LIMIT 1) AS s,
        -- Each OFFSET 0 keeps its join one index lookup per delivery.
        LATERAL (SELECT xmax, lane_id, endpoint_id, done_seq, ready_at, owner, leased_until,
-                       attempts, strikes, last_error
+                       attempts, strikes, last_error, parked_for
                   FROM outbox_lanes WHERE lane_id = s.lane_id OFFSET 0) AS l
        LEFT JOIN outbox_workers AS w ON w.worker_id = l.owner,
        LATERAL (SELECT format, state, state_reason, max_attempts FROM endpoints
