@@ -19,5 +19,3 @@ COMMENT ON COLUMN outbox_idempotency_keys.idempotency_key IS
 COMMENT ON COLUMN outbox_idempotency_keys.is_scoped IS 'False for keys from release 0.11.0 and earlier.';
 COMMENT ON COLUMN outbox_idempotency_keys.fingerprint IS
     'Unless is_scoped, the outbox_fingerprint of the event. NULL for keys from release 0.4.0 and earlier, which match any event.';
-
-DROP FUNCTION outbox_warn_of_reused_key;

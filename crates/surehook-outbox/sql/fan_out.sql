@@ -330,7 +330,7 @@ BEGIN
                l.at, l.lane_ids, l.last_seqs, l.has_unclaimed
           FROM batch AS b,
                outbox_match_events(b.ids, b.types, b.aggregates, b.names, b.keys, NULL, NULL, NULL, NULL) AS m,
-               outbox_extend_lanes(m.endpoints, m.keys, m.sizes, b.ids) AS l
+               outbox_extend_lanes(m.endpoints, m.keys, m.sizes, b.ids, NULL, NULL, NULL) AS l
     ), inserted AS (
         -- width_bucket finds a position in a sorted array by binary search.
         INSERT INTO outbox_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, position_in_call, created_at)

@@ -8,9 +8,8 @@
 --
 -- It claims nothing. `worker` and the parameters and results about claims remain because release 0.11.0 passes them.
 CREATE OR REPLACE FUNCTION outbox_extend_lanes(endpoints uuid[], keys text[], sizes integer[], event_ids uuid[],
-    worker uuid DEFAULT NULL, claim_endpoints uuid[] DEFAULT NULL, claim_leases_ms integer[] DEFAULT NULL,
-    OUT at timestamptz, OUT lane_ids bigint[], OUT last_seqs bigint[], OUT claimed outbox_lanes[],
-    OUT claimed_lanes integer[], OUT has_unclaimed boolean)
+    worker uuid, claim_endpoints uuid[], claim_leases_ms integer[], OUT at timestamptz, OUT lane_ids bigint[],
+    OUT last_seqs bigint[], OUT claimed outbox_lanes[], OUT claimed_lanes integer[], OUT has_unclaimed boolean)
 RETURNS record
 LANGUAGE plpgsql
 SET search_path FROM CURRENT

@@ -138,7 +138,7 @@ SET search_path FROM CURRENT
 AS $$
 BEGIN
     RETURN QUERY SELECT u.i::integer, u.id, u.done
-                   FROM outbox_record_events($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14) AS r,
+                   FROM outbox_record_events($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, NULL, NULL, NULL) AS r,
                         unnest(r.ids, r.done) WITH ORDINALITY AS u (id, done, i);
 END $$;
 COMMENT ON FUNCTION outbox_fan_out IS
@@ -156,9 +156,9 @@ COMMENT ON FUNCTION outbox_fan_out IS
 CREATE OR REPLACE FUNCTION outbox_record_events(event_types text[], aggregate_ids text[], payloads bytea[],
     event_ids uuid[], aggregate_names text[], ordering_keys text[], idempotency_keys text[], rendered_formats text[],
     body_positions integer[], body_formats text[], body_webhook_names text[], body_headers text[], body_bytes bytea[],
-    decisions jsonb, worker uuid DEFAULT NULL, claim_endpoints uuid[] DEFAULT NULL,
-    claim_leases_ms integer[] DEFAULT NULL, OUT ids uuid[], OUT done boolean[], OUT at timestamptz,
-    OUT claimed outbox_lanes[], OUT claimed_heads integer[], OUT has_unclaimed boolean, OUT needs_router boolean)
+    decisions jsonb, worker uuid, claim_endpoints uuid[], claim_leases_ms integer[], OUT ids uuid[], OUT done boolean[],
+    OUT at timestamptz, OUT claimed outbox_lanes[], OUT claimed_heads integer[], OUT has_unclaimed boolean,
+    OUT needs_router boolean)
 RETURNS record
 LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan
@@ -196,7 +196,7 @@ BEGIN
                  GROUP BY pos, format) AS g;
     END IF;
     matched := outbox_match_events(ids, event_types, aggregate_ids, aggregate_names, ordering_keys, done, rendered_formats, body_names, decisions);
-    lanes := outbox_extend_lanes(matched.endpoints, matched.keys, matched.sizes, ids);
+    lanes := outbox_extend_lanes(matched.endpoints, matched.keys, matched.sizes, ids, NULL, NULL, NULL);
     at := lanes.at;
     places := outbox_insert_events(ids, event_types, aggregate_ids, aggregate_names, ordering_keys, payloads, done, decisions, at);
     IF cardinality(body_positions) > 0 THEN
@@ -286,6 +286,20 @@ AS $$
 $$;
 COMMENT ON FUNCTION outbox_fingerprint IS
     'A hash of the values that decide which endpoints receive an event. Internal.';
+
+CREATE OR REPLACE FUNCTION outbox_warn_of_reused_key(idempotency_key text, first_id uuid, event_type text,
+    aggregate_id text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    RAISE WARNING 'idempotency key "%" belongs to a different event, so the % event of % was not published', idempotency_key, event_type, aggregate_id
+        USING DETAIL = format('The key was first used by event %s, which has another type or aggregate.', first_id),
+              HINT = 'Idempotency keys are global. Include the customer and everything else that identifies the event.';
+END $$;
+COMMENT ON FUNCTION outbox_warn_of_reused_key IS
+    'Unused. Only a call that runs during the upgrade from release 0.11.0 can reach it.';
 
 -- Ids that are drawn together are adjacent in every index, and are read together when their events are delivered. In a
 -- large table, each random id would cost a page from the disk.

@@ -295,5 +295,8 @@ async fn install_earlier_schema(url: &str) {
     let outbox: &[Migration] = components[0].1;
     components[0].1 = &outbox[..outbox.iter().position(|migration| migration.name == "m0177_kept_events").unwrap()];
     migrate_all(&database, &components).await.unwrap();
+    // The migrator of that release did this for all of its functions.
+    let pin = "ALTER FUNCTION hooks.outbox_lane_subject SET search_path = hooks, pg_temp";
+    surehook_testkit::postgres::connect(url).await.batch_execute(pin).await.unwrap();
     database.close().await;
 }
