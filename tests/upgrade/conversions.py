@@ -22,6 +22,7 @@ a column that no release had. If a conversion also changes what commands print o
 `./test upgrade:N` prints how many rows of format N each entry has checked. Confirm that some format has such rows.
 """
 
+from corrections import default_result_within_s
 from rows import ChangedColumns, Conversion, DeletedRows, DroppedColumn, DroppedTable, Row, Tables  # noqa: F401
 
 DELETIONS_MARKER = "!refs/..deletions"
@@ -29,7 +30,20 @@ SELECTION_MARKER = ["*", "../needs surehook 0.7"]
 
 
 def keeps_retained_settings(old: Row, new: Row, _tables: Tables) -> bool:
-    return old["retained_settings"].items() <= new["retained_settings"].items()
+    """The records of removed settings go with them."""
+    kept = old["retained_settings"].keys() - {"template_safe", "push_body_from"}
+    return all(new["retained_settings"].get(key) == old["retained_settings"][key] for key in kept)
+
+
+def lacks_result_deadline(endpoint: Row) -> bool:
+    return endpoint["expect_status"] is not None and endpoint["expect_result_within_s"] is None
+
+
+def is_dismissed_only_for_a_new_deadline(old: Row, new: Row, tables: Tables) -> bool:
+    """The builds of a fixture are years old. One at an endpoint with a deadline of its own must still page."""
+    [endpoint] = [row for row in tables["endpoints"] if row["endpoint_id"] == old["endpoint_id"]]
+    has_new_deadline = endpoint["expect_result_within_s"] == default_result_within_s(endpoint)
+    return new["state"] == "running" or (new["state"] == "dismissed" and has_new_deadline)
 
 
 def is_pending_redelivery(old: Row, new: Row, tables: Tables) -> bool:
@@ -93,4 +107,30 @@ CONVERSIONS: list[Conversion] = [
     ),
     # Releases before 0.5.0 record in `told` what they have sent.
     ChangedColumns("alerts", ["told"], where=lambda old: old["told"] in (None, "open"), check=has_page_if_sent),
+    # Only 0.11.0 still reads these two columns.
+    ChangedColumns(
+        "endpoints",
+        ["template_safe"],
+        where=lambda old: old["template_safe"] in ("none", "all"),
+        check=lambda _old, new, _tables: new["template_safe"] == "own-text",
+    ),
+    ChangedColumns(
+        "forges",
+        ["push_body_from"],
+        where=lambda old: old["push_body_from"] == "mirror",
+        check=lambda _old, new, _tables: new["push_body_from"] == "forge",
+    ),
+    # No stored build of a fixture took long enough to lengthen the deadline.
+    ChangedColumns(
+        "endpoints",
+        ["expect_result_within_s"],
+        where=lambda old: lacks_result_deadline(old) and old["state"] != "removed",
+        check=lambda old, new, _tables: new["expect_result_within_s"] == default_result_within_s(old),
+    ),
+    ChangedColumns(
+        "expected_builds",
+        ["state"],
+        where=lambda old: old["state"] == "running",
+        check=is_dismissed_only_for_a_new_deadline,
+    ),
 ]

@@ -54,11 +54,34 @@ def link_to_the_runbook(results):
         replace_text(alert, r"^docs/operating\b", "docs/runbook")
 
 
+def escape_data_that_was_marked_safe(results: dict[str, Any]) -> None:
+    """With the setting `all`, which kept the rendering of 0.2.0, an event's data could add fields to a body."""
+    escaped_bodies = {
+        '{"note":[1, 2]}': '{"note":"[1, 2]"}',
+        '{"note":{"added": 3}}': r'{"note":"{\"added\": 3}"}',
+        '{"note": {"text": "3", "added": "yes"}}': r'{"note": {"text": "3\", \"added\": \"yes"}}',
+    }
+    for request in requests_of(results, "Noted of .* at (safe-data|trusting-data|trusting-block)"):
+        request["body"] = escaped_bodies.get(request["body"], request["body"])
+
+
+def exempt_own_text_that_is_marked_safe(results: dict[str, Any]) -> None:
+    """With the setting `none`, which kept the rendering of 0.3.0, the filter had no effect."""
+    for request in requests_of(results, "RepositoryPushed of imported at safe-block"):
+        request["body"]["build"] = {"ref": "main"}
+    for request in requests_of(results, "RepositoryPushed of imported at safe-literal"):
+        request["body"]["options"] = {"depth": 1}
+    for request in requests_of(results, "RepositoryPushed of imported at safe-url"):
+        request["path"] = "/safe-url/team%2Fapp"
+
+
 # The formats to which each correction applies.
 CORRECTIONS = {
     show_pull_requests: (2,),
     name_the_forge_account: (3,),
     link_to_the_runbook: (11,),
+    escape_data_that_was_marked_safe: (2, 11),
+    exempt_own_text_that_is_marked_safe: (3,),
 }
 
 
@@ -98,9 +121,32 @@ def lengthen_the_default_timeout(listings: dict[str, Any]) -> None:
             endpoint["timeout_ms"] = 60_000
 
 
+def remove_settings_that_kept_worse_defaults(listings: dict[str, Any]) -> None:
+    """The audit log keeps the settings of its time."""
+    current = [output for line, output in listings.items() if not line.startswith("audit list")]
+    for field in ("template_safe", "push_body_from"):
+        for settings in objects_with(field, current):
+            del settings[field]
+
+
+def default_result_within_s(endpoint: dict[str, Any]) -> int:
+    """An hour, which follows a deadline for the first status that is as long."""
+    within_s = endpoint["expect_within_s"] or 0
+    return 3600 + (within_s if within_s >= 3600 else 0)
+
+
+def give_results_a_deadline(listings: dict[str, Any]) -> None:
+    """Without one, a hung build never alerted."""
+    for endpoint in objects_with("expect_result_within_s", listings):
+        if endpoint.get("expect_status") and endpoint["expect_result_within_s"] is None:
+            endpoint["expect_result_within_s"] = default_result_within_s(endpoint)
+
+
 # Each takes the output of the commands by command line, and usually edits `objects_with(FIELD, listings)`.
 LISTING_CORRECTIONS: dict[Callable[[dict[str, Any]], None], range] = {
     lengthen_the_default_timeout: range(1, 12),
+    remove_settings_that_kept_worse_defaults: range(5, 12),
+    give_results_a_deadline: range(3, 12),
 }
 
 
