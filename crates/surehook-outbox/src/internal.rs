@@ -64,7 +64,7 @@ pub fn exchange_code(exchange: &Exchange) -> Option<&'static str> {
 /// Declared SQL statements.
 pub mod sql {
     pub use crate::store::postgres::reader_plans::fetch_planned;
-    pub use crate::store::postgres::sql::{RunStatement, Statement, fragment, statement};
+    pub use crate::store::postgres::sql::{Fragment, RunStatement, Statement, fragment, statement};
 }
 
 /// The database's clock, and the correction of stored times after it was set back.

@@ -192,7 +192,7 @@ async fn lane_changed_during_a_claim_hides_no_rendering_of_another_lane() {
         let (endpoints, lanes, after, versions) = (vec![endpoint], vec![2_i64], vec![quota.after], vec![quota.version]);
         session
             .query_one(
-                claim::CLAIM,
+                &claim::CLAIM.to_string(),
                 &[&worker, &endpoints, &lanes, &after, &versions, &limit, &limit, &not_before, &false, &limit],
             )
             .await

@@ -31,7 +31,7 @@ const FILL: &str = "
       FROM lanes CROSS JOIN generate_series(1, 20) AS i JOIN events ON event_id = md5(lane_id || '-' || i)::uuid";
 
 /// Prepares a statement and says it, once under its generic plan; returns the plan as run.
-async fn explain(outbox: &Outbox, statement: &str, types: &str, values: &str) -> String {
+async fn explain(outbox: &Outbox, statement: impl std::fmt::Display, types: &str, values: &str) -> String {
     let sql = &outbox.sql;
     sql.batch_execute("DEALLOCATE ALL; SET plan_cache_mode = force_generic_plan; SET jit = off").await.unwrap();
     sql.batch_execute(&format!("PREPARE hot ({types}) AS {statement}")).await.unwrap();

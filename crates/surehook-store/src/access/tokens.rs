@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
+use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -258,7 +258,7 @@ pub async fn authorize(
 }
 
 /// Reads whether the token with the hash `$1` has the access `$3` to the repository named `$2`.
-pub(crate) const ACCESS_QUERY: &str = fragment!(
+pub(crate) const ACCESS_QUERY: Fragment = fragment!(
     "
     SELECT t.token_id, t.note, t.is_admin, {IS_USE_OUTDATED} AS note_use, {IS_VALID} AS is_valid,
            $3 = 'push' AND {IS_PUSH_OUTDATED} AS note_push,

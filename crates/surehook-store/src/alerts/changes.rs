@@ -4,7 +4,7 @@ use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::message::title;
 use surehook_core::model::alerts::problem::{Cause, Kind, Listing, OpenProblem, Problem, subject_id};
 use surehook_outbox::internal::receivers;
-use surehook_outbox::internal::sql::{RunStatement as _, Statement, fragment, statement};
+use surehook_outbox::internal::sql::{Fragment, RunStatement as _, Statement, fragment, statement};
 use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{DatabaseError, Sql};
 
@@ -119,7 +119,7 @@ pub async fn unrecovered_endpoints(client: &impl Sql) -> Result<Vec<Problem>, Da
 }
 
 /// The open alerts that meet `{CONDITION}`, with the columns that [`read_open`] needs.
-const OPEN_PROBLEMS: &str = fragment!(
+const OPEN_PROBLEMS: Fragment = fragment!(
     "SELECT {ALERT_COLUMNS}, cause, members::text AS members, is_tentative,
             EXISTS (SELECT FROM alert_pages WHERE page_id = a.alert_id) AS has_page
        FROM alerts AS a WHERE resolved_at IS NULL AND {CONDITION} ORDER BY opened_at, name, subject, kind",

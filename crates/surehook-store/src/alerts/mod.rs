@@ -23,7 +23,7 @@ use surehook_core::model::alerts::message::title;
 use surehook_core::model::alerts::problem::{AdviceFacts, Cause, Kind, Listing, MEMBERS_MAX, Member, Problem};
 pub use surehook_core::model::alerts::{Alert, kind_names};
 use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
+use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
 use surehook_outbox::store::monitoring::monitor;
 use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
@@ -57,7 +57,8 @@ pub(super) fn read_alert(row: &tokio_postgres::Row) -> Result<Alert, DatabaseErr
 }
 
 /// The columns of `alerts` that [`read_stored`] needs.
-const STORED_COLUMNS: &str = fragment!("{ALERT_COLUMNS}, title, cause, members ->> 0 AS first_member", ALERT_COLUMNS);
+const STORED_COLUMNS: Fragment =
+    fragment!("{ALERT_COLUMNS}, title, cause, members ->> 0 AS first_member", ALERT_COLUMNS);
 
 fn read_stored(row: &tokio_postgres::Row) -> Result<StoredAlert, DatabaseError> {
     let cause: Option<&str> = row.try_get("cause")?;

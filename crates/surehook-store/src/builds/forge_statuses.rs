@@ -10,7 +10,7 @@ use surehook_core::model::forges::ForgeError;
 use surehook_core::model::forges::schedule::Work;
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, Statement, fetch_planned, fragment, statement};
+use surehook_outbox::internal::sql::{Fragment, RunStatement as _, Statement, fetch_planned, fragment, statement};
 use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
 use tokio_postgres::Row;
@@ -33,7 +33,7 @@ const LATE_EACH_S: u32 = 15;
 /// The most later pushes whose commits are read before a build becomes missing.
 const LATER_PUSHES_MAX: u32 = 20;
 /// The builds `b` of the repositories of connections, with their next deadline as `t.due_at`.
-const ON_FORGES: &str = fragment!(include_str!("sql/forge_statuses_on_forges.sql"));
+const ON_FORGES: Fragment = fragment!(include_str!("sql/forge_statuses_on_forges.sql"));
 /// Whether a deadline in [`ON_FORGES`] has passed, and the forge has not been read since.
 const IS_UNDECIDED: &str = "coalesce(b.state IN ('expected', 'running') AND t.due_at <= now()
     AND t.due_at > coalesce(b.forge_read_at, '-infinity'), false)";

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use surehook_core::model::builds::ExpectationState;
-use surehook_outbox::internal::sql::{fetch_planned, fragment, statement};
+use surehook_outbox::internal::sql::{Fragment, fetch_planned, fragment, statement};
 use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use uuid::Uuid;
@@ -15,7 +15,7 @@ pub(super) const WAS_MISSED: &str = "(was_missed OR state = 'missing')";
 /// Whether it was missing, and has been built since.
 pub(super) const IS_LATE: &str = "(was_missed AND state IN ('running', 'finished'))";
 /// Whether `if-missing` has started it.
-pub(super) const WAS_RESCUED: &str = fragment!("({IS_RESCUED} AND started_at IS NOT NULL)", IS_RESCUED);
+pub(super) const WAS_RESCUED: Fragment = fragment!("({IS_RESCUED} AND started_at IS NOT NULL)", IS_RESCUED);
 
 /// Selects builds. All conditions that are set must match.
 pub struct BuildSelection {
@@ -76,7 +76,7 @@ impl BuildSubset {
             Self::Missed => WAS_MISSED.to_owned(),
             Self::Late => IS_LATE.to_owned(),
             Self::NeverBuilt => format!("{WAS_MISSED} AND NOT {IS_LATE}"),
-            Self::Rescued => WAS_RESCUED.to_owned(),
+            Self::Rescued => WAS_RESCUED.to_string(),
         }
     }
 }

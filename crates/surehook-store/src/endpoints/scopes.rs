@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use surehook_outbox::Sql;
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{self, EndpointColumns, Selector, StoredEndpoint, recent_aggregates};
-use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
+use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::{Database, DatabaseError};
 use tokio_postgres::Row;
@@ -17,7 +17,7 @@ use uuid::Uuid;
 pub(crate) const PUSH_EVENT_TYPES: [&str; 6] = ["RepositoryPushed", "push", "tag_push", "create", "delete", "*"];
 
 /// The CTE `matches`: the repositories in each scope of `$1`, which [`distinct_scopes`] builds.
-pub(crate) const MATCHES: &str = fragment!(include_str!("sql/scopes_matches.sql"));
+pub(crate) const MATCHES: Fragment = fragment!(include_str!("sql/scopes_matches.sql"));
 
 /// The most globs without a match that are reported for one endpoint. The reports of all endpoints are held together,
 /// and each repeats its glob.

@@ -5,7 +5,7 @@
 use jiff::Timestamp;
 use surehook_core::model::forges::ForgeRepository;
 use surehook_core::model::forges::budget::blind_period;
-use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
+use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
@@ -18,7 +18,7 @@ pub(crate) const IS_HOOKED: &str = "(m.signals > 0 AND m.last_hook_at > m.last_p
 ///
 /// After a slow sweep, the previous poll can be hours ago. A listing narrows that down, less a minute for its lag, but
 /// only if a listing or a webhook has shown the change. Otherwise the hint is evidently wrong.
-pub(crate) const UNCHANGED_AT: &str = fragment!(
+pub(crate) const UNCHANGED_AT: Fragment = fragment!(
     "
     greatest(m.last_success_at, (
         SELECT CASE WHEN h.changed_at IS NOT NULL THEN h.unchanged_at

@@ -41,7 +41,7 @@ use surehook_core::model::forges::schedule::{Schedule, Work};
 use surehook_core::model::forges::{ForgeError, ForgeSettings, ForgeUrl};
 use surehook_forge::Client;
 use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
+use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
 use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -369,9 +369,10 @@ pub async fn count_rejected_hook(client: &impl Sql, id: Uuid, reason: &str) -> R
 }
 
 /// The columns of a [`Forge`]. Needs `forges AS f`.
-const FORGE_COLUMNS: &str = fragment!(include_str!("sql/forges_columns.sql"), CA_CERTIFICATES = "f.ca_certificates");
+const FORGE_COLUMNS: Fragment =
+    fragment!(include_str!("sql/forges_columns.sql"), CA_CERTIFICATES = "f.ca_certificates");
 /// The same without the certificates, which can be large.
-const LISTED_FORGE_COLUMNS: &str =
+const LISTED_FORGE_COLUMNS: Fragment =
     fragment!(include_str!("sql/forges_columns.sql"), CA_CERTIFICATES = "NULL::text AS ca_certificates");
 
 fn from_row(row: &Row) -> Result<Forge, DatabaseError> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
+use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
 use surehook_outbox::store::{Database, DatabaseError, Transaction};
 use uuid::Uuid;
 
@@ -93,7 +93,7 @@ impl Lease {
         takeover: Takeover,
     ) -> Result<Option<i64>, DatabaseError> {
         /// Whether this server may take the lease `l`. The parameters are those of `ACQUIRE_LEASE`.
-        const IS_FREE: &str = fragment!(
+        const IS_FREE: Fragment = fragment!(
             "(l.server_id IS NULL OR l.server_id = $2 OR $6 AND l.directory = $4 OR $7 AND {HAS_EXPIRED}) IS TRUE",
             HAS_EXPIRED
         );

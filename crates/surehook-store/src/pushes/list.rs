@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{fetch_planned, fragment, statement};
+use surehook_outbox::internal::sql::{Fragment, fetch_planned, fragment, statement};
 use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use uuid::Uuid;
@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::search::REPOSITORIES_PROBED_MAX;
 
 /// Whether an entry follows the previous page, and belongs to one of the repositories.
-const IS_SELECTED: &str = fragment!(include_str!("sql/list_is_selected.sql"));
+const IS_SELECTED: Fragment = fragment!(include_str!("sql/list_is_selected.sql"));
 
 /// A position in the list, which is in descending order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_core::model::repositories::cursor::HighWater;
 use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, Statement, fetch_planned, fragment, statement};
+use surehook_outbox::internal::sql::{Fragment, RunStatement as _, Statement, fetch_planned, fragment, statement};
 use surehook_outbox::store::operate::history::{EventKey, EventSelection};
 use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
@@ -20,10 +20,10 @@ const REF_NAMES: &str = "SELECT DISTINCT left(prefix || convert_from($7::bytea, 
                            FROM unnest(ARRAY['', 'refs/', 'refs/heads/', 'refs/tags/']) AS prefix";
 
 /// Whether the push `e` is to the ref `$7`, if that is set.
-const IS_TO_REF: &str = fragment!("($7::bytea IS NULL OR e.ref IN ({REF_NAMES}))", REF_NAMES);
+const IS_TO_REF: Fragment = fragment!("($7::bytea IS NULL OR e.ref IN ({REF_NAMES}))", REF_NAMES);
 
 /// The pushes `e` that meet every condition of a search except the ref. The file lists the parameters.
-const CANDIDATES: &str = fragment!(include_str!("sql/search_candidates.sql"));
+const CANDIDATES: Fragment = fragment!(include_str!("sql/search_candidates.sql"));
 
 /// Conditions on a push's payload. All that are set must match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 use surehook_forge::hooks::RepositoryAddresses;
 use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
+use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -20,7 +20,7 @@ pub const FALLBACK_ACCOUNT: &str = "surehook";
 pub(crate) const DEFAULT_PUBLIC_URL: &str = "http://127.0.0.1:8080";
 
 /// Reads the identity, state and numbering of the repository `{REPOSITORY_ID}`. `$2` is [`DEFAULT_PUBLIC_URL`].
-pub(crate) const SELECT_IDENTITY: &str = fragment!(include_str!("sql/identity_select.sql"));
+pub(crate) const SELECT_IDENTITY: Fragment = fragment!(include_str!("sql/identity_select.sql"));
 
 /// A repository's identity, with defaults applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

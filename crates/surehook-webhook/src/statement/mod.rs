@@ -1,7 +1,7 @@
 //! Declares the SQL statements of all of surehook's crates. It is here because this is the lowest crate that has any.
 //! It is not part of the API, and may change in any release.
 
-pub mod text;
+mod text;
 
 use std::fmt::{self, Display};
 use std::sync::OnceLock;
@@ -12,25 +12,41 @@ pub use inventory;
 use self::text::expand;
 
 /// The names of a template's placeholders, in braces, with their values.
-type Values<'a> = &'a [(&'static str, &'a (dyn Display + Sync))];
+type Values<'a> = &'a [(&'static str, Text<'a>)];
+type Text<'a> = &'a (dyn Display + Sync);
+
+/// A piece of SQL that was declared with `fragment!`. Displaying it removes its comments and replaces its placeholders.
+#[derive(Clone, Copy)]
+pub struct Fragment {
+    /// Only for `fragment!`.
+    pub __template: Text<'static>,
+    /// Only for `fragment!`.
+    pub __values: Values<'static>,
+}
+
+impl Display for Fragment {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&expand(self.__template, self.__values))
+    }
+}
 
 /// SQL that was declared with `statement!`, and that a test therefore prepares against the schema.
 #[derive(Clone)]
 pub struct Statement {
-    template: &'static str,
+    template: Text<'static>,
     values: Values<'static>,
     text: OnceLock<String>,
 }
 
 impl Statement {
     /// Only for `statement!`.
-    pub const fn __with_constants(template: &'static str, values: Values<'static>) -> Self {
+    pub const fn __with_constants(template: Text<'static>, values: Values<'static>) -> Self {
         Self { template, values, text: OnceLock::new() }
     }
 
     /// Only for `statement!`.
-    pub fn __with_arguments(template: &'static str, values: Values<'_>) -> Self {
-        Self { template, values: &[], text: expand(template, values).into() }
+    pub fn __with_arguments(template: Text<'_>, values: Values<'_>) -> Self {
+        Self { template: &"", values: &[], text: expand(template, values).into() }
     }
 
     /// The text that the server gets.
@@ -74,31 +90,26 @@ macro_rules! __statement {
     ) => {
         $(#[$attribute])*
         $visibility fn $name($($argument: $type),*) -> $crate::statement::Statement {
-            $crate::statement::Statement::__with_arguments($template, &[$($crate::__placeholder!($key $(= $value)?)),*])
+            $crate::statement::Statement::__with_arguments(&$template, &[$($crate::__placeholder!($key $(= $value)?)),*])
         }
         $crate::__register!($name, Many(|| Vec::from_iter($shapes)));
     };
     ($(#[$attribute:meta])* $visibility:vis $name:ident = $template:expr $(, $key:ident $(= $value:expr)?)* $(,)?) => {
         $(#[$attribute])*
         $visibility static $name: $crate::statement::Statement =
-            $crate::statement::Statement::__with_constants($template, &[$($crate::__placeholder!($key $(= $value)?)),*]);
+            $crate::statement::Statement::__with_constants(&$template, &[$($crate::__placeholder!($key $(= $value)?)),*]);
         $crate::__register!($name, One(&$name));
     };
 }
 
-/// A piece of SQL as a constant `&str`, for one that has comments or placeholders. Its arguments are those of `statement!`,
-/// except that every value must be a `&str`. A placeholder without a value is left to the user of the piece.
+/// A constant piece of SQL that has comments or placeholders. Its arguments are those of `statement!`. A placeholder
+/// without a value is left to the user of the piece.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __fragment {
-    ($template:expr $(, $key:ident $(= $value:expr)?)* $(,)?) => {{
-        use $crate::statement::text::{Buffer, substituted_length};
-        const FRAGMENT_TEMPLATE: &Buffer<{ $template.len() }> = &Buffer::without_comments($template);
-        const FRAGMENT_VALUES: &[(&str, &&str)] = &[$($crate::__placeholder!($key $(= $value)?)),*];
-        const FRAGMENT_TEXT: &Buffer<{ substituted_length(FRAGMENT_TEMPLATE.bytes(), FRAGMENT_VALUES) }> =
-            &Buffer::substituted(FRAGMENT_TEMPLATE.bytes(), FRAGMENT_VALUES);
-        FRAGMENT_TEXT.as_str()
-    }};
+    ($template:expr $(, $key:ident $(= $value:expr)?)* $(,)?) => {
+        $crate::statement::Fragment { __template: &$template, __values: &[$($crate::__placeholder!($key $(= $value)?)),*] }
+    };
 }
 
 pub use {__fragment as fragment, __statement as statement};

@@ -100,7 +100,8 @@ fn the_product_queries_no_outbox_table() {
     for (path, sql) in statements::declared_statements() {
         if !is_within(&path, "surehook_outbox") {
             // The outbox provides these fragments.
-            let fragments = [LONG_LOCKED_LANES, HEADS_AWAITING_BUILDS, LETTERS_AWAITING_BUILDS, STORED_EVENTS];
+            let fragments =
+                [&LONG_LOCKED_LANES.to_string(), HEADS_AWAITING_BUILDS, LETTERS_AWAITING_BUILDS, STORED_EVENTS];
             let sql = fragments.iter().fold(sql, |sql, fragment| sql.replace(fragment, ""));
             let words: BTreeSet<&str> = sql.split(|character| !is_word(character)).collect();
             found.extend(words.intersection(&tables).map(|table| format!("{path} queries {table}")));

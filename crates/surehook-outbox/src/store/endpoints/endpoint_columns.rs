@@ -5,14 +5,14 @@ use tokio_postgres::Row;
 use crate::model::settings::endpoint_options;
 use crate::model::settings_version::SettingsVersion;
 use crate::store::DatabaseError;
-use crate::store::postgres::sql::fragment;
+use crate::store::postgres::sql::{Fragment, fragment};
 
 /// Whether the timeout of endpoint `e` was chosen. Release 0.11.0 stores the default as 10000. Any value other than a
 /// default is chosen, however it was stored.
 const TIMEOUT_IS_FIXED: &str = "(e.timeout_fixed OR e.timeout_ms NOT IN (10000, 60000))";
 
 /// The timeout in force at endpoint `e`. By default an alert gets less time, because its repetition does no harm.
-pub(crate) const TIMEOUT_MS: &str = fragment!(
+pub(crate) const TIMEOUT_MS: Fragment = fragment!(
     "
     CASE WHEN {TIMEOUT_IS_FIXED} THEN e.timeout_ms
          WHEN e.event_types = ARRAY['surehook.alert'] THEN 10000
@@ -28,7 +28,7 @@ macro_rules! option_columns {
 }
 
 /// The columns of endpoint `e`. `{LARGE_SETTINGS}` selects those that can be large, or substitutes for them.
-pub(crate) const SETTINGS_TEMPLATE: &str = fragment!(
+pub(crate) const SETTINGS_TEMPLATE: Fragment = fragment!(
     "e.endpoint_id, e.name, e.format, e.updated_at, e.url_changed_at, e.key_id, e.template_secrets, e.url,
      e.url_credentials, e.secret, e.secret_next, e.aggregate_id, e.aggregate_group,
      e.allowed_ranges::text[] AS allowed_ranges, {TIMEOUT_IS_FIXED} AS timeout_fixed,
@@ -39,7 +39,7 @@ pub(crate) const SETTINGS_TEMPLATE: &str = fragment!(
 );
 
 /// The identity and the settings of endpoint `e`.
-pub(crate) const SETTINGS_COLUMNS: &str = fragment!(
+pub(crate) const SETTINGS_COLUMNS: Fragment = fragment!(
     SETTINGS_TEMPLATE,
     LARGE_SETTINGS = "
     e.ciphertext, e.headers::text AS headers, e.ca_certificates, e.client_certificate, e.client_key,
@@ -47,7 +47,7 @@ pub(crate) const SETTINGS_COLUMNS: &str = fragment!(
 );
 
 /// [`SETTINGS_COLUMNS`] without the CA certificates, the headers, the client key, and anything that must be decrypted.
-pub(super) const SUBSCRIPTION_COLUMNS: &str = fragment!(
+pub(super) const SUBSCRIPTION_COLUMNS: Fragment = fragment!(
     SETTINGS_TEMPLATE,
     LARGE_SETTINGS = "
     NULL::text AS ciphertext, '{}'::text AS headers, NULL::text AS ca_certificates, e.client_certificate,
@@ -55,7 +55,7 @@ pub(super) const SUBSCRIPTION_COLUMNS: &str = fragment!(
 );
 
 /// [`SETTINGS_COLUMNS`] without the CA certificates.
-pub(super) const COLUMNS_WITHOUT_AUTHORITIES: &str = fragment!(
+pub(super) const COLUMNS_WITHOUT_AUTHORITIES: Fragment = fragment!(
     SETTINGS_TEMPLATE,
     LARGE_SETTINGS = "
     e.ciphertext, e.headers::text AS headers, NULL::text AS ca_certificates, e.client_certificate, e.client_key,

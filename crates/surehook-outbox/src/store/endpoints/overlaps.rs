@@ -8,7 +8,7 @@ use tokio_postgres::error::SqlState;
 use uuid::Uuid;
 
 use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{RunStatement as _, Statement, fragment, statement};
+use crate::store::postgres::sql::{Fragment, RunStatement as _, Statement, fragment, statement};
 use crate::store::{Database, DatabaseError, read_row};
 
 /// The most endpoints that are reported.
@@ -29,9 +29,9 @@ pub struct ScopeOverlap {
     pub other_scope: String,
 }
 
-const EXAMPLES: &str = fragment!(include_str!("sql/overlaps_examples.sql"));
-const EXAMPLES_IN_REACH: &str = fragment!(include_str!("sql/overlaps_examples_in_reach.sql"));
-const ROUTED_TO_OTHERS: &str = fragment!(include_str!("sql/overlaps_routed_to_others.sql"));
+const EXAMPLES: Fragment = fragment!(include_str!("sql/overlaps_examples.sql"));
+const EXAMPLES_IN_REACH: Fragment = fragment!(include_str!("sql/overlaps_examples_in_reach.sql"));
+const ROUTED_TO_OTHERS: Fragment = fragment!(include_str!("sql/overlaps_routed_to_others.sql"));
 
 /// Lists one overlap for each of the first endpoints that have any. Returns `None` if that takes too long.
 pub async fn overlaps(database: &Database) -> Result<Option<Vec<ScopeOverlap>>, DatabaseError> {
@@ -56,8 +56,9 @@ pub async fn overlaps(database: &Database) -> Result<Option<Vec<ScopeOverlap>>, 
 /// owners are read only if its scope is not `OWNER/*`.
 pub async fn has_overlap(database: &Database, endpoint_id: Uuid) -> Result<Option<bool>, DatabaseError> {
     const IS_OWN: &str = "p.endpoint_id = $1";
-    const OUTGOING: &str = fragment!(ROUTED_TO_OTHERS, SOURCE = "{EXAMPLES} AND {IS_OWN}", CONDITION = "true", IS_OWN);
-    const INCOMING: &str = fragment!(ROUTED_TO_OTHERS, SOURCE = EXAMPLES_IN_REACH, CONDITION = IS_OWN);
+    const OUTGOING: Fragment =
+        fragment!(ROUTED_TO_OTHERS, SOURCE = "{EXAMPLES} AND {IS_OWN}", CONDITION = "true", IS_OWN);
+    const INCOMING: Fragment = fragment!(ROUTED_TO_OTHERS, SOURCE = EXAMPLES_IN_REACH, CONDITION = IS_OWN);
     statement!(
         HAS_OVERLAP = "
         SELECT CASE WHEN EXISTS ({OUTGOING}) THEN true

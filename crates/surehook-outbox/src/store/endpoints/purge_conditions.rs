@@ -1,7 +1,7 @@
 //! The SQL conditions that decide which events a purge may erase. `e` is an event, and `j` the row of the purge.
 
 use super::scoped_events::IS_BUILT_IN;
-use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
+use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Sql};
 
 /// Whether `e` belongs to the customer of endpoint `own`, even without a delivery. An endpoint that has no owner or no
@@ -17,7 +17,7 @@ pub(crate) const IS_OF_ENDPOINT: &str = "own.owner IS NOT NULL
 
 /// Whether `e`, which can also be a dead letter, belongs to the owner of `j` and is not erased yet. The first three
 /// lines match the indexes `outbox_events_by_owner` and `outbox_dlq_by_owner`, whose keys ignore case.
-pub(crate) const IS_OF_OWNER: &str = fragment!(
+pub(crate) const IS_OF_OWNER: Fragment = fragment!(
     r#"
     strpos(e.aggregate_name, '/') > 0 AND NOT e.is_erased
     AND lower(left(split_part(e.aggregate_name, '/', 1), 255) COLLATE "C")
@@ -33,7 +33,7 @@ pub(crate) const IS_PURGED: &str = "(p.state = 'removed' AND EXISTS (
 
 /// A query for the `event_id` of each event of `j` that was published before it began, and awaits fan-out. The digit 0
 /// follows the slash, so the names under `OWNER/` are a range of the index `outbox_staged_events_by_name`.
-pub(crate) const STAGED_EVENTS: &str = fragment!(
+pub(crate) const STAGED_EVENTS: Fragment = fragment!(
     r#"
     SELECT e.event_id FROM outbox_staged_events AS e
      WHERE e.aggregate_name COLLATE "C" >= j.owner || '/' AND e.aggregate_name COLLATE "C" < j.owner || '0'

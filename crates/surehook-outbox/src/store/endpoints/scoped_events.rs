@@ -1,12 +1,12 @@
 //! SQL fragments that find the events of one owner, or in one endpoint's scopes, without reading those of others.
 
-use crate::store::postgres::sql::fragment;
+use crate::store::postgres::sql::{Fragment, fragment};
 
 /// A subquery with a superset of the events in the scopes of endpoint `$1`. `{RANGE}` is a condition on `e.created_at`.
-pub(crate) const IN_SCOPES: &str = fragment!(include_str!("sql/scoped_events_in_scopes.sql"));
+pub(crate) const IN_SCOPES: Fragment = fragment!(include_str!("sql/scoped_events_in_scopes.sql"));
 
 /// True if the event types and scopes of endpoint `$1` select event `e`; otherwise false or NULL.
-pub(crate) const IS_SELECTED: &str = fragment!(
+pub(crate) const IS_SELECTED: Fragment = fragment!(
     include_str!("sql/scoped_events_is_selected.sql"),
     IS_BUILT_IN,
     WAS_PUBLISHED_BEFORE,
@@ -24,7 +24,7 @@ pub(crate) const HAS_EARLIER_ID: &str = "
          < substr(int8send(floor(extract(epoch FROM j.published_until) * 1000)::bigint), 3))";
 
 /// True if `e` was published before purge `j` began. `{CREATED_AT}` is the time of the fan-out, which can be later.
-pub(crate) const WAS_PUBLISHED_BEFORE: &str = fragment!(
+pub(crate) const WAS_PUBLISHED_BEFORE: Fragment = fragment!(
     "({CREATED_AT} <= j.published_until OR e.event_id = ANY (j.staged_event_ids) OR {HAS_EARLIER_ID})",
     HAS_EARLIER_ID
 );

@@ -11,7 +11,7 @@ pub mod migrate;
 pub(crate) mod pause;
 pub(crate) mod sequences;
 
-use super::postgres::sql::fragment;
+use super::postgres::sql::{Fragment, fragment};
 
 /// A subquery with the `parent` and the `range` of each partition. The name of a partition does not show its range.
-pub(in crate::store) const PARTITION_RANGES: &str = fragment!(include_str!("sql/partition_ranges.sql"));
+pub(in crate::store) const PARTITION_RANGES: Fragment = fragment!(include_str!("sql/partition_ranges.sql"));

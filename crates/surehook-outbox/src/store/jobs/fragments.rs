@@ -4,7 +4,7 @@
 //! `(SELECT true ... LIMIT 1)` replaces `EXISTS`, which the planner could turn into a join of whole partitions.
 
 use crate::store::endpoints::scoped_events::{IN_SCOPES, IS_SELECTED};
-use crate::store::postgres::sql::fragment;
+use crate::store::postgres::sql::{Fragment, fragment};
 
 /// The webhooks of `e` in the endpoint's format, as rows of `webhook_name`. The native format has one, which is named
 /// after the event's type. Another format has one for each stored rendering, and so can have none.
@@ -37,7 +37,7 @@ pub(super) const ENQUEUED_WEBHOOKS: &str = "
                      AND k.lane_id = d.lane_id))";
 
 /// True if `e` matches the endpoint, and is neither erased nor hidden by `outdated::hide`.
-pub(super) const IS_WANTED: &str =
+pub(super) const IS_WANTED: Fragment =
     fragment!(include_str!("sql/fragments_is_wanted.sql"), PUSH_SUBJECT, EVENT_ORDER, IS_SELECTED);
 
 /// The aggregate and ref of push `e`; NULL if its payload names no ref.
@@ -47,7 +47,7 @@ pub(super) const PUSH_SUBJECT: &str = "(e.aggregate_id || ' ' || outbox_push_ref
 pub(super) const EVENT_ORDER: &str = "(extract(epoch FROM e.created_at) * 1e16 + e.position_in_call)";
 
 /// A query for one row per missing delivery from time `$3`. Scans the events in the endpoint's scopes.
-pub(super) const MISSING_DELIVERIES: &str = fragment!(
+pub(super) const MISSING_DELIVERIES: Fragment = fragment!(
     "SELECT e.event_type, e.aggregate_id, e.ordering_key, e.created_at
        FROM {IN_SCOPES} AS e CROSS JOIN LATERAL {WEBHOOKS} AS w
       WHERE {IS_WANTED} AND {LACKS_DELIVERY}",

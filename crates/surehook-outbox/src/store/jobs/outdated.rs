@@ -11,7 +11,7 @@ use crate::store::endpoints::scoped_events::IN_SCOPES;
 use crate::store::operate::outdated::rule::{COUNTED_DELIVERY, Counted, OUTDATING_CHANGES, OutdatedRule, SubjectKind};
 use crate::store::operate::outdated::tags::OUTDATED_TAGS;
 use crate::store::postgres::reader_plans::disable_jit;
-use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
+use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Transaction};
 
 /// How a backfill treats an outdated event of a ref or pull request.
@@ -36,7 +36,7 @@ pub(super) async fn find_newest(
 
 statement! {
     fn find_newest_events(rule: OutdatedRule) = include_str!("sql/outdated_find_newest.sql"),
-        PULL_REQUEST_EVENTS = if rule.covers(SubjectKind::PullRequest) { PULL_REQUEST_EVENTS } else { "" },
+        PULL_REQUEST_EVENTS = if rule.covers(SubjectKind::PullRequest) { PULL_REQUEST_EVENTS } else { fragment!("") },
         OUTDATED_TAGS,
         PUSHES = TAGS_IN_SCOPES,
         IS_IN_QUESTION = "true",
@@ -58,7 +58,7 @@ const TAGS_IN_SCOPES: &str = "
 
 /// Adds the id of each outdated event of a pull request that endpoint `$1` has no delivery of. [`find_newest_events`]
 /// replaces the other placeholders.
-const PULL_REQUEST_EVENTS: &str = fragment!(
+const PULL_REQUEST_EVENTS: Fragment = fragment!(
     "
     UNION ALL
     SELECT e.event_id::text, NULL::numeric FROM {IN_SCOPES} AS e

@@ -6,14 +6,14 @@ use uuid::Uuid;
 
 use crate::model::delivery::Delivery;
 use crate::store::postgres::session::{LARGE_MESSAGE_BYTES, expect_large_message};
-use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
+use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Sql, read_row};
 
 /// A query for the [`StoredWebhook`] of a delivery.
-pub(super) const STORED_WEBHOOK: &str = fragment!(include_str!("sql/body_keys_stored.sql"));
+pub(super) const STORED_WEBHOOK: Fragment = fragment!(include_str!("sql/body_keys_stored.sql"));
 
 /// [`STORED_WEBHOOK`], with the fields of a [`BodyKey`] as `$1` to `$5`.
-const WEBHOOK_OF_KEY: &str = fragment!(
+const WEBHOOK_OF_KEY: Fragment = fragment!(
     STORED_WEBHOOK,
     LETTER = "$1::uuid",
     EVENT = "$2::uuid",

@@ -1,14 +1,14 @@
 //! The variants of the statements that [`super::claim`] runs. The files in `sql/` explain the statements themselves.
 
 use crate::store::endpoints::endpoint_columns::{SETTINGS_COLUMNS, SETTINGS_TEMPLATE, TIMEOUT_MS};
-use crate::store::postgres::sql::{fragment, statement};
+use crate::store::postgres::sql::{Fragment, fragment, statement};
 
 /// Claims up to a quota of due lanes per endpoint, oldest first, and reads their first deliveries. Skips endpoints
 /// whose settings differ from the caller's version. `$9` selects either suspect lanes or all others.
 ///
 /// The column `chosen` also counts lanes that changed concurrently and must be claimed again. An empty claim returns
 /// one row with only that count.
-pub const CLAIM: &str = fragment!(
+pub const CLAIM: Fragment = fragment!(
     CLAIM_TEMPLATE,
     DELIVERIES = RECENT_DELIVERIES,
     RANGE = CLAIMED_RANGE,
@@ -18,7 +18,7 @@ pub const CLAIM: &str = fragment!(
 statement!(pub(super) CLAIM_LANES = CLAIM);
 
 /// [`CLAIM`] for endpoints that all use the native format.
-pub const CLAIM_NATIVE: &str = fragment!(
+pub const CLAIM_NATIVE: Fragment = fragment!(
     CLAIM_TEMPLATE,
     DELIVERIES = NATIVE_DELIVERIES,
     RANGE = CLAIMED_RANGE,
@@ -28,17 +28,17 @@ pub const CLAIM_NATIVE: &str = fragment!(
 statement!(pub(super) CLAIM_NATIVE_LANES = CLAIM_NATIVE);
 
 /// Reads exact ranges of deliveries from claimed lanes. `$4` is the lower time bound.
-pub const READ: &str =
+pub const READ: Fragment =
     fragment!(READ_TEMPLATE, DELIVERIES = RECENT_DELIVERIES, RANGE = GIVEN_RANGE, NOT_BEFORE = "$4", BYTES_MAX = "$6");
 statement!(pub(super) READ_RANGES = READ);
 
 /// [`READ`] for endpoints that all use the native format.
-pub const READ_NATIVE: &str =
+pub const READ_NATIVE: Fragment =
     fragment!(READ_TEMPLATE, DELIVERIES = NATIVE_DELIVERIES, RANGE = GIVEN_RANGE, NOT_BEFORE = "$4", BYTES_MAX = "$6");
 statement!(pub(super) READ_NATIVE_RANGES = READ_NATIVE);
 
 /// [`READ`] that also finds events which have moved to another ctid.
-pub const READ_ANYWHERE: &str =
+pub const READ_ANYWHERE: Fragment =
     fragment!(READ_TEMPLATE, DELIVERIES = ALL_DELIVERIES, RANGE = GIVEN_RANGE, NOT_BEFORE = "$4", BYTES_MAX = "$6");
 statement!(pub(super) READ_RANGES_ANYWHERE = READ_ANYWHERE);
 
@@ -62,7 +62,7 @@ statement!(
     SETTINGS_COLUMNS
 );
 
-const CLAIM_TEMPLATE: &str = fragment!(include_str!("sql/claim.sql"), TIMEOUT_MS);
+const CLAIM_TEMPLATE: Fragment = fragment!(include_str!("sql/claim.sql"), TIMEOUT_MS);
 /// The deliveries `d` that a claim reads from lane `c`: the first `$6`, or only the head after a crash.
 const CLAIMED_RANGE: &str = "d.seq > c.done_seq AND d.seq <= c.done_seq + CASE WHEN c.crashes > 0 THEN 1 ELSE $6 END";
 
@@ -73,10 +73,10 @@ const READ_TEMPLATE: &str = "
 /// The deliveries `d` in range `c`.
 const GIVEN_RANGE: &str = "d.seq > c.after_seq AND d.seq <= c.until_seq";
 
-const DELIVERIES_TEMPLATE: &str = fragment!(include_str!("sql/claim_deliveries.sql"));
+const DELIVERIES_TEMPLATE: Fragment = fragment!(include_str!("sql/claim_deliveries.sql"));
 
 /// The fast search, for any format.
-const RECENT_DELIVERIES: &str = fragment!(
+const RECENT_DELIVERIES: Fragment = fragment!(
     DELIVERIES_TEMPLATE,
     HEADERS = "b.headers::text",
     BODY = BODY_IN_FORMAT,
@@ -87,7 +87,7 @@ const RECENT_DELIVERIES: &str = fragment!(
 );
 
 /// The fast search, for the native format.
-const NATIVE_DELIVERIES: &str = fragment!(
+const NATIVE_DELIVERIES: Fragment = fragment!(
     DELIVERIES_TEMPLATE,
     HEADERS = "'{}'",
     BODY = "CASE WHEN NOT e.is_erased THEN e.payload END",
@@ -97,7 +97,7 @@ const NATIVE_DELIVERIES: &str = fragment!(
 );
 
 /// The full search, for any format.
-const ALL_DELIVERIES: &str = fragment!(
+const ALL_DELIVERIES: Fragment = fragment!(
     DELIVERIES_TEMPLATE,
     HEADERS = "b.headers::text",
     BODY = BODY_IN_FORMAT,

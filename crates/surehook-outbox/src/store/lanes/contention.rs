@@ -2,12 +2,12 @@
 
 use uuid::Uuid;
 
-use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
+use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
 use crate::store::postgres::worker_plans;
 use crate::store::{DatabaseError, Session, Transaction};
 
 /// A query for the lanes that have been locked for 10 s: `ordering_key`, and the holder's `pid` and `application_name`.
-pub const LONG_LOCKED_LANES: &str = fragment!(include_str!("sql/contention_long_locked_lanes.sql"));
+pub const LONG_LOCKED_LANES: Fragment = fragment!(include_str!("sql/contention_long_locked_lanes.sql"));
 
 /// A lane that the caller's transaction has locked.
 #[derive(Clone, Copy, Debug)]

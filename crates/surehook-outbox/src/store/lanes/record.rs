@@ -23,7 +23,7 @@ use crate::model::clock::milliseconds;
 use crate::model::delivery::Delivery;
 use crate::model::failure::FailureCause;
 use crate::model::retry::{AttemptOutcome, DeathReason, Head};
-use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
+use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Session, Sql, Transaction, column};
 
 /// When a released lane becomes due.
@@ -186,7 +186,7 @@ pub struct Written {
 
 /// Locks lanes in id order, checks their epoch and owner, and writes lanes and attempts. Skips locked lanes, so that
 /// one producer's open transaction does not delay the others.
-pub const RECORD: &str = fragment!(include_str!("sql/record.sql"));
+pub const RECORD: Fragment = fragment!(include_str!("sql/record.sql"));
 
 /// Records a batch for `worker`. Safe to repeat after an error, because results that are already stored are skipped.
 pub async fn record(session: &mut Session, worker: Uuid, batch: &Batch) -> Result<Recorded, DatabaseError> {

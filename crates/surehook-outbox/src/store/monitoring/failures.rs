@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
+use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Sql, read_row};
 
 /// One call reads about this many deliveries, however many endpoints fail.
@@ -72,13 +72,13 @@ pub struct FailureGroup {
 }
 
 /// SQL for the time that the head of lane `l` has waited for the retries of the deliveries before it.
-pub(super) const WAITED_FOR_RETRIES: &str = fragment!(include_str!("sql/failures_waited_for_retries.sql"));
+pub(super) const WAITED_FOR_RETRIES: Fragment = fragment!(include_str!("sql/failures_waited_for_retries.sql"));
 
 /// The heads of up to `$2` lanes of each of the endpoints `$1`.
-const PENDING: &str = fragment!(include_str!("sql/failures_pending.sql"), WAITED_FOR_RETRIES);
+const PENDING: Fragment = fragment!(include_str!("sql/failures_pending.sql"), WAITED_FOR_RETRIES);
 
 /// The dead letters of the endpoints `$1`, up to `$2` for each endpoint and state.
-const DEAD_LETTERS: &str = fragment!(include_str!("sql/failures_dead_letters.sql"));
+const DEAD_LETTERS: Fragment = fragment!(include_str!("sql/failures_dead_letters.sql"));
 
 /// Groups a sample of the deliveries of these endpoints, by endpoint and newest first.
 pub async fn groups(

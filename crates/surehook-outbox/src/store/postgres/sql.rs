@@ -4,7 +4,7 @@
 
 use std::future::Future;
 
-pub use surehook_webhook::statement::{Statement, fragment, statement};
+pub use surehook_webhook::statement::{Fragment, Statement, fragment, statement};
 use tokio_postgres::Row;
 
 use super::session::{self, Params, Sql};

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::merging::PartitionGroup;
 use super::{LOCK_RETENTION, PARENTS, Partition, PartitionRange, pins};
 use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
+use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Session, Transaction, column};
 
 /// Attempts to lock the parent table, and the pause in which the work that queued behind an attempt runs.
@@ -37,10 +37,10 @@ const REFERRING_DELIVERIES: &str = "
       WHERE event_created_at >= '{STARTS_AT}' AND event_created_at < '{ENDS_AT}' AND event_created_at < created_at)";
 
 /// Whether a delivery must be kept. `$1` is the `ended_since` of [`compact`].
-const IS_NEEDED_DELIVERY: &str = fragment!(include_str!("sql/compaction_is_needed_delivery.sql"), KEPT_LETTERS);
+const IS_NEEDED_DELIVERY: Fragment = fragment!(include_str!("sql/compaction_is_needed_delivery.sql"), KEPT_LETTERS);
 
 /// Whether a stored delivery or a dead letter refers to a row of `outbox_bodies`.
-const IS_NEEDED_BODY: &str = fragment!(
+const IS_NEEDED_BODY: Fragment = fragment!(
     "
     (event_id, webhook_name, format) IN (
         SELECT d.event_id, d.webhook_name, p.format FROM {REFERRING_DELIVERIES} AS d
@@ -53,7 +53,7 @@ const IS_NEEDED_BODY: &str = fragment!(
 );
 
 /// The same for a row of `outbox_events`.
-const IS_NEEDED_EVENT: &str = fragment!(
+const IS_NEEDED_EVENT: Fragment = fragment!(
     "
     event_id IN (SELECT d.event_id FROM {REFERRING_DELIVERIES} AS d
                  UNION ALL
@@ -64,8 +64,9 @@ const IS_NEEDED_EVENT: &str = fragment!(
 );
 
 /// Whether the delivery of a row of `outbox_attempts` is still stored.
-const IS_NEEDED_ATTEMPT: &str =
-    "(lane_id, seq) IN (SELECT d.lane_id, d.seq FROM outbox_deliveries AS d WHERE d.created_at < '{ENDS_AT}')";
+const IS_NEEDED_ATTEMPT: Fragment = fragment!(
+    "(lane_id, seq) IN (SELECT d.lane_id, d.seq FROM outbox_deliveries AS d WHERE d.created_at < '{ENDS_AT}')"
+);
 
 /// The result of [`compact`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,6 +114,7 @@ fn is_needed(Partition { parent, name, week }: &Partition) -> String {
         _ => IS_NEEDED_ATTEMPT,
     };
     condition
+        .to_string()
         .replace("{STARTS_AT}", &week.starts_at.to_string())
         .replace("{ENDS_AT}", &week.ends_at.to_string())
         .replace("{PARTITION}", name)

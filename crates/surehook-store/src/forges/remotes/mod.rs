@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use surehook_core::model::forges::first_fetch::FirstFetch;
 use surehook_core::model::forges::remote::{PollError, RemoteProblem, RemoteSettings, RemoteUrl};
 use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
+use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
 use surehook_outbox::store::{DatabaseError, Sql, Transaction};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -162,13 +162,13 @@ pub(crate) async fn resolve_alerts(
 }
 
 /// The columns of a [`Remote`]. Needs `remotes AS m` and `repositories AS r`.
-const REMOTE_COLUMNS: &str = fragment!(
+const REMOTE_COLUMNS: Fragment = fragment!(
     include_str!("sql/remotes_columns.sql"),
     REPOSITORY_COLUMNS,
     TRUST_COLUMNS = "m.known_hosts, m.ca_certificates"
 );
 /// The same without the known hosts and certificates, which can be large.
-const LISTED_REMOTE_COLUMNS: &str = fragment!(
+const LISTED_REMOTE_COLUMNS: Fragment = fragment!(
     include_str!("sql/remotes_columns.sql"),
     REPOSITORY_COLUMNS,
     TRUST_COLUMNS = "NULL::text AS known_hosts, NULL::text AS ca_certificates"

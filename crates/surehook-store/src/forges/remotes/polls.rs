@@ -8,7 +8,7 @@ use surehook_core::model::forges::remote::{PollError, RemoteProblem};
 use surehook_core::model::forges::schedule::{Jitter, Schedule, Streak, Work};
 use surehook_core::telemetry::remotes::RemoteGauges;
 use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
+use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -256,7 +256,7 @@ async fn handle_failure(
 }
 
 /// A subquery of the remotes, with the time at which the poll of each became late.
-const LATE_SINCE: &str = fragment!(include_str!("sql/polls_late_since.sql"));
+const LATE_SINCE: Fragment = fragment!(include_str!("sql/polls_late_since.sql"));
 
 pub async fn gauges(client: &impl Sql) -> Result<RemoteGauges, DatabaseError> {
     statement!(

@@ -11,10 +11,10 @@
 use std::collections::BTreeSet;
 
 use super::{Component, Migration, OUTBOX, functions, is_built_in, statements};
-use crate::store::postgres::sql::{RunStatement as _, Statement, fragment, statement};
+use crate::store::postgres::sql::{Fragment, RunStatement as _, Statement, fragment, statement};
 use crate::store::{Database, DatabaseError, Schema, Sql};
 
-const FOREIGN_OBJECTS: &str = fragment!(include_str!("sql/ownership_foreign_objects.sql"));
+const FOREIGN_OBJECTS: Fragment = fragment!(include_str!("sql/ownership_foreign_objects.sql"));
 
 const CREATE_COMMANDS: [&str; 3] = ["CREATE TABLE ", "CREATE VIEW ", "CREATE FUNCTION "];
 

@@ -4,16 +4,16 @@ use super::ownership::OwnedObjects;
 use super::{Component, is_built_in};
 use crate::store::installation::PARTITION_RANGES;
 use crate::store::postgres::schema::{Schema, set_search_path};
-use crate::store::postgres::sql::fragment;
+use crate::store::postgres::sql::{Fragment, fragment};
 
 const RESTORE_HISTORY: &str = include_str!("schema_only.sql");
 
-const CREATE_HISTORY: &str = fragment!(include_str!("sql/statements_create_history.sql"));
+const CREATE_HISTORY: Fragment = fragment!(include_str!("sql/statements_create_history.sql"));
 
-const COPY_HISTORY: &str = fragment!(include_str!("sql/statements_copy_history.sql"));
+const COPY_HISTORY: Fragment = fragment!(include_str!("sql/statements_copy_history.sql"));
 
 /// After a long shutdown, or a restore of an old backup, nothing can be written until this week's partitions exist.
-pub(super) const PARTITION_IS_MISSING: &str =
+pub(super) const PARTITION_IS_MISSING: Fragment =
     fragment!("(SELECT count(*) < 4 FROM {PARTITION_RANGES} AS p WHERE p.range @> now())", PARTITION_RANGES);
 
 /// The comment on `surehook_migrations` if its schema was chosen explicitly. `sql/publish.sql` reads it too.
@@ -63,7 +63,7 @@ END $$;
 /// Creates the table of applied migrations if it is missing, or refills it if a dump has left out its rows.
 pub(super) fn create_history(schema: Option<&Schema>) -> String {
     let comment = if schema.is_some() { IN_NAMED_SCHEMA } else { "Applied migrations." };
-    format!("{RESTORE_HISTORY}{}\n", CREATE_HISTORY.replace("{comment}", comment))
+    format!("{RESTORE_HISTORY}{}\n", CREATE_HISTORY.to_string().replace("{comment}", comment))
 }
 
 /// The repeatable steps that follow the migrations.

@@ -9,7 +9,7 @@ use super::{DeliveryKey, DeliverySelection, MERGE_NEWEST};
 use crate::store::operate::DeliveryStatus;
 use crate::store::postgres::reader_plans::fetch_planned;
 use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{Statement, fragment, statement};
+use crate::store::postgres::sql::{Fragment, Statement, fragment, statement};
 use crate::store::{Database, DatabaseError, Plan};
 
 /// Sorts the keys that `{CANDIDATES}` selects, and returns the first `$1`.
@@ -207,7 +207,7 @@ fn lanes_where(status: Option<DeliveryStatus>) -> &'static str {
 }
 
 /// Selects the `{LANE_IDS}` that can have the aggregates `$6`, with the positions that can match.
-const LANE_RANGES: &str = fragment!(include_str!("sql/candidates_lane_ranges.sql"));
+const LANE_RANGES: Fragment = fragment!(include_str!("sql/candidates_lane_ranges.sql"));
 
 /// The values of `{AFTER_SEQ}` and `{LAST_SEQ}` in [`LANE_RANGES`].
 fn position_bounds(status: Option<DeliveryStatus>) -> (&'static str, &'static str) {

@@ -15,8 +15,8 @@ pub(super) use events::filtered_keys;
 pub use events::{EventKey, EventSelection, count_statuses, event_keys, event_keys_by_id, events};
 pub use feed::{FeedCursor, FeedPage, RecordedAttempt, feed};
 
-use crate::store::postgres::sql::fragment;
+use crate::store::postgres::sql::{Fragment, fragment};
 
 /// A query for the newest `$1` of the `{ROWS}` of several `{STREAMS}`. It also needs `{ROW_COLUMNS}` and
 /// `{STREAM_COLUMNS}`.
-const MERGE_NEWEST: &str = fragment!(include_str!("sql/merge_newest.sql"));
+const MERGE_NEWEST: Fragment = fragment!(include_str!("sql/merge_newest.sql"));

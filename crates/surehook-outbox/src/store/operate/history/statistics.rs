@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::horizon;
 use crate::store::postgres::reader_plans::fetch_planned;
 use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
+use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
 use crate::store::{Database, DatabaseError, Plan};
 
 /// The attempts that one transaction of the roll-up counts.
@@ -70,7 +70,7 @@ const EACH_SERIES: &str = "unnest($1::integer[], $2::integer[]) AS w (bucket_s, 
 const EXPIRY: &str = "now() - w.bucket_s * w.buckets * interval '1 second'";
 
 /// Selects `minute`, `endpoint_id`, `key` and `n` for the attempts from `{FROM}` until `{UNTIL}`.
-const ATTEMPT_COUNTS: &str = fragment!(include_str!("sql/statistics_attempt_counts.sql"));
+const ATTEMPT_COUNTS: Fragment = fragment!(include_str!("sql/statistics_attempt_counts.sql"));
 
 /// Reads every bucket of a series, oldest first, for one endpoint or for all. The last bucket is still in progress.
 pub async fn read(

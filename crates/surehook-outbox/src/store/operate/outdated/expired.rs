@@ -13,11 +13,11 @@ use uuid::Uuid;
 use super::Original;
 use super::rule::{NewerDelivery, OutdatedRule, SubjectKind};
 use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
+use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Sql};
 
 /// A query for the expired delivery that outdates `own`. It contains the subject query `{SUBJECT}`.
-pub(super) const EXPIRED_OUTDATING: &str = fragment!(include_str!("sql/expired_outdating.sql"));
+pub(super) const EXPIRED_OUTDATING: Fragment = fragment!(include_str!("sql/expired_outdating.sql"));
 
 /// The subject query for a push.
 pub(super) const REF_SUBJECT: &str = "

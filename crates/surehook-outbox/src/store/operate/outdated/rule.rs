@@ -12,19 +12,19 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::expired::{self, EXPIRED_OUTDATING, PULL_REQUEST_SUBJECT, REF_SUBJECT};
-use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
+use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Sql, read_row};
 
 /// A query for up to `{LIMIT}` deliveries that outdate the push `own`, among the newest `{EXAMINED_MAX}` events. It
 /// contains `{COUNTED_DELIVERY}`.
-const OUTDATING_PUSHES: &str = fragment!(include_str!("sql/rule_outdating_pushes.sql"));
+const OUTDATING_PUSHES: Fragment = fragment!(include_str!("sql/rule_outdating_pushes.sql"));
 
 /// Like [`OUTDATING_PUSHES`], for an event of a pull request.
-pub(in crate::store) const OUTDATING_CHANGES: &str = fragment!(include_str!("sql/rule_outdating_changes.sql"));
+pub(in crate::store) const OUTDATING_CHANGES: Fragment = fragment!(include_str!("sql/rule_outdating_changes.sql"));
 
 /// A query for the delivery by which the event `newer` outdates older ones at the endpoint of `own`, if there is one.
 /// It contains `{COUNTS_PENDING}` and `{NEEDS_NO_BUILD}`.
-pub(in crate::store) const COUNTED_DELIVERY: &str = fragment!(include_str!("sql/rule_counted_delivery.sql"));
+pub(in crate::store) const COUNTED_DELIVERY: Fragment = fragment!(include_str!("sql/rule_counted_delivery.sql"));
 
 /// Whether the event `newer` is known to need no build at the endpoint of `own`.
 const NEEDS_NO_BUILD: &str = "
@@ -46,7 +46,7 @@ impl SubjectKind {
             Self::Ref => (OUTDATING_PUSHES, REF_SUBJECT),
             Self::PullRequest => (OUTDATING_CHANGES, PULL_REQUEST_SUBJECT),
         };
-        let expired = EXPIRED_OUTDATING.replace("{SUBJECT}", subject);
+        let expired = EXPIRED_OUTDATING.to_string().replace("{SUBJECT}", subject);
         format!("({stored}) UNION ALL ({expired}) LIMIT {{LIMIT}}")
     }
 }

@@ -7,15 +7,15 @@
 use uuid::Uuid;
 
 use super::rule::{COUNTED_DELIVERY, Counted, OutdatedRule, SubjectKind};
-use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
+use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Sql, read_row};
 
 /// A query for the `prefix` and `version` of the ref `pushed.ref`, if that is a tag with a version.
-pub(in crate::store) const TAG_VERSION: &str = fragment!(include_str!("sql/tags_version.sql"));
+pub(in crate::store) const TAG_VERSION: Fragment = fragment!(include_str!("sql/tags_version.sql"));
 
 /// A query for the outdated tags among `{PUSHES}`, at the endpoint of `own`. It also contains `{IS_IN_QUESTION}` and
 /// `{COUNTED_DELIVERY}`.
-pub(in crate::store) const OUTDATED_TAGS: &str = fragment!(include_str!("sql/tags_outdated.sql"), TAG_VERSION);
+pub(in crate::store) const OUTDATED_TAGS: Fragment = fragment!(include_str!("sql/tags_outdated.sql"), TAG_VERSION);
 
 /// A value for `{PUSHES}`: the tags of `own.aggregate_id` with the prefix `own.prefix`, from `own.created_at` on. It uses
 /// the expression of the index `outbox_events_by_repository_ref`, in which `:` follows the digits.

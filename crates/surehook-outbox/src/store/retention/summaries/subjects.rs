@@ -7,7 +7,7 @@ use uuid::Uuid;
 use crate::store::operate::outdated::expired::any_subject;
 use crate::store::operate::outdated::rule::{COUNTED_DELIVERY, Counted, OutdatedRule, SubjectKind};
 use crate::store::operate::outdated::tags::{OUTDATED_TAGS, TAG_VERSION, TAGS_WITH_PREFIX};
-use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
+use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
 use crate::store::retention::PartitionRange;
 use crate::store::retention::rows::Page;
 use crate::store::{DatabaseError, Sql, column};
@@ -18,24 +18,28 @@ const FORGOTTEN_PAGE: i64 = 2_000;
 /// The value of `outbox_kept_events.scope` for the event `e`.
 const SCOPE: &str = "CASE WHEN outbox_is_repository_event(e.event_type) THEN e.aggregate_id ELSE e.ordering_key END";
 
-const IS_KEPT: &str = fragment!(include_str!("sql/subjects_is_kept.sql"));
+const IS_KEPT: Fragment = fragment!(include_str!("sql/subjects_is_kept.sql"));
 
-const KEPT_DELIVERIES: &str = fragment!(include_str!("sql/subjects_kept_deliveries.sql"), IS_KEPT);
+const KEPT_DELIVERIES: Fragment = fragment!(include_str!("sql/subjects_kept_deliveries.sql"), IS_KEPT);
 
 /// A query for the dead letters with `$1` < id ≤ `$2` whose events are from `$3` to `$4`.
-const KEPT_LETTERS: &str = "
+const KEPT_LETTERS: Fragment = fragment!(
+    "
     SELECT endpoint_id, event_id, event_created_at
       FROM (SELECT endpoint_id, event_id, event_created_at FROM outbox_dlq
              WHERE delivery_id > $1 AND delivery_id <= $2 OFFSET 0) AS q
-     WHERE event_created_at >= $3 AND event_created_at < $4";
+     WHERE event_created_at >= $3 AND event_created_at < $4"
+);
 
-const EXPIRING_EVENTS: &str = fragment!(include_str!("sql/subjects_expiring.sql"), SCOPE);
+const EXPIRING_EVENTS: Fragment = fragment!(include_str!("sql/subjects_expiring.sql"), SCOPE);
 
 /// A query for the kept events with `$1` < id ≤ `$2`, with the columns of [`EXPIRING_EVENTS`].
-const KEPT_EVENTS: &str = "
+const KEPT_EVENTS: Fragment = fragment!(
+    "
     SELECT event_id, endpoint_id, event_type, event_created_at AS queued_since, subject_hash, happened_at, tiebreak,
            lasting_state
-      FROM outbox_kept_events WHERE event_id > $1 AND event_id <= $2";
+      FROM outbox_kept_events WHERE event_id > $1 AND event_id <= $2"
+);
 
 /// Lists those events of the page that have a pending delivery, or one that ended at or after `ended_since`.
 pub(super) async fn list_deliveries(
@@ -137,7 +141,7 @@ pub(crate) async fn forget_subjects(client: &impl Sql) -> Result<Page, DatabaseE
 }
 
 statement! {
-    fn list_kept(rule: OutdatedRule, kept: &str) = include_str!("sql/subjects_list_kept.sql"),
+    fn list_kept(rule: OutdatedRule, kept: Fragment) = include_str!("sql/subjects_list_kept.sql"),
         KEPT = kept,
         SCOPE,
         SUBJECT = any_subject(rule);
@@ -147,8 +151,8 @@ statement! {
 }
 
 statement! {
-    fn save_newest(rule: OutdatedRule, page: &str) = include_str!("sql/subjects_save.sql"),
-        PAGE = page.replace("{SUBJECT}", &any_subject(rule)),
+    fn save_newest(rule: OutdatedRule, page: Fragment) = include_str!("sql/subjects_save.sql"),
+        PAGE = page.to_string().replace("{SUBJECT}", &any_subject(rule)),
         COUNTED_DELIVERY,
         COUNTS_PENDING = Counted::Ended.counts_pending(),
         NEEDS_NO_BUILD = rule.needs_no_build();
