@@ -178,7 +178,7 @@ class SinceFormat1:
             # The receiver's tables are the same in several formats.
             if line != "receive list" or result.returncode != 0:
                 self.assertEqual(result.returncode, 1, line)
-                self.assertIn("surehook migrate", result.stdout + result.stderr)
+                self.assertRegex(result.stdout + result.stderr, r"surehook (.* )?migrate\b")
         released = json.loads((site.root / "backup/backup.json").read_text())
         self.assertEqual(site.cli("backup unchanged")["repositories"], released["repositories"])
         self.assertEqual(rows.Comparison(before, rows.read(site), []).losses, [])
