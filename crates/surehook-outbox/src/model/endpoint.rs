@@ -1,6 +1,7 @@
 //! The public view of an endpoint, and the validation of its name and URL.
 //!
-//! [`Endpoint`] and [`EndpointChange`] cannot gain fields. They convert from and to the types in `model::settings`.
+//! [`Endpoint`] and [`EndpointChange`] are the types of `store::endpoints`, which README.md names. They convert from and
+//! to the types in `model::settings`.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use uuid::Uuid;
 
 use crate::model::invalid_reason::InvalidReason;
 use crate::model::ranges::AddressRanges;
-use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, set};
+use crate::model::settings::{SettingsChange, StoredEndpoint};
 use crate::model::sql_enum::impl_sql_enum;
 use crate::model::{credentials, mask};
 
@@ -206,32 +207,6 @@ pub struct EndpointChange {
     pub rate_max_per_s: Option<Option<i32>>,
 }
 
-impl EndpointChange {
-    /// Copies the given values into `endpoint` without validating them.
-    pub fn apply(self, endpoint: &mut Endpoint) {
-        if let Some(scope) = self.scope {
-            (endpoint.aggregate_id, endpoint.aggregate_group) = scope.into_columns();
-        }
-        set(&mut endpoint.url, self.url);
-        set(&mut endpoint.event_types, self.event_types);
-        set(&mut endpoint.headers, self.headers);
-        set(&mut endpoint.secret, self.secret);
-        set(&mut endpoint.secret_next, self.secret_next);
-        set(&mut endpoint.ordered, self.ordered);
-        set(&mut endpoint.on_dead, self.on_dead);
-        set(&mut endpoint.conflict, self.conflict);
-        set(&mut endpoint.allow_private, self.allow_private);
-        set(&mut endpoint.timeout_ms, self.timeout_ms);
-        set(&mut endpoint.retry_max_delay_ms, self.retry_max_delay_ms);
-        set(&mut endpoint.max_attempts, self.max_attempts);
-        set(&mut endpoint.max_unanswered, self.max_unanswered);
-        set(&mut endpoint.count_every_silence, self.count_every_silence);
-        set(&mut endpoint.max_age_s, self.max_age_s);
-        set(&mut endpoint.in_flight_max, self.in_flight_max);
-        set(&mut endpoint.rate_max_per_s, self.rate_max_per_s);
-    }
-}
-
 impl From<EndpointChange> for SettingsChange {
     fn from(change: EndpointChange) -> Self {
         Self {
@@ -274,26 +249,6 @@ pub(crate) fn invalid(setting: &'static str, problem: impl Into<String>) -> Inva
     InvalidSetting { setting, problem: problem.into(), reason: None }
 }
 
-/// Validates everything that needs no database, and normalizes the URL.
-pub fn check(endpoint: &mut Endpoint) -> Result<(), InvalidSetting> {
-    let Endpoint { url, event_types, headers, secret, secret_next, allow_private, .. } = endpoint.clone();
-    let mut settings =
-        Settings { url, event_types, headers, secret, secret_next, allow_private, ..Settings::default() };
-    settings.check(&endpoint.name, &endpoint.format)?;
-    endpoint.url.clone_from(&settings.url);
-    let limits = SettingsChange {
-        timeout_ms: Some(endpoint.timeout_ms),
-        retry_max_delay_ms: Some(endpoint.retry_max_delay_ms),
-        max_attempts: Some(endpoint.max_attempts),
-        max_unanswered: Some(endpoint.max_unanswered),
-        max_age_s: Some(endpoint.max_age_s),
-        in_flight_max: Some(endpoint.in_flight_max),
-        rate_max_per_s: endpoint.rate_max_per_s,
-        ..SettingsChange::default()
-    };
-    limits.apply(&mut settings)
-}
-
 /// The maximum number of custom headers per endpoint.
 pub const HEADERS_MAX: usize = 32;
 
@@ -313,11 +268,8 @@ pub(super) fn check_name(name: &str) -> Result<(), InvalidSetting> {
 }
 
 /// Validates and normalizes a webhook URL, including numeric address forms (`0x7f.1`, `127.1`, `2130706433`). The
-/// addresses of a host name are checked later, on every connect.
-pub fn check_url(url: &str, allow_private: bool) -> Result<Url, InvalidSetting> {
-    parse_url(url, allow_private, &AddressRanges::default())
-}
-
+/// addresses of a host name are checked later, on every connect. A private address must be in `ranges`, unless
+/// `allow_private` is set.
 pub(super) fn parse_url(url: &str, allow_private: bool, ranges: &AddressRanges) -> Result<Url, InvalidSetting> {
     let fault = |problem: String| invalid("url", problem);
     let url = url.trim();

@@ -377,7 +377,7 @@ pub fn default_result_within_s(expect_within_s: Option<i32>) -> i32 {
     }
 }
 
-pub(super) fn set<T>(field: &mut T, value: Option<T>) {
+fn set<T>(field: &mut T, value: Option<T>) {
     if let Some(value) = value {
         *field = value;
     }
