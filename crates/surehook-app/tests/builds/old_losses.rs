@@ -17,7 +17,7 @@ const PROPOSAL: Run<'_> = Run { workflow: "Test", event: "pull_request", branch:
 /// Connects the forge, and checks it with the settings of `forge add --check-builds`.
 async fn first_check(site: &ForgeSite) -> Value {
     site.connect_without_fetching(json!({})).await;
-    check(site, "ci", json!({ "expect_status": "*", "expect_builds": "usual", "expect_result_within_s": 3600 })).await
+    check(site, "ci", json!({ "expect_status": "*", "expect_builds": "usual" })).await
 }
 
 /// The texts of the lines with this label.
@@ -80,7 +80,8 @@ async fn a_build_that_is_pending_for_days_is_named() {
         assert!(line.ends_with(" is pending; last status 3 days ago"), "{line}");
         assert!(summary(&report).ends_with("1 build has no result."), "{report}");
 
-        let without_deadline = check(&site, "patient", json!({ "expect_status": "*" })).await;
+        let without_deadline =
+            check(&site, "patient", json!({ "expect_status": "*", "expect_result_within_s": 0 })).await;
         assert_eq!(without_deadline["findings"]["unfinished"], json!([]));
     }
 }

@@ -88,9 +88,8 @@ async fn only_pushes_that_no_status_covers_are_missing() {
     let test = observed_app().await;
     let _worker = test.start_worker();
     let mut check = test.start_deadline_check().await;
-    let checkout =
-        prepare(&test, "team/app", &receiver, json!({ "format": "github", "branches": ["!ignored"], "tags": ["*"] }))
-            .await;
+    let options = json!({ "format": "github", "branches": ["!ignored"], "tags": ["*"], "expect_result_within_s": 0 });
+    let checkout = prepare(&test, "team/app", &receiver, options).await;
     let ci = StatusClient::new(&test, json!({ "status": ["*"] })).await;
     let report =
         async |sha: &str, state: &str, context: &str| assert_eq!(ci.report("team/app", sha, state, context).await, 201);

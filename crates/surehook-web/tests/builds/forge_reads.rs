@@ -81,6 +81,8 @@ async fn statuses_cover_pushes_by_the_usual_rules_whatever_the_forges_clock() {
     assert_status(&test, stale, Success, "ci passed ci/late").await;
     assert_status(&test, overtaken, Success, "ci passed ci/test").await;
     let reads = || github.requests().iter().filter(|request| request.path.contains("/commits/")).count();
+    // The build that started late still has its one read at the deadline for the result.
+    check.states_after(2).await;
     let before = reads();
     check.states_after(2).await;
     assert_eq!(reads(), before, "a finished build is not read again");

@@ -72,7 +72,7 @@ impl Team {
 
 #[tokio::test]
 async fn every_lost_build_is_named_and_its_end_is_reported_without_a_further_page() {
-    let team = Team::new(Dialect::Gitea, json!({})).await;
+    let team = Team::new(Dialect::Gitea, json!({ "expect_result_within_s": 3 * 3600 })).await;
     let ForgeSite { test, mock, .. } = &team.site;
     let _worker = test.start_worker();
     let mut check = test.start_deadline_check().await;
