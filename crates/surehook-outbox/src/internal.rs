@@ -218,7 +218,7 @@ pub mod endpoints {
     };
     pub use crate::store::endpoints::overlaps::{ScopeOverlap, has_overlap, overlaps};
     pub use crate::store::monitoring::alert_endpoints::{
-        AlertEndpoint, alert_endpoints, are_all_alert_endpoints_failing,
+        AlertEndpoint, alert_endpoint_ids, alert_endpoints, are_all_alert_endpoints_failing,
     };
     pub use crate::store::monitoring::endpoint_checks::{
         BuildDeadline, BuildFilter, BuildFilterBatch, FailingEndpoint, build_deadlines, build_filter_batches,

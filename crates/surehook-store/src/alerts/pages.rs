@@ -4,9 +4,10 @@ use jiff::SignedDuration;
 use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::problem::page::{Page, PageMessage, PageNumbers};
 use surehook_core::model::alerts::problem::{Cause, Kind};
+use surehook_outbox::internal::endpoints::alert_endpoint_ids;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_outbox::store::{DatabaseError, Sql, Transaction};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -101,9 +102,15 @@ pub async fn update(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseE
 
 /// Records the present alert endpoints as the recipients of each open page that none of them has. Returns the ids of those
 /// pages, whose triggers the caller must enqueue in the same transaction.
-pub async fn address_unreceived(transaction: &impl Sql) -> Result<Vec<Uuid>, DatabaseError> {
-    statement!(ADDRESS_PAGES = include_str!("sql/pages_address.sql"));
-    transaction.fetch_all(&ADDRESS_PAGES, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+pub async fn address_unreceived(transaction: &Transaction<'_>) -> Result<Vec<Uuid>, DatabaseError> {
+    statement!(
+        ADDRESS_PAGES = "
+        UPDATE alert_pages SET recipients = $1
+         WHERE coalesce(resolved_at, 'infinity') = 'infinity' AND NOT (recipients && $1) AND cardinality($1::uuid[]) > 0
+        RETURNING page_id"
+    );
+    let present = alert_endpoint_ids(transaction).await?;
+    transaction.fetch_all(&ADDRESS_PAGES, &[&present]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// The recipients of each open page.

@@ -75,6 +75,17 @@ pub async fn alert_endpoints(session: &Session) -> Result<Vec<AlertEndpoint>, Da
     Ok(endpoints)
 }
 
+/// The ids of the endpoints that a page is enqueued for, including paused ones. An endpoint with a scope gets no pages.
+pub async fn alert_endpoint_ids(transaction: &Transaction<'_>) -> Result<Vec<Uuid>, DatabaseError> {
+    statement!(
+        LIST_ALERT_ENDPOINT_IDS = "
+        SELECT endpoint_id FROM endpoints
+         WHERE state <> 'removed' AND 'surehook.alert' = ANY (event_types)
+           AND aggregate_id IS NULL AND aggregate_group IS NULL"
+    );
+    transaction.fetch_all(&LIST_ALERT_ENDPOINT_IDS, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
 /// Whether endpoints receive alerts, and each of them is paused or failed its latest requests.
 pub async fn are_all_alert_endpoints_failing(session: &Session) -> Result<bool, DatabaseError> {
     statement!(
