@@ -119,11 +119,11 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0209_old_pauses",
     "m0210_job_causes",
     "m0213_deletions_marker",
-    "m0228_higher_tags",
-    "m0229_parked_lanes",
     "m0215_escaped_templates",
     "m0222_unseen_arrivals",
     "m0223_one_timeout",
+    "m0228_higher_tags",
+    "m0229_parked_lanes",
 ];
 
 /// An application's own migrations, and the creation of a partition, do not lock their tables in advance.
