@@ -7,7 +7,7 @@ use clap::Args;
 use surehook_app::endpoints::{EndpointPatch, OptionsView};
 use surehook_core::config::input::{displayed_secret_path, read_text};
 use surehook_core::model::endpoints::filter::Pattern;
-use surehook_outbox::internal::endpoints::SendMode;
+use surehook_outbox::internal::endpoints::{SendMode, default_result_within_s};
 use surehook_outbox::model::endpoint::OnDead;
 
 use crate::cli::arguments::filter::RefFilterArgs;
@@ -282,7 +282,11 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
 /// The rows whose values differ from those of a new endpoint.
 pub(super) fn changed_rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     // The deadlines of a build have rows only if some status is expected. No endpoint expects the empty one.
-    let mut defaults = OptionsView { expect_status: Some(String::new()), ..OptionsView::default() };
+    let mut defaults = OptionsView {
+        expect_status: Some(String::new()),
+        expect_result_within_s: Some(default_result_within_s(options.expect_within_s)),
+        ..OptionsView::default()
+    };
     // An alert endpoint has its own default.
     if options.has_default_timeout {
         defaults.timeout_ms = options.timeout_ms;
