@@ -121,7 +121,7 @@ pub mod event_webhooks {
 
 /// The lanes that wait for a capture after a restore.
 pub mod parking {
-    pub use crate::store::lanes::parking::{park_events, park_restored, release};
+    pub use crate::store::operate::parking::{park_events, park_restored, release};
 }
 
 /// The rows that retention has kept.

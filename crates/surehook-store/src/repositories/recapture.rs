@@ -47,7 +47,7 @@ pub async fn begin_if_restored(transaction: &Transaction<'_>, id: Uuid) -> Resul
     Ok(transaction.run(&MARK_FOUND_REPOSITORY, &[&id]).await? > 0)
 }
 
-/// The waiting repositories that the server of this storage can finish now, those with parked lanes first.
+/// The waiting repositories that the server of this storage can finish now.
 pub async fn list(database: &Database, storage_id: Uuid) -> Result<Vec<Awaited>, DatabaseError> {
     statement!(LIST_AWAITED = include_str!("sql/recapture_list.sql"));
     let rows = database.session().await?.fetch_all(&LIST_AWAITED, &[&storage_id]).await?;

@@ -10,7 +10,7 @@ use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, stateme
 use crate::store::{DatabaseError, Sql, read_row};
 
 /// A query for the [`StoredWebhook`] of a delivery.
-pub(super) const STORED_WEBHOOK: Fragment = fragment!(include_str!("sql/body_keys_stored.sql"));
+pub(in crate::store) const STORED_WEBHOOK: Fragment = fragment!(include_str!("sql/body_keys_stored.sql"));
 
 /// [`STORED_WEBHOOK`], with the fields of a [`BodyKey`] as `$1` to `$5`.
 const WEBHOOK_OF_KEY: Fragment = fragment!(

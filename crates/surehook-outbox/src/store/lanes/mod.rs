@@ -9,7 +9,7 @@
 //! then have arrived before.
 //!
 //! The others serve special cases: `failing_lanes` a head that keeps failing, `contention` a lane that a producer has
-//! locked, `shared_lanes` duplicate ids, `parking` the time after a restore, and `unsent` deliveries that are no longer
+//! locked, `shared_lanes` duplicate ids, and `unsent` deliveries that are no longer
 //! needed. `concurrency` and `worker_records` show the workers' state to operators.
 
 pub(crate) mod body_keys;
@@ -18,7 +18,6 @@ pub(super) mod claim_statements;
 pub mod concurrency;
 pub(crate) mod contention;
 pub(crate) mod failing_lanes;
-pub(crate) mod parking;
 pub mod record;
 pub mod repeats;
 pub(crate) mod shared_lanes;

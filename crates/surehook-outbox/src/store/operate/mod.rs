@@ -5,6 +5,7 @@
 //! - `explain`, `blocker`, `causes` and `audience` say why something has not arrived.
 //! - `head` retries or skips the first delivery of a lane. `replay` queues a dead letter again, and `redeliver` any
 //!   finished delivery, unless it is `outdated`. `preview` predicts that, and `dismiss` abandons a dead letter.
+//! - `parking` keeps outdated pushes from being sent after a restore.
 //! - `new_paths` renders a delivery's path again after its URL has changed.
 //!
 //! Every list has a limit and a stable order. Locks are brief and lanes are locked one at a time or with `SKIP LOCKED`,
@@ -26,6 +27,7 @@ mod ids;
 pub(crate) mod lists;
 pub(crate) mod new_paths;
 pub(crate) mod outdated;
+pub(crate) mod parking;
 mod preview;
 pub(crate) mod redeliver;
 mod replay;

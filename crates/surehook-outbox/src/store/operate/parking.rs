@@ -9,10 +9,10 @@
 
 use uuid::Uuid;
 
-use super::body_keys::STORED_WEBHOOK;
-use super::unsent::{self, UnsentEnd};
+use super::outdated::rule::{COUNTED_DELIVERY, Counted, OutdatedRule};
 use crate::model::retry::DeathReason;
-use crate::store::operate::outdated::rule::{COUNTED_DELIVERY, Counted, OutdatedRule};
+use crate::store::lanes::body_keys::STORED_WEBHOOK;
+use crate::store::lanes::unsent::{self, UnsentEnd};
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Transaction, column};
 

@@ -3,7 +3,7 @@
 -- $1                The lane.
 -- $2                Its `done_seq` before that.
 -- $3, $4            The reason and the error.
--- {STORED_WEBHOOK}  The stored row of delivery `d`; see body_keys.rs.
+-- {STORED_WEBHOOK}  The stored row of delivery `d`; see lanes/body_keys.rs.
 --
 -- They are marked as outdated at once, and so cause no alert. If the newer push fails too, its own dead letter does.
 INSERT INTO outbox_dlq (delivery_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type,
