@@ -18,11 +18,8 @@ pub struct Awaited {
 /// Makes every repository wait, and the polls of mirrors due. Idempotent.
 pub async fn begin(database: &Database) -> Result<(), DatabaseError> {
     statement!(MARK_STORAGES = "UPDATE storages SET was_restored = true");
-    statement!(
-        MARK_REPOSITORIES = "
-        UPDATE repositories SET awaits_recapture = true WHERE state IN ('active', 'unavailable', 'held')
-        RETURNING repository_id::text"
-    );
+    // A deleted repository has nothing to capture, but its pending pushes can be outdated too.
+    statement!(MARK_REPOSITORIES = "UPDATE repositories SET awaits_recapture = true RETURNING repository_id::text");
     statement!(MARK_REMOTES = "UPDATE remotes SET awaits_refetch = true, signals = signals + 1 WHERE NOT paused");
 
     let mut session = database.session().await?;

@@ -9,8 +9,8 @@
 //! then have arrived before.
 //!
 //! The others serve special cases: `failing_lanes` a head that keeps failing, `contention` a lane that a producer has
-//! locked, `shared_lanes` duplicate ids, and `unsent` deliveries that are no longer
-//! needed. `concurrency` and `worker_records` show the workers' state to operators.
+//! locked, `shared_lanes` duplicate ids, and `unsent` deliveries that are no longer needed.
+//! `concurrency` and `worker_records` show the workers' state to operators.
 
 pub(crate) mod body_keys;
 pub mod claim;
