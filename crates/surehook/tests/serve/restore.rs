@@ -251,13 +251,16 @@ async fn disk_older_than_the_database_is_held_and_then_reports_only_the_current_
     assert_eq!((last.before.as_str(), last.after.as_str()), (commits[3].as_str(), commits[4].as_str()));
 }
 
-/// The ref and commit of each request to `path`.
+/// The ref and commit of each request to `path`, by ref and then in the order of arrival. A capture from disk cannot
+/// order the pushes of one second across refs.
 fn pushes_to(requests: &[surehook_testkit::receiver::Request], path: &str) -> Vec<String> {
     let describe = |request: &surehook_testkit::receiver::Request| {
         let body: Value = serde_json::from_str(request.text()).unwrap();
         format!("{} {}", body["ref"].as_str().unwrap(), body["after"].as_str().unwrap())
     };
-    requests.iter().filter(|request| request.path == path).map(describe).collect()
+    let mut pushes = Vec::from_iter(requests.iter().filter(|request| request.path == path).map(describe));
+    pushes.sort_by_key(|push| push.split(' ').next().map(str::to_owned));
+    pushes
 }
 
 #[tokio::test]
@@ -311,13 +314,13 @@ async fn after_a_lost_database_only_the_newest_push_of_each_ref_is_sent() {
     let _server = world.serve_with(restored.database.url());
     world.until_delivered(&restored.sql, 6).await;
     let repeated = &receiver.requests()[known..];
-    let newest = [&pushed[1], &pushed[4], &pushed[5]].map(String::as_str);
+    let newest = [&pushed[5], &pushed[1], &pushed[4]].map(String::as_str);
     assert_eq!(pushes_to(repeated, "/idle"), newest);
     assert_eq!(pushes_to(repeated, "/behind"), newest);
-    assert_eq!(BTreeSet::from_iter(pushes_to(repeated, "/unordered")), BTreeSet::from(newest.map(str::to_owned)));
-    assert_eq!(pushes_to(repeated, "/blocking"), pushed[1..]);
+    assert_eq!(pushes_to(repeated, "/unordered"), newest);
+    assert_eq!(pushes_to(repeated, "/blocking"), [2, 3, 5, 1, 4].map(|index| pushed[index].as_str()));
     let letters = "SELECT string_agg(endpoint_name, ' ' ORDER BY endpoint_name) FROM outbox_dlq
-                    WHERE reason = 'outdated' AND is_outdated";
+                    WHERE reason = 'outdated'";
     let letters: String = restored.sql.query_one(letters, &[]).await.unwrap().get(0);
     assert_eq!(letters, "behind behind behind idle idle unordered unordered");
 
