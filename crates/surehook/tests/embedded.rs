@@ -121,6 +121,7 @@ fn the_server_starts_with_another_library_path() {
     }
     shell(r#"echo "dynamic_library_path = '/opt/extensions'" >> "$1/postgres/postgresql.conf""#, &data);
 
+    output_of(&mut surehook(&data, &["migrate"]));
     assert_eq!(output_of(&mut surehook(&data, &["endpoint", "list", "--json"])).trim(), "[]");
 }
 

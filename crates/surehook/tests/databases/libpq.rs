@@ -51,7 +51,7 @@ async fn connection_strings_are_read_as_psql_reads_them(server: &Server) {
         &format!("host=127.0.0.1,127.0.0.1 port={silent_port},{port} connect_timeout=0"),
         &format!("host=localhost host={socket}/absent keepalives_retries=3"),
     ] {
-        exits(0, server.surehook(url).args(["token", "list"]));
+        exits(0, server.surehook(url).args(["migrate"]));
     }
 }
 
@@ -88,7 +88,7 @@ async fn missing_privileges_name_the_grant() {
     let (world, empty) = (World::new().await, postgres::empty_database().await);
     let (name, admin) = (empty.name(), connect(empty.url()).await);
     admin.batch_execute(&format!("CREATE ROLE {name} LOGIN; REVOKE ALL ON DATABASE {name} FROM PUBLIC")).await.unwrap();
-    let mut command = world.command(&format!("{} user={name}", empty.url()), &["token", "list"]);
+    let mut command = world.command(&format!("{} user={name}", empty.url()), &["migrate"]);
     for privilege in ["GRANT CONNECT", "GRANT USAGE, CREATE"] {
         let error = exits(1, &mut command);
         assert_mentions(&error, &[privilege]);

@@ -59,7 +59,7 @@ async fn a_database_that_publishes_all_tables_upgrades_and_delivers() {
 async fn rejected_writes_are_visible(table: &str, level: &str, failing_loop: &str) {
     let receiver = Receiver::accepting().await;
     let world = released_world(&receiver).await;
-    world.run(&["token", "list"]);
+    world.run(&["migrate"]);
     let reject = format!(
         "CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'rejected by policy'; END $$;
          CREATE TRIGGER reject BEFORE INSERT OR UPDATE ON {table} FOR EACH {level} EXECUTE FUNCTION reject()"
@@ -100,7 +100,7 @@ async fn a_push_is_captured_and_delivered_with_safe_settings_despite_the_default
     for is_pooled in [false, true] {
         let receiver = Receiver::accepting().await;
         let mut world = released_world(&receiver).await;
-        world.run(&["token", "list"]);
+        world.run(&["migrate"]);
         let name = world.database.name();
         let mut sql = format!(
             "ALTER DATABASE {name} SET default_transaction_isolation = 'repeatable read';

@@ -83,7 +83,7 @@ impl Server {
             psql.envs(variables.iter().copied()).args(["-Xwc", "SELECT 1", url]),
         );
         let mut surehook = self.surehook(url);
-        let output = exits(expected.is_err().into(), surehook.envs(variables.iter().copied()).args(["token", "list"]));
+        let output = exits(expected.is_err().into(), surehook.envs(variables.iter().copied()).args(["migrate"]));
         assert_mentions(&output, expected.err().as_slice());
     }
 

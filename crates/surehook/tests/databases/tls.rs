@@ -107,9 +107,9 @@ async fn client_certificates_and_channel_binding_authenticate(server: &Server) {
         std::fs::copy(server.home().join(from), defaults.join(to)).unwrap();
     }
     server.compare("user=certified sslmode=verify-full", &[], Ok(()));
-    exits(0, server.surehook("user=certified sslcertmode=require").args(["token", "list"]));
-    exits(1, server.surehook("user=certified sslcertmode=disable").args(["token", "list"]));
-    exits(1, server.surehook("user=plain sslcertmode=require").args(["token", "list"]));
+    exits(0, server.surehook("user=certified sslcertmode=require").args(["migrate"]));
+    exits(1, server.surehook("user=certified sslcertmode=disable").args(["migrate"]));
+    exits(1, server.surehook("user=plain sslcertmode=require").args(["migrate"]));
 }
 
 async fn an_unverified_certificate_is_logged_once(server: &Server) {

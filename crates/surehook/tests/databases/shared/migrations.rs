@@ -32,7 +32,7 @@ async fn delivers_without_ddl(world: &World, schema: &str) {
 #[tokio::test]
 async fn start_without_pending_migrations_needs_no_ddl_or_ownership() {
     let mut world = empty_world(None).await;
-    world.run(&["token", "list"]);
+    world.run(&["migrate"]);
     let role = create_role(&world, "operator", "GRANT pg_read_all_data, pg_write_all_data TO ROLE").await;
     world.database_url = url_as(&world, &role);
     delivers_without_ddl(&world, "public").await;
@@ -87,13 +87,10 @@ async fn commands_that_migrate_warn_about_a_process_that_is_too_old() {
     let worker = "INSERT INTO outbox_workers (worker_id, node, heartbeat_at)
                   VALUES (gen_random_uuid(), 'old-host', now() + interval '1 hour')";
     execute(&world, worker).await;
-    // The first `token list` applies the migrations.
-    for (arguments, warnings) in [
-        (&["migrate", "--print"][..], 1),
-        (&["token", "list"], 1),
-        (&["token", "list"], 0),
-        (&["migrate", "--json"], 1),
-    ] {
+    // The first `migrate` applies the migrations.
+    for (arguments, warnings) in
+        [(&["migrate", "--print"][..], 1), (&["migrate"], 1), (&["token", "list"], 0), (&["migrate", "--json"], 1)]
+    {
         let output = world.command(&world.database_url, arguments).output().unwrap();
         let errors = String::from_utf8(output.stderr).unwrap();
         assert!(output.status.success(), "{arguments:?}: {errors}");

@@ -282,6 +282,11 @@ async fn an_upgrade_by_either_login_leaves_it_nothing() {
         execute(world, &GIVE_TO_LOGIN.replace("LOGIN", old_login)).await;
 
         let login = if is_by_holder { old_login } else { new_login };
+        if !is_by_holder {
+            // A new column changes the partitions too. The error has the statements that hand them over.
+            assert_mentions(&site.run_as(login, 1, &["migrate"]), &[old_login, "as a superuser: ALTER"]);
+            execute(world, &format!("REASSIGN OWNED BY {old_login} TO {owner}")).await;
+        }
         site.run_as(login, 0, &["migrate"]);
         assert_eq!(site.owned_by(login).await, 0);
     }

@@ -80,7 +80,7 @@ async fn a_producer_cannot_forge_alerts_or_pushes() {
 async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
     let world = empty_world(None).await;
     execute(&world, "CREATE FUNCTION outbox_enqueue(of_the_application integer) RETURNS integer RETURN 1").await;
-    world.run(&["token", "list"]);
+    world.run(&["migrate"]);
     let unpinned = "SELECT array_agg(proname::text ORDER BY proname) FROM pg_proc
                      WHERE pronamespace = 'public'::regnamespace AND ('search_path=public, pg_temp' = ANY (proconfig)) IS NOT TRUE";
     let expected = [

@@ -63,10 +63,10 @@ async fn a_name_clash_leaves_nothing_behind_and_suggests_a_schema() {
         let world = empty_world(None).await;
         execute(&world, clash).await;
         let before = world.count(OBJECTS_IN_PUBLIC).await;
-        let error = run(&world, 1, &["token", "list"]);
+        let error = run(&world, 1, &["migrate"]);
         assert_eq!(world.count(OBJECTS_IN_PUBLIC).await, before);
         assert_mentions(&error, &["already exists", "--schema"]);
-        run(&world, 0, &["token", "list", "--schema", "surehook"]);
+        run(&world, 0, &["migrate", "--schema", "surehook"]);
         assert_eq!(world.count(OBJECTS_IN_PUBLIC).await, before);
     }
 }
