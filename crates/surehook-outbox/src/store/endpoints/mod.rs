@@ -147,6 +147,8 @@ pub async fn pause(database: &Database, name_or_id: &str, reason: &str) -> Resul
 }
 
 /// Resumes deliveries to an endpoint. Updates one row. May be repeated.
+///
+/// Unlike `surehook endpoint resume`, it does not send a disabled endpoint the events that it has missed.
 pub async fn resume(database: &Database, name_or_id: &str) -> Result<Endpoint, EndpointError> {
     Ok(rows::set_paused(database, name_or_id, None).await?.into())
 }

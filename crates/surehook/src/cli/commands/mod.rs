@@ -85,14 +85,15 @@ pub(crate) enum Command {
     /// Back up the database and hosted repositories without stopping the server
     #[command(after_help = "Example:\n  surehook backup /srv/backups/monday\n\n\
         DIR must not exist yet. Requires pg_dump. Watched repositories and the receiver's builds are not included.\n\
-        After a restore, webhooks for pushes made during the backup are sent again with their original ids.")]
+        The database of an earlier release is copied as it is.")]
     Backup(backup::BackupArgs),
     /// Restore a backup into an empty data directory and database
     #[command(after_help = "Examples:\n  \
         surehook restore /srv/backups/monday --data /var/lib/surehook\n  \
         surehook restore /srv/backups/monday --data /srv/restore-test --paused     to test the backup\n  \
         surehook restore --paused --database-url postgres://db/staging             to pause a copy that pg_restore has made\n\n\
-        Requires pg_restore. Start `surehook serve` only after the restore has finished.")]
+        Requires pg_restore. Start `surehook serve` only after the restore has finished.\n\
+        Only the newest push of each ref is then sent again. The older ones become dead letters.")]
     Restore(backup::RestoreArgs),
     /// Create and update endpoints, forges, remotes and repositories from a TOML file
     Apply(manifest::ApplyArgs),

@@ -36,7 +36,7 @@ pub(crate) struct Globals {
     /// transaction mode
     #[arg(long, global = true, value_enum, value_name = "KIND", env = "SUREHOOK_POOLER")]
     pub pooler: Option<PoolerKind>,
-    /// PostgreSQL schema for surehook's tables and functions, created if missing [default: the search path]
+    /// PostgreSQL schema for surehook's tables and functions, created with the installation [default: the search path]
     #[arg(long, global = true, value_name = "NAME", env = "SUREHOOK_SCHEMA")]
     pub schema: Option<Schema>,
     /// File with the key that encrypts stored secrets; see `surehook key`

@@ -49,7 +49,7 @@ pub(crate) struct OptionArgs {
     /// After a dead letter, skip to the next delivery or block until an operator acts [default: skip]
     #[arg(long, value_name = "MODE", value_parser = OnDead::WORDS.to_vec(), help_heading = "Retries and order")]
     on_dead: Option<String>,
-    /// How a 409 response counts. auto accepts it if the delivery may be a duplicate [default: auto]
+    /// How a 409 response counts. auto accepts it if it is marked as a duplicate, or an earlier request may have been accepted [default: auto]
     #[arg(long, value_name = "MODE", value_parser = ["auto", "success", "reject"], help_heading = "Requests and responses")]
     conflict: Option<String>,
     /// How a 404 counts: auto retries it as an outage if the URL has worked, and reject never does [default: auto]
