@@ -251,9 +251,13 @@ class SinceFormat1:
 
     def check_backup_data_survives(self):
         self.fixture.restore("backup")
+        waiting = restores.awaiting_capture(self.site)
         # The listings were recorded after encryption had hidden the paths of URLs.
         for line in ("event list", "delivery list", "dlq list"):
             expected = [
                 {field: row[field] for field in row if not field.endswith("url")} for row in self.listings[line]
             ]
+            for row in expected:
+                if "next_attempt_at" in row and row["delivery_id"] in waiting:
+                    row["next_attempt_at"] = None
             self.assert_contains(self.site.cli(line), expected, line)

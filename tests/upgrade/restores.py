@@ -1,4 +1,4 @@
-"""Predicts which pending pushes of a backup are not sent after its restore."""
+"""Predicts which pending webhooks of a backup wait after its restore, and which are not sent."""
 
 import json
 
@@ -12,6 +12,16 @@ SELECT coalesce(json_agg(push), '[]')
          WHERE s.status = 'pending' AND s.event_type = 'RepositoryPushed' AND p.on_dead <> 'block' AND p.send = 'always'
          ORDER BY e.created_at, e.position_in_call) AS push
 """
+PENDING_OF_REPOSITORIES = """
+SELECT s.delivery_id FROM outbox_status AS s JOIN endpoints AS p USING (endpoint_id)
+ WHERE s.status = 'pending' AND s.aggregate_id IN (SELECT repository_id::text FROM repositories)
+   AND p.on_dead <> 'block' AND p.send = 'always' AND p.state <> 'removed'
+"""
+
+
+def awaiting_capture(site: Installation) -> set[str]:
+    """The ids of the pending webhooks that have no next attempt until a server has captured their repository."""
+    return set(site.sql(PENDING_OF_REPOSITORIES).split())
 
 
 def outdated_pushes(site: Installation) -> frozenset[str]:
