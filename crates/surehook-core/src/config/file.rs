@@ -199,7 +199,7 @@ section! {
     /// Graceful shutdown.
     pub struct StopConfig {
         /// Seconds for running requests and pushes to finish.
-        pub grace_s: u64 = 20,
+        pub grace_s: u64 = 65,
     }
 }
 

@@ -75,7 +75,7 @@ impl WorkerBuilder {
         self
     }
 
-    /// How long [`WorkerHandle::stop`] waits for requests in flight. Default: 20 s.
+    /// How long [`WorkerHandle::stop`] waits for requests in flight. Default: 65 s.
     pub fn grace_period(mut self, grace: Duration) -> Self {
         self.settings.grace = grace;
         self

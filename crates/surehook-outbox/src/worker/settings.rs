@@ -58,7 +58,8 @@ impl Default for WorkerSettings {
             deliveries_per_read: 20,
             lanes_in_flight_max: 2048,
             window_start: 8,
-            grace: Duration::from_secs(20),
+            // Longer than an attempt, so that a restart repeats no request that its receiver is still working on.
+            grace: Duration::from_secs(65),
             still_after: Duration::from_secs(60),
             node: format!("process {}", std::process::id()),
             observer: None,

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use surehook_core::config::file::Config;
+use surehook_outbox::WorkerSettings;
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 use tokio::net::TcpListener;
 
@@ -27,4 +29,14 @@ async fn a_slow_receiver_gets_each_webhook_once_and_only_connecting_is_limited_t
     assert_eq!(attempts(&world, "deploy", "outcome", 2).await, ["success"; 2]);
     assert_eq!(Vec::from_iter(slow.requests().iter().map(Request::text)), ["A", "B"]);
     assert_eq!(attempts(&world, "silent", "error", 1).await[0], "no connection within 10s");
+}
+
+#[tokio::test]
+async fn a_shutdown_waits_longer_than_an_attempt() {
+    let world = World::new().await;
+    add(&world, "deploy", "http://127.0.0.1:9/", &[]);
+    let timeout_ms = world.json(&["endpoint", "show", "deploy"])["timeout_ms"].as_u64().unwrap();
+    for grace in [Config::default().grace(), WorkerSettings::default().grace] {
+        assert!(grace > Duration::from_millis(timeout_ms), "{grace:?}");
+    }
 }
