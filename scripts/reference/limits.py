@@ -202,7 +202,7 @@ def names_and_settings() -> Rows:
     wildcards = count("outbox/model/owner.rs:WILDCARDS_MAX")
     counted = "in all its scopes and event types, counting each alternative in braces, but no final `*`"
     key = size("app/forges/credential.rs:KEY_BYTES_MAX")
-    deadline = literal(options, "then(|| between(1, ", function="deadline")
+    deadline = constant("outbox/model/settings.rs:DEADLINE_MAX_S")
     return [
         ("Repository name", count("git/name.rs:NAME_BYTES_MAX", "characters")),
         ("Repository name segment", count("git/name.rs:SEGMENT_BYTES_MAX", "characters")),
