@@ -92,6 +92,17 @@
 --  77. crates/surehook-outbox/migrations/m0185_short_fan_out.sql
 --  78. crates/surehook-outbox/migrations/m0186_partition_grants.sql
 --  79. crates/surehook-outbox/migrations/m0192_alert_updates.sql
+--  80. crates/surehook-outbox/migrations/m0200_unused_functions.sql
+--  81. crates/surehook-outbox/migrations/m0202_scoped_keys.sql
+--  82. crates/surehook-outbox/migrations/m0208_new_ids.sql
+--  83. crates/surehook-outbox/migrations/m0209_old_pauses.sql
+--  84. crates/surehook-outbox/migrations/m0210_job_causes.sql
+--  85. crates/surehook-outbox/migrations/m0213_deletions_marker.sql
+--  86. crates/surehook-outbox/migrations/m0215_escaped_templates.sql
+--  87. crates/surehook-outbox/migrations/m0222_unseen_arrivals.sql
+--  88. crates/surehook-outbox/migrations/m0223_one_timeout.sql
+--  89. crates/surehook-outbox/migrations/m0228_higher_tags.sql
+--  90. crates/surehook-outbox/migrations/m0229_parked_lanes.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -162,7 +173,7 @@ CREATE TABLE endpoints (
     -- Whether loopback and private addresses are allowed.
     allow_private boolean NOT NULL DEFAULT false,
     -- The timeout of one attempt, from connecting to the end of the response, in milliseconds.
-    timeout_ms integer NOT NULL DEFAULT 10000,
+    timeout_ms integer NOT NULL DEFAULT 60000,
     -- The longest wait between two attempts, in milliseconds.
     retry_max_delay_ms integer NOT NULL DEFAULT 300000,
     -- Rejected attempts before a delivery is dead-lettered.
@@ -190,11 +201,12 @@ CREATE TABLE endpoints (
     accept_statuses integer[] NOT NULL DEFAULT '{}'::integer[],
     -- Text sent before the digest in X-Signature.
     signature_prefix text,
-    -- timeout_ms was set explicitly. The timeout adapts only if this is false and timeout_ms has its default.
+    -- timeout_ms was set explicitly. Otherwise 10000 and 60000 both stand for the default: 10 s for an alert endpoint,
+    -- and 60 s for any other.
     timeout_fixed boolean NOT NULL DEFAULT false,
-    -- The timeout that workers have adapted to, in milliseconds. NULL: timeout_ms.
+    -- Used only by release 0.11.0, during a rolling upgrade.
     adaptive_timeout_ms integer,
-    -- When a response last took longer than the default timeout.
+    -- Used only by release 0.11.0, during a rolling upgrade.
     slow_response_at timestamp with time zone,
     -- Settings for the application's router, such as filters and templates. NULL: the endpoint needs no router.
     routing jsonb,
@@ -227,10 +239,10 @@ CREATE TABLE endpoints (
     expect_pull_requests text NOT NULL DEFAULT 'all'::text,
     -- The state_reason of the last pause for 410 Gone. That pause lasts while the two are equal.
     gone_reason text,
-    -- The text that the filter safe exempts from escaping in a template: own-text, none or all.
+    -- Unused. Release 0.11.0 still reads it.
     template_safe text NOT NULL DEFAULT 'own-text'::text,
-    -- The values that an upgrade has set to keep the behavior of an earlier release, by column. A manifest that omits
-    -- such a setting does not reset that value.
+    -- The values that an upgrade has chosen, by column. apply refuses a manifest that omits such a key, and empties
+    -- this column after one that has them all.
     retained_settings jsonb NOT NULL DEFAULT '{}'::jsonb,
     -- Whether refs that are pushed to one commit together need a build for each ref, or one for the commit.
     expect_build_per text NOT NULL DEFAULT 'ref'::text,
@@ -310,7 +322,7 @@ CREATE TABLE endpoints (
     CONSTRAINT endpoints_state_check CHECK (state = ANY (ARRAY['active'::text, 'paused'::text, 'removed'::text])),
     CONSTRAINT endpoints_template_safe_check CHECK (template_safe = ANY (ARRAY['own-text'::text, 'none'::text,
         'all'::text])),
-    CONSTRAINT endpoints_timeout_ms_check CHECK (timeout_ms >= 100 AND timeout_ms <= 120000),
+    CONSTRAINT endpoints_timeout_ms_check CHECK (timeout_ms >= 100 AND timeout_ms <= 3600000),
     CONSTRAINT endpoints_url_check CHECK ((url ~ '^https?://'::text
         OR url ~ '^subscriber:[A-Za-z0-9][A-Za-z0-9._-]{0,99}$'::text AND format = 'native'::text OR url = ''::text
         AND send = 'never'::text) AND octet_length(url) <= 2048),
@@ -432,8 +444,11 @@ CREATE TABLE outbox_deliveries (
     created_at timestamp with time zone NOT NULL,
     -- The event's original ctid in its partition. Only a hint: readers fall back to event_id.
     event_place tid,
-    -- Whether this is a redelivery under a new id, for which replay is false. Releases up to 0.6.0 do not set it.
+    -- Whether this is a redelivery under a new id, for which replay is false. Some that finished before 0.12.0 lack it.
     has_new_id boolean NOT NULL DEFAULT false,
+    -- The receiver may have accepted this id without a recorded success. Set when the delivery becomes a dead letter,
+    -- is skipped, or moves in a catch-up.
+    may_be_received boolean NOT NULL DEFAULT false,
     CONSTRAINT outbox_deliveries_pkey PRIMARY KEY (lane_id, seq, created_at),
     CONSTRAINT outbox_deliveries_seq_check CHECK (seq > 0)
 ) PARTITION BY RANGE (created_at);
@@ -520,7 +535,7 @@ CREATE TABLE outbox_dlq (
     CONSTRAINT outbox_dlq_body CHECK (body IS NOT NULL OR reason = 'row_missing'::text OR is_erased),
     CONSTRAINT outbox_dlq_headers_check CHECK (jsonb_typeof(headers) = 'object'::text),
     CONSTRAINT outbox_dlq_reason_check CHECK (reason = ANY (ARRAY['max_attempts'::text, 'max_unanswered'::text,
-        'max_age'::text, 'row_missing'::text, 'crashed_worker'::text])),
+        'max_age'::text, 'row_missing'::text, 'crashed_worker'::text, 'outdated'::text])) NOT VALID,
     CONSTRAINT outbox_dlq_replaced CHECK ((replaced_by IS NOT NULL) = (state = 'replaced'::text)),
     CONSTRAINT outbox_dlq_replays_check CHECK (replays >= 0),
     CONSTRAINT outbox_dlq_state_check CHECK (state = ANY (ARRAY['dead'::text, 'replaying'::text, 'delivered'::text,
@@ -644,19 +659,34 @@ CREATE TABLE outbox_fan_out_turn (
 -- Keys that make a repeated enqueue return the first event. A separate table, because a unique key cannot span time
 -- partitions.
 CREATE TABLE outbox_idempotency_keys (
-    -- Chosen by the producer.
+    -- Chosen by the producer. If is_scoped, a space and the outbox_fingerprint of the event, as 16 hex digits, follow
+    -- it.
     idempotency_key text NOT NULL,
     -- The event that first used the key.
     event_id uuid NOT NULL,
     -- When the key was first used. It expires after the retention period.
     created_at timestamp with time zone NOT NULL DEFAULT now(),
-    -- The outbox_fingerprint of the event. NULL for keys from release 0.4.0 and earlier.
+    -- Unless is_scoped, the outbox_fingerprint of the event. NULL for keys from release 0.4.0 and earlier, which match
+    -- any event.
     fingerprint bigint,
+    -- False for keys from release 0.11.0 and earlier.
+    is_scoped boolean NOT NULL DEFAULT false,
     CONSTRAINT outbox_idempotency_keys_pkey PRIMARY KEY (idempotency_key),
-    CONSTRAINT outbox_idempotency_keys_idempotency_key_check CHECK (idempotency_key <> ''::text
-        AND octet_length(idempotency_key) <= 500)
+    CONSTRAINT outbox_idempotency_keys_idempotency_key_check CHECK ((octet_length(idempotency_key) -
+CASE
+   
+        WHEN is_scoped THEN 17
+    ELSE 0
+END) >= 1 AND (octet_length(idempotency_key) -
+CASE
+   
+        WHEN is_scoped THEN 17
+    ELSE 0
+END) <= 500)
 );
 CREATE INDEX outbox_idempotency_keys_by_age ON outbox_idempotency_keys (created_at);
+CREATE INDEX outbox_idempotency_keys_unscoped ON outbox_idempotency_keys (idempotency_key COLLATE "C")
+    WHERE NOT is_scoped;
 
 -- The last known identity of this database, for detecting a restore.
 CREATE TABLE outbox_identity (
@@ -741,16 +771,13 @@ CREATE TABLE outbox_jobs (
     after_event_id uuid,
     -- Only dead letters with this cause; NULL: any.
     cause text,
-    -- A copy of after_delivery_id. An older worker, which would ignore cause, does not set it, so its step is rolled
-    -- back.
+    -- Unused. Release 0.11.0 still writes it.
     cause_checked_id uuid,
     -- For a backfill: by aggregate and ref, the order of the newest push that outdates others. The id of each outdated
     -- pull request event is also a key. NULL: outdated events are sent.
     newest_pushes jsonb,
     CONSTRAINT outbox_jobs_pkey PRIMARY KEY (job_id),
     CONSTRAINT outbox_jobs_backfill CHECK (kind <> 'backfill'::text OR num_nulls(endpoint_id, since, until) = 0),
-    CONSTRAINT outbox_jobs_cause_needs_newer_worker CHECK (cause IS NULL
-        OR NOT cause_checked_id IS DISTINCT FROM after_delivery_id),
     CONSTRAINT outbox_jobs_cursor CHECK (
 CASE kind
     WHEN 'replay'::text THEN num_nulls(after_event_at,
@@ -766,7 +793,7 @@ END),
     CONSTRAINT outbox_jobs_kind_check CHECK (kind = ANY (ARRAY['replay'::text, 'backfill'::text])),
     CONSTRAINT outbox_jobs_rate_check CHECK (rate >= 1 AND rate <= 100000),
     CONSTRAINT outbox_jobs_reason_check CHECK (reason = ANY (ARRAY['max_attempts'::text, 'max_unanswered'::text,
-        'max_age'::text, 'row_missing'::text, 'crashed_worker'::text])),
+        'max_age'::text, 'row_missing'::text, 'crashed_worker'::text, 'outdated'::text])),
     CONSTRAINT outbox_jobs_skipped_check CHECK (jsonb_typeof(skipped) = 'object'::text),
     CONSTRAINT outbox_jobs_state_check CHECK (state = ANY (ARRAY['running'::text, 'done'::text, 'cancelled'::text,
         'failed'::text]))
@@ -796,6 +823,10 @@ CREATE TABLE outbox_kept_events (
     tiebreak bigint NOT NULL,
     -- As in outbox_expired_subjects.
     lasting_state text,
+    -- For a tag: the expired delivery of a later tag with a higher version, which outdates it.
+    higher_tag_delivery_id uuid,
+    -- Whether that was delivered, rather than withheld.
+    is_higher_tag_published boolean NOT NULL DEFAULT false,
     CONSTRAINT outbox_kept_events_pkey PRIMARY KEY (event_id, endpoint_id)
 );
 CREATE INDEX outbox_kept_events_by_scope ON outbox_kept_events (scope);
@@ -863,6 +894,10 @@ CREATE TABLE outbox_lanes (
     uncertain_seq bigint,
     -- The receiver has accepted a later delivery than the pending ones up to this number.
     overtaken_seq bigint,
+    -- After a restore: the aggregate whose lost events the lane waits for. Its ready_at is infinity meanwhile.
+    parked_for text,
+    -- While it is parked: the deliveries up to this number were pending in the backup.
+    parked_seq bigint,
     CONSTRAINT outbox_lanes_counts CHECK (strikes >= 0 AND unanswered >= 0 AND crashes >= 0 AND attempts >= strikes),
     CONSTRAINT outbox_lanes_idle CHECK (last_seq > done_seq OR owner IS NULL AND attempts = 0 AND crashes = 0
         AND first_tried_at IS NULL),
@@ -873,6 +908,7 @@ CREATE TABLE outbox_lanes (
     autovacuum_vacuum_cost_delay=0, autovacuum_analyze_scale_factor=0.05);
 CREATE INDEX outbox_lanes_crashed ON outbox_lanes (endpoint_id, ready_at) WHERE crashes > 0;
 CREATE INDEX outbox_lanes_held ON outbox_lanes (endpoint_id, lane_id) WHERE held_since IS NOT NULL;
+CREATE INDEX outbox_lanes_parked ON outbox_lanes (parked_for) WHERE parked_for IS NOT NULL;
 CREATE INDEX outbox_lanes_ready ON outbox_lanes (endpoint_id, ready_at) WHERE ready_at IS NOT NULL;
 CREATE INDEX outbox_lanes_turn ON outbox_lanes (lane_id, turn);
 CREATE TRIGGER outbox_lanes_gone AFTER DELETE ON outbox_lanes REFERENCING OLD TABLE AS gone FOR EACH STATEMENT
@@ -1433,45 +1469,6 @@ BEGIN
     END LOOP;
 END $function$;
 
--- Records one event for one idle lane, and claims that lane. Unused since 0.10.0.
-CREATE OR REPLACE FUNCTION outbox_append_claimed(id uuid, type text, aggregate text, name text, key text, body bytea,
-    endpoint uuid, lane_key text, worker uuid, version timestamp with time zone, lease_ms integer)
- RETURNS TABLE(lane_id bigint, endpoint_id uuid, epoch bigint, done_seq bigint, last_seq bigint, others boolean,
-    delivery_id uuid, event_id uuid, event_type text, aggregate_id text, aggregate_name text, payload bytea,
-    created_at timestamp with time zone)
- LANGUAGE plpgsql
- SET search_path TO 'public', 'pg_temp'
-AS $function$
-#variable_conflict use_column
-DECLARE
-    lease_end timestamptz := clock_timestamp() + lease_ms * interval '1 millisecond';
-    hash bytea := outbox_delivery_hash(endpoint, id, type);
-    lane bigint;
-    place tid;
-BEGIN
-    LOOP
-        SELECT k.lane_id INTO lane FROM outbox_lane_keys AS k WHERE k.endpoint_id = endpoint AND k.ordering_key = lane_key;
-        EXIT WHEN FOUND;
-        PERFORM outbox_make_lanes(ARRAY[endpoint], ARRAY[lane_key], ARRAY[id]);
-    END LOOP;
-    UPDATE outbox_lanes AS l
-       SET last_seq = l.last_seq + 1, ready_at = lease_end, leased_until = lease_end, owner = worker, epoch = l.epoch + 1
-     WHERE l.ctid = (SELECT x.ctid FROM outbox_lanes AS x WHERE x.lane_id = lane ORDER BY x.turn DESC LIMIT 1)
-       AND coalesce(l.ready_at, l.held_since) IS NULL
-       AND (SELECT e.state = 'active' AND e.updated_at = version FROM endpoints AS e WHERE e.endpoint_id = endpoint)
-    RETURNING l.lane_id, l.endpoint_id, l.epoch, l.done_seq, l.last_seq,
-              coalesce((SELECT s.last_success_at FROM endpoint_successes AS s WHERE s.endpoint_id = endpoint) > l.updated_at, false),
-              outbox_uuid_v8(hash), id, type, aggregate, name, body, clock_timestamp()
-         INTO lane_id, endpoint_id, epoch, done_seq, last_seq, others, delivery_id, event_id, event_type, aggregate_id, aggregate_name, payload, created_at;
-    IF FOUND THEN
-        INSERT INTO outbox_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, position_in_call, created_at)
-        VALUES (id, type, aggregate, name, key, body, 1, created_at) RETURNING ctid INTO place;
-        INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, event_place, webhook_name, aggregate_id, created_at)
-        VALUES (lane, last_seq, delivery_id, id, created_at, place, type, aggregate, created_at);
-        RETURN NEXT;
-    END IF;
-END $function$;
-
 -- Keeps credentials out of a removed endpoint, whichever program writes its row.
 CREATE OR REPLACE FUNCTION outbox_blank_credentials()
  RETURNS trigger
@@ -1686,28 +1683,6 @@ EXCEPTION WHEN insufficient_privilege OR feature_not_supported OR undefined_func
     RETURN 'outbox_lanes'::regclass::oid::text;
 END $function$;
 
--- Replaced by outbox_store_idempotency_keys. Internal.
-CREATE OR REPLACE FUNCTION outbox_deduplicate_events(idempotency_keys text[], INOUT ids uuid[], OUT is_known boolean[])
- RETURNS record
- LANGUAGE plpgsql
- SET search_path TO 'public', 'pg_temp'
-AS $function$
-BEGIN
-    WITH first_use AS (
-        INSERT INTO outbox_idempotency_keys AS keys (idempotency_key, event_id)
-        SELECT DISTINCT ON (k) k, ids[i] FROM unnest(idempotency_keys) WITH ORDINALITY AS u (k, i)
-         WHERE k IS NOT NULL ORDER BY k, i
-        ON CONFLICT (idempotency_key) DO NOTHING
-        RETURNING keys.idempotency_key, keys.event_id
-    )
-    SELECT array_agg(idempotency_keys[i] IS NOT NULL AND f.event_id IS DISTINCT FROM ids[i] ORDER BY i) INTO is_known
-      FROM generate_subscripts(ids, 1) AS i LEFT JOIN first_use AS f ON f.idempotency_key = idempotency_keys[i];
-    -- A statement of its own: it sees what a concurrent first use has committed.
-    SELECT array_agg(CASE WHEN is_known[i] THEN (SELECT s.event_id FROM outbox_idempotency_keys AS s
-                                                  WHERE s.idempotency_key = idempotency_keys[i]) ELSE ids[i] END ORDER BY i)
-      INTO ids FROM generate_subscripts(ids, 1) AS i;
-END $function$;
-
 -- The hash from which a delivery id is derived.
 CREATE OR REPLACE FUNCTION outbox_delivery_hash(endpoint_id uuid, event_id uuid, webhook_name text)
  RETURNS bytea
@@ -1797,57 +1772,6 @@ AS $function$
     SELECT m.event_id FROM outbox_enqueue_many(ARRAY[$1], ARRAY[$2], ARRAY[$3], ARRAY[$4], NULL, ARRAY[$5], ARRAY[$6]) AS m
 $function$;
 
--- Like outbox_enqueue, and claims idle lanes for a worker in the producer's process.
-CREATE OR REPLACE FUNCTION outbox_enqueue_and_claim(event_type text, aggregate_id text, payload bytea, event_id uuid,
-    aggregate_name text, ordering_key text, idempotency_key text, worker uuid, endpoint_ids uuid[],
-    endpoint_versions timestamp with time zone[], leases_ms bigint[])
- RETURNS TABLE(enqueued_id uuid, already boolean, lane_id bigint, seq bigint, delivery_id uuid,
-    created_at timestamp with time zone, endpoint_id uuid, epoch bigint, others boolean)
- LANGUAGE plpgsql
- SET plan_cache_mode TO 'force_generic_plan'
- SET enable_seqscan TO 'off'
- SET enable_bitmapscan TO 'off'
- SET jit TO 'off'
- SET search_path TO 'public', 'pg_temp'
-AS $function$
-#variable_conflict use_column
-DECLARE
-    id uuid;
-    is_known boolean;
-    lanes bigint[];
-    seqs bigint[];
-    delivery_ids uuid[];
-    at timestamptz;
-BEGIN
-    SELECT m.event_id, m.already INTO id, is_known
-      FROM outbox_enqueue_many(ARRAY[$1], ARRAY[$2], ARRAY[$3], ARRAY[$4], ARRAY[$5], ARRAY[$6], ARRAY[$7]) AS m;
-    -- The new deliveries are later than the transaction's start. If that was over an hour ago, the worker's poll finds
-    -- them instead. A concurrently committed event with the same id also matches, but is not handed over: its delivery
-    -- is not the last of its lane, or is in the lane of another key.
-    SELECT array_agg(d.lane_id), array_agg(d.seq), array_agg(d.delivery_id), max(d.created_at) INTO lanes, seqs, delivery_ids, at
-      FROM outbox_deliveries AS d
-     WHERE NOT is_known AND d.event_id = id AND d.created_at >= now() AND d.created_at < now() + interval '1 hour';
-    -- A lane with exactly one pending delivery was idle. This transaction has its row locked, so the ctid is stable.
-    RETURN QUERY
-    WITH claimed AS (
-        UPDATE outbox_lanes AS l
-           SET owner = worker, epoch = l.epoch + 1,
-               leased_until = clock_timestamp() + leases_ms[array_position(endpoint_ids, l.endpoint_id)] * interval '1 millisecond',
-               ready_at = clock_timestamp() + leases_ms[array_position(endpoint_ids, l.endpoint_id)] * interval '1 millisecond'
-         WHERE l.ctid = ANY (ARRAY(SELECT (SELECT x.ctid FROM outbox_lanes AS x WHERE x.lane_id = w.lane_id ORDER BY x.turn DESC LIMIT 1)
-                                     FROM unnest(lanes) AS w (lane_id)))
-           AND l.owner IS NULL AND l.last_seq = l.done_seq + 1 AND l.endpoint_id = ANY (endpoint_ids)
-           AND l.ordering_key IN (coalesce($6, $2), id::text)
-           AND (SELECT e.state = 'active' AND e.updated_at = endpoint_versions[array_position(endpoint_ids, l.endpoint_id)]
-                  FROM endpoints AS e WHERE e.endpoint_id = l.endpoint_id)
-        RETURNING l.lane_id, l.last_seq, l.endpoint_id, l.epoch,
-                  coalesce((SELECT s.last_success_at FROM endpoint_successes AS s WHERE s.endpoint_id = l.endpoint_id) > l.updated_at, false) AS others
-    )
-    SELECT id, is_known, n.lane_id, n.seq, n.delivery_id, at, c.endpoint_id, c.epoch, c.others
-      FROM (SELECT) AS one LEFT JOIN unnest(lanes, seqs, delivery_ids) AS n (lane_id, seq, delivery_id) ON true
-      LEFT JOIN claimed AS c ON c.lane_id = n.lane_id AND c.last_seq = n.seq;
-END $function$;
-
 -- Records events and their deliveries in the caller's transaction; returns one row per event.
 CREATE OR REPLACE FUNCTION outbox_enqueue_many(event_types text[], aggregate_ids text[], payloads bytea[],
     event_ids uuid[] DEFAULT NULL::uuid[], aggregate_names text[] DEFAULT NULL::text[],
@@ -1932,7 +1856,6 @@ CREATE OR REPLACE FUNCTION outbox_extend_lanes(endpoints uuid[], keys text[], si
 AS $function$
 DECLARE
     places tid[];
-    leases interval[];
     lane record;
 BEGIN
     <<attempt>>
@@ -1946,35 +1869,25 @@ BEGIN
         END IF;
         places := array_fill(NULL::tid, ARRAY[cardinality(endpoints)]);
         last_seqs := array_fill(NULL::bigint, ARRAY[cardinality(endpoints)]);
-        leases := array_fill(NULL::interval, ARRAY[cardinality(endpoints)]);
         FOR lane IN SELECT w.i, l.* FROM (SELECT i FROM generate_subscripts(lane_ids, 1) AS i ORDER BY lane_ids[i]) AS w
-                      LEFT JOIN LATERAL (SELECT x.ctid AS place, x.held_since, x.ready_at, x.last_seq FROM outbox_lanes AS x
+                      LEFT JOIN LATERAL (SELECT x.ctid AS place, x.held_since, x.last_seq FROM outbox_lanes AS x
                                           WHERE x.lane_id = lane_ids[w.i] ORDER BY x.turn DESC LIMIT 1 FOR UPDATE) AS l ON true LOOP
             -- Retention deleted an idle lane in between.
             CONTINUE attempt WHEN lane.place IS NULL;
             places[lane.i] := lane.place;
             CONTINUE WHEN lane.held_since IS NOT NULL OR sizes[lane.i] = 0;
             last_seqs[lane.i] := lane.last_seq;
-            CONTINUE WHEN lane.ready_at IS NOT NULL;
-            leases[lane.i] := claim_leases_ms[array_position(claim_endpoints, endpoints[lane.i])] * interval '1 millisecond';
         END LOOP;
         EXIT;
     END LOOP;
     at := clock_timestamp();
-    has_unclaimed := array_position(leases, NULL) IS NOT NULL;
-    WITH updated AS (
-        UPDATE outbox_lanes AS l
-           SET last_seq = l.last_seq + sizes[i],
-               held_since = CASE WHEN sizes[i] = 0 THEN at END,
-               ready_at = coalesce(l.ready_at, at + leases[i], CASE WHEN sizes[i] > 0 THEN at END),
-               leased_until = coalesce(l.leased_until, at + leases[i]),
-               owner = CASE WHEN leases[i] IS NULL THEN l.owner ELSE worker END,
-               epoch = l.epoch + (leases[i] IS NOT NULL)::integer
-          FROM unnest(places) WITH ORDINALITY AS u (place, i)
-         WHERE l.ctid = u.place AND l.held_since IS NULL
-        RETURNING l AS version, i::integer
-    )
-    SELECT array_agg(version), array_agg(i) INTO claimed, claimed_lanes FROM updated WHERE leases[i] IS NOT NULL;
+    has_unclaimed := coalesce(cardinality(endpoints), 0) > 0;
+    UPDATE outbox_lanes AS l
+       SET last_seq = l.last_seq + sizes[i],
+           held_since = CASE WHEN sizes[i] = 0 THEN at END,
+           ready_at = coalesce(l.ready_at, CASE WHEN sizes[i] > 0 THEN at END)
+      FROM unnest(places) WITH ORDINALITY AS u (place, i)
+     WHERE l.ctid = u.place AND l.held_since IS NULL;
 END $function$;
 
 -- The class of a failed attempt, as in outbox_dlq.cause. Without a recorded cause, it is guessed from the messages of
@@ -2246,32 +2159,6 @@ BEGIN
     END LOOP;
 END $function$;
 
--- For workers before 0.10.0. Fans out the only staged event, if that claims its only lane. Otherwise it changes
--- nothing, and last_id is NULL.
-CREATE OR REPLACE FUNCTION outbox_fan_out_single(from_id bigint, worker uuid, offered_endpoints uuid[],
-    offered_versions timestamp with time zone[], offered_leases_ms integer[], OUT last_id bigint, OUT lane_id bigint,
-    OUT endpoint_id uuid, OUT epoch bigint, OUT last_seq bigint, OUT others boolean, OUT delivery_id uuid,
-    OUT event_id uuid, OUT event_type text, OUT aggregate_id text, OUT aggregate_name text, OUT payload bytea,
-    OUT created_at timestamp with time zone)
- RETURNS record
- LANGUAGE plpgsql
- SET lock_timeout TO '10ms'
- SET search_path TO 'public', 'pg_temp'
-AS $function$
-BEGIN
-    IF NOT pg_try_advisory_xact_lock(1936223003, 'outbox_staged_events'::regclass::integer) THEN
-        RETURN;
-    END IF;
-    SELECT s.last_id, s.lane_id, s.endpoint_id, s.epoch, s.last_seq, s.others, s.delivery_id,
-           s.event_id, s.event_type, s.aggregate_id, s.aggregate_name, s.payload, s.created_at
-      INTO STRICT last_id, lane_id, endpoint_id, epoch, last_seq, others, delivery_id,
-           event_id, event_type, aggregate_id, aggregate_name, payload, created_at
-      FROM outbox_fan_out_short(from_id, 9223372036854775807, 1, worker, 1, offered_endpoints, offered_versions, offered_leases_ms) AS s
-     WHERE s.lane_id IS NOT NULL AND NOT s.has_unclaimed;
-EXCEPTION WHEN no_data_found OR too_many_rows OR SQLSTATE 'SH020' OR lock_not_available OR deadlock_detected THEN
-    last_id := NULL;
-END $function$;
-
 -- Fans out one batch of published events. Internal: workers call it.
 CREATE OR REPLACE FUNCTION outbox_fan_out_staged(from_id bigint, until_id bigint, only_keys text[],
     skipped_keys text[], events_max integer, lock_timeout_ms integer, worker uuid, claim_events_max integer,
@@ -2417,7 +2304,7 @@ BEGIN
             PERFORM outbox_end_backoff(NEW.endpoint_id);
         END IF;
     ELSIF NEW.state = 'paused' AND NEW.owner IS NOT NULL AND NEW.disabled_at IS NULL
-          AND outbox_is_gone(NEW.state_reason, NEW.gone_reason) THEN
+          AND NEW.state_reason = NEW.gone_reason THEN
         NEW.disabled_at := clock_timestamp();
         INSERT INTO endpoint_failures AS f (endpoint_id, began_at, failed_at, failed_at_uptime_s, cause, reported)
         VALUES (NEW.endpoint_id, NEW.disabled_at, NEW.disabled_at, 0, 'http_410', 'disabled')
@@ -2544,7 +2431,7 @@ BEGIN
                                WHEN outbox_scope_matches_any_case(s.scope, $3) THEN outbox_ignores_case($3) END);
 END $function$;
 
--- Whether an endpoint was paused for 410 Gone. Releases up to 0.3.0 store only their wording. Internal.
+-- Unused. Release 0.11.0 still calls it.
 CREATE OR REPLACE FUNCTION outbox_is_gone(state_reason text, gone_reason text)
  RETURNS boolean
  LANGUAGE sql
@@ -2898,13 +2785,15 @@ CREATE OR REPLACE FUNCTION outbox_publish(event_type text, aggregate_id text, pa
  RETURNS uuid
  LANGUAGE plpgsql
  SECURITY DEFINER
+ SET enable_seqscan TO 'off'
  SET search_path TO 'public', 'pg_temp'
 AS $function$
 DECLARE
     body bytea := convert_to(payload::text, 'UTF8');
     id uuid := coalesce(event_id, outbox_uuid_v7());
-    first_use record;
-    fingerprint bigint;
+    first_id uuid;
+    scope bigint;
+    scoped_key text;
     problem text := CASE
         WHEN coalesce(octet_length(event_type), 0) NOT BETWEEN 1 AND 200 THEN 'event_type must be 1 to 200 bytes long'
         WHEN coalesce(octet_length(aggregate_id), 0) NOT BETWEEN 1 AND 500 THEN 'aggregate_id must be 1 to 500 bytes long'
@@ -2921,20 +2810,27 @@ BEGIN
             MESSAGE = format('outbox_publish: the payload is %s bytes of JSON text; the limit is 1048576 (1 MiB)', octet_length(body)),
             HINT = 'Store large data elsewhere and publish a reference to it.';
     END IF;
-    -- A new key is never read, so it takes no predicate lock. The loop repeats if retention deletes a known key in between.
-    WHILE idempotency_key IS NOT NULL LOOP
-        fingerprint := outbox_fingerprint(event_type, aggregate_id, aggregate_name);
-        INSERT INTO outbox_idempotency_keys (idempotency_key, event_id, fingerprint)
-        VALUES (outbox_publish.idempotency_key, id, fingerprint) ON CONFLICT DO NOTHING;
-        EXIT WHEN FOUND;
-        SELECT k.event_id, k.fingerprint INTO first_use FROM outbox_idempotency_keys AS k WHERE k.idempotency_key = outbox_publish.idempotency_key;
-        IF FOUND THEN
-            IF first_use.fingerprint <> fingerprint THEN
-                PERFORM outbox_warn_of_reused_key(idempotency_key, first_use.event_id, event_type, aggregate_id);
-            END IF;
-            RETURN first_use.event_id;
+
+    -- A key identifies an event within its type and aggregate. outbox_store_idempotency_keys does the same for a batch.
+    IF idempotency_key IS NOT NULL THEN
+        scope := outbox_fingerprint(event_type, aggregate_id, aggregate_name);
+        scoped_key := idempotency_key || ' ' || lpad(to_hex(scope), 16, '0');
+        SELECT k.event_id INTO first_id FROM outbox_idempotency_keys AS k
+         WHERE NOT k.is_scoped AND k.idempotency_key COLLATE "C" = outbox_publish.idempotency_key
+           AND coalesce(k.fingerprint, scope) = scope;
+
+        -- A new key is never read, so it takes no predicate lock. The loop repeats if retention deletes a known key in between.
+        WHILE first_id IS NULL LOOP
+            INSERT INTO outbox_idempotency_keys (idempotency_key, event_id, is_scoped)
+            VALUES (scoped_key, id, true) ON CONFLICT DO NOTHING;
+            EXIT WHEN FOUND;
+            SELECT k.event_id INTO first_id FROM outbox_idempotency_keys AS k WHERE k.idempotency_key = scoped_key;
+        END LOOP;
+        IF first_id IS NOT NULL THEN
+            RETURN first_id;
         END IF;
-    END LOOP;
+    END IF;
+
     INSERT INTO outbox_staged_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload)
     VALUES (id, event_type, aggregate_id, coalesce(aggregate_name, aggregate_id), coalesce(ordering_key, aggregate_id), body);
     -- Transactions that notify commit one at a time, so notify only a sleeping worker. Otherwise the shared lock keeps the
@@ -3036,7 +2932,7 @@ BEGIN
                  GROUP BY pos, format) AS g;
     END IF;
     matched := outbox_match_events(ids, event_types, aggregate_ids, aggregate_names, ordering_keys, done, rendered_formats, body_names, decisions);
-    lanes := outbox_extend_lanes(matched.endpoints, matched.keys, matched.sizes, ids, worker, claim_endpoints, claim_leases_ms);
+    lanes := outbox_extend_lanes(matched.endpoints, matched.keys, matched.sizes, ids, NULL, NULL, NULL);
     at := lanes.at;
     places := outbox_insert_events(ids, event_types, aggregate_ids, aggregate_names, ordering_keys, payloads, done, decisions, at);
     IF cardinality(body_positions) > 0 THEN
@@ -3047,12 +2943,6 @@ BEGIN
     END IF;
     unused := outbox_insert_deliveries(ids, aggregate_ids, places, matched.positions, matched.webhooks,
                                        matched.endpoints, matched.starts, matched.sizes, lanes.lane_ids, lanes.last_seqs, at);
-    claimed := lanes.claimed;
-    FOR c IN 1..coalesce(cardinality(claimed), 0) LOOP
-        claimed_heads[c] := matched.positions[matched.starts[lanes.claimed_lanes[c]]];
-    END LOOP;
-    has_unclaimed := lanes.has_unclaimed;
-    needs_router := matched.needs_router;
 END $function$;
 
 -- Internal. Advances outbox_retention.removed_until.
@@ -3335,7 +3225,7 @@ AS $function$
      ORDER BY s.ordering_key COLLATE "C", s.staged_id LIMIT $3
 $function$;
 
--- Stores new idempotency keys. An event with a known key gets the id that first used it. Internal.
+-- Stores new idempotency keys. An event whose key, type and aggregate are known gets the first id. Internal.
 CREATE OR REPLACE FUNCTION outbox_store_idempotency_keys(idempotency_keys text[], event_types text[],
     aggregate_ids text[], aggregate_names text[], INOUT ids uuid[], OUT is_known boolean[])
  RETURNS record
@@ -3343,27 +3233,34 @@ CREATE OR REPLACE FUNCTION outbox_store_idempotency_keys(idempotency_keys text[]
  SET search_path TO 'public', 'pg_temp'
 AS $function$
 DECLARE
-    fingerprints bigint[] := ARRAY(SELECT outbox_fingerprint(event_types[i], aggregate_ids[i], aggregate_names[i])
-                                     FROM generate_subscripts(ids, 1) AS i);
-    stored record;
+    -- For each event: its key as it is stored, and the event that used the key before keys had a scope.
+    scoped_keys text[];
+    earlier_ids uuid[];
 BEGIN
+    SELECT array_agg(e.key || ' ' || lpad(to_hex(e.scope), 16, '0') ORDER BY e.i),
+           array_agg((SELECT k.event_id FROM outbox_idempotency_keys AS k
+                       WHERE NOT k.is_scoped AND k.idempotency_key COLLATE "C" = e.key
+                         AND coalesce(k.fingerprint, e.scope) = e.scope) ORDER BY e.i)
+      INTO scoped_keys, earlier_ids
+      FROM (SELECT u.i, u.key, outbox_fingerprint(u.type, u.aggregate, u.name) AS scope
+              FROM unnest(idempotency_keys, event_types, aggregate_ids, aggregate_names) WITH ORDINALITY AS u (key, type, aggregate, name, i)
+             WHERE u.i <= cardinality(ids)) AS e;
+
     WITH first_use AS (
-        INSERT INTO outbox_idempotency_keys AS keys (idempotency_key, event_id, fingerprint)
-        SELECT DISTINCT ON (k) k, ids[i], fingerprints[i] FROM unnest(idempotency_keys) WITH ORDINALITY AS u (k, i)
-         WHERE k IS NOT NULL ORDER BY k, i
+        INSERT INTO outbox_idempotency_keys AS keys (idempotency_key, event_id, is_scoped)
+        SELECT DISTINCT ON (k) k, ids[i], true FROM unnest(scoped_keys, earlier_ids) WITH ORDINALITY AS u (k, earlier_id, i)
+         WHERE k IS NOT NULL AND earlier_id IS NULL ORDER BY k, i
         ON CONFLICT (idempotency_key) DO NOTHING
         RETURNING keys.idempotency_key, keys.event_id
     )
-    SELECT array_agg(idempotency_keys[i] IS NOT NULL AND f.event_id IS DISTINCT FROM ids[i] ORDER BY i) INTO is_known
-      FROM generate_subscripts(ids, 1) AS i LEFT JOIN first_use AS f ON f.idempotency_key = idempotency_keys[i];
+    SELECT array_agg(scoped_keys[i] IS NOT NULL AND f.event_id IS DISTINCT FROM ids[i] ORDER BY i) INTO is_known
+      FROM generate_subscripts(ids, 1) AS i LEFT JOIN first_use AS f ON f.idempotency_key = scoped_keys[i];
+
     FOR i IN 1..cardinality(ids) LOOP
         CONTINUE WHEN NOT is_known[i];
         -- A statement of its own: it sees what a concurrent first use has committed.
-        SELECT k.event_id, k.fingerprint INTO stored FROM outbox_idempotency_keys AS k WHERE k.idempotency_key = idempotency_keys[i];
-        ids[i] := stored.event_id;
-        IF stored.fingerprint <> fingerprints[i] THEN
-            PERFORM outbox_warn_of_reused_key(idempotency_keys[i], ids[i], event_types[i], aggregate_ids[i]);
-        END IF;
+        ids[i] := coalesce(earlier_ids[i],
+                           (SELECT k.event_id FROM outbox_idempotency_keys AS k WHERE k.idempotency_key = scoped_keys[i]));
     END LOOP;
 END $function$;
 
@@ -3587,7 +3484,7 @@ EXCEPTION WHEN lock_not_available THEN
     RETURN;
 END $function$;
 
--- Warns that an event was dropped for the idempotency key of another. Internal.
+-- Unused. Only a call that runs during the upgrade from release 0.11.0 can reach it.
 CREATE OR REPLACE FUNCTION outbox_warn_of_reused_key(idempotency_key text, first_id uuid, event_type text,
     aggregate_id text)
  RETURNS void
@@ -3748,6 +3645,11 @@ END $function$;
 --  78. crates/surehook-store/migrations/m0194_unbuilt_heads.sql
 --  79. crates/surehook-store/migrations/m0195_workflow_triggers.sql
 --  80. crates/surehook-store/migrations/m0196_published_releases.sql
+--  81. crates/surehook-store/migrations/m0201_unused_tables.sql
+--  82. crates/surehook-store/migrations/m0211_old_reasons.sql
+--  83. crates/surehook-store/migrations/m0212_selection_marker.sql
+--  84. crates/surehook-store/migrations/m0216_forge_push_bodies.sql
+--  85. crates/surehook-store/migrations/m0230_recapture.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -3829,6 +3731,9 @@ CREATE TABLE alert_pages (
     delivery_id uuid,
     -- The builds that its message and its follow-ups have named, each as it was last reported.
     builds jsonb NOT NULL DEFAULT '{}'::jsonb,
+    -- The alert endpoints that its trigger was last enqueued for. NULL if that was not recorded; it is then not sent
+    -- again.
+    recipients uuid[],
     CONSTRAINT alert_pages_pkey PRIMARY KEY (page_id),
     CONSTRAINT alert_pages_alert_id_fkey FOREIGN KEY (alert_id) REFERENCES alerts(alert_id) ON DELETE CASCADE,
     CONSTRAINT alert_pages_builds_check CHECK (jsonb_typeof(builds) = 'object'::text),
@@ -3853,7 +3758,7 @@ CREATE TABLE alerts (
     opened_at timestamp with time zone NOT NULL DEFAULT now(),
     -- When the alert was resolved. NULL while it is open.
     resolved_at timestamp with time zone,
-    -- The last state that a release before 0.5.0 has sent. muted: alert_pages has the state.
+    -- Unused. Release 0.11.0 still reads it.
     told text DEFAULT 'muted'::text,
     -- The subject's name, or empty if it has none.
     name text NOT NULL DEFAULT ''::text,
@@ -3910,18 +3815,6 @@ CREATE TABLE audit_log (
 CREATE INDEX audit_log_by_owner ON audit_log ("left"(details ->> 'owner'::text, 255)) WHERE details ? 'owner'::text;
 CREATE INDEX audit_log_by_target ON audit_log ("left"(target, 255));
 CREATE INDEX audit_log_by_time ON audit_log (occurred_at, audit_id);
-
--- Unused since release 0.5.0.
-CREATE TABLE build_alerts (
-    -- The alert.
-    alert_id uuid NOT NULL,
-    -- When the first of its builds became missing.
-    missed_at timestamp with time zone NOT NULL,
-    -- Unused.
-    shared_at timestamp with time zone,
-    CONSTRAINT build_alerts_pkey PRIMARY KEY (alert_id),
-    CONSTRAINT build_alerts_alert_id_fkey FOREIGN KEY (alert_id) REFERENCES alerts(alert_id) ON DELETE CASCADE
-);
 
 -- The progress of each server's deadline check. Empty while no endpoint has expect_status.
 CREATE TABLE build_checks (
@@ -4523,32 +4416,6 @@ CREATE TABLE forge_pull_requests (
         'unsent'::text]))
 );
 
--- Unused since release 0.6.0, which replaced it with forge_reports.
-CREATE TABLE forge_pushers (
-    -- The connection.
-    connection_id uuid NOT NULL,
-    -- The id of the repository in the forge.
-    upstream_id bigint NOT NULL,
-    -- The full name of the ref.
-    ref bytea NOT NULL,
-    -- Its new object id. Empty for a deletion.
-    value bytea NOT NULL,
-    -- The user name of the account.
-    name text NOT NULL,
-    -- Its id in the forge.
-    account_id bigint,
-    -- Its email address.
-    email text,
-    -- When the webhook arrived.
-    received_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
-    -- The previous object id, empty for a creation. Null unless the webhook had the name and creation time of the
-    -- mirror.
-    identified_before bytea,
-    CONSTRAINT forge_pushers_pkey PRIMARY KEY (connection_id, upstream_id, ref, value),
-    CONSTRAINT forge_pushers_connection_id_fkey FOREIGN KEY (connection_id)
-        REFERENCES forges(connection_id) ON DELETE CASCADE
-);
-
 -- The position of each GitHub connection in the deliveries of its webhook, and the last period in which a connection
 -- may have lost some.
 CREATE TABLE forge_recovery (
@@ -4804,8 +4671,8 @@ CREATE TABLE forges (
     created_at timestamp with time zone NOT NULL DEFAULT now(),
     -- The source of clone_url in payloads. forge: forge_identities.clone_url. connection: remotes.url.
     clone_url_from text NOT NULL DEFAULT 'forge'::text,
-    -- The values that an upgrade has set to keep the behavior of an earlier release, by column. A manifest that omits
-    -- such a setting does not reset that value.
+    -- The values that an upgrade has chosen, by column. apply refuses a manifest that omits such a key, and empties
+    -- this column after one that has them all.
     retained_settings jsonb NOT NULL DEFAULT '{}'::jsonb,
     -- The cause of last_error, such as certificate_expired or http_502.
     last_error_cause text NOT NULL DEFAULT 'unspecified'::text,
@@ -4813,10 +4680,9 @@ CREATE TABLE forges (
     app_id bigint,
     -- The headers that named the installation in the forge's latest webhook. Webhooks in its format repeat them.
     site_headers jsonb NOT NULL DEFAULT '{}'::jsonb,
-    -- The source of the body of a push in the forge's own format. forge: its webhook. mirror: it is always rendered.
+    -- Unused. Release 0.11.0 still reads it.
     push_body_from text NOT NULL DEFAULT 'forge'::text,
-    -- Globs of the only repositories to follow. Empty: all. With a selection, release 0.7.0 appended two entries to
-    -- excludes, which are ignored.
+    -- Globs of the only repositories to follow. Empty: all.
     includes text[] NOT NULL DEFAULT '{}'::text[],
     CONSTRAINT forges_pkey PRIMARY KEY (connection_id),
     CONSTRAINT forges_name_key UNIQUE (name),
@@ -4881,22 +4747,6 @@ CREATE TABLE missed_build_keys (
         REFERENCES expected_builds(event_id, endpoint_id) ON DELETE CASCADE,
     CONSTRAINT missed_build_keys_check CHECK (cardinality(people) = cardinality(areas)
         AND (cardinality(areas) + cardinality(unrecognized_contexts)) > 0)
-);
-
--- Unused since release 0.5.0.
-CREATE TABLE missing_builds (
-    -- The push or pull request.
-    event_id uuid NOT NULL,
-    -- The endpoint.
-    endpoint_id uuid NOT NULL,
-    -- When a health check first found it missing.
-    missed_at timestamp with time zone NOT NULL DEFAULT now(),
-    -- The alert that reports it. NULL while it waits for one.
-    alert_id uuid,
-    CONSTRAINT missing_builds_pkey PRIMARY KEY (event_id, endpoint_id),
-    CONSTRAINT missing_builds_alert_id_fkey FOREIGN KEY (alert_id) REFERENCES alerts(alert_id) ON DELETE SET NULL,
-    CONSTRAINT missing_builds_event_id_endpoint_id_fkey FOREIGN KEY (event_id, endpoint_id)
-        REFERENCES expected_builds(event_id, endpoint_id) ON DELETE CASCADE
 );
 
 -- The repositories that a data directory has recorded, and that the database lost when it went back in time.
@@ -5130,6 +4980,8 @@ CREATE TABLE remotes (
     waiting_since timestamp with time zone,
     -- A poll has run for an unusually long time, and none has finished since.
     is_poll_slow boolean NOT NULL DEFAULT false,
+    -- No poll has succeeded since the database was restored.
+    awaits_refetch boolean NOT NULL DEFAULT false,
     CONSTRAINT remotes_pkey PRIMARY KEY (repository_id),
     CONSTRAINT remotes_connection_id_fkey FOREIGN KEY (connection_id) REFERENCES forges(connection_id),
     CONSTRAINT remotes_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
@@ -5214,6 +5066,8 @@ CREATE TABLE repositories (
     retired_from bytea,
     -- As in watches, for an imported repository outside any watch.
     typed_path bytea,
+    -- The database was restored, and may still lack some of its pushes. Its lanes are parked meanwhile.
+    awaits_recapture boolean NOT NULL DEFAULT false,
     -- Above 0 only if an older repository had the same number before numbers were unique. doctor reports it.
     duplicate_rank integer NOT NULL DEFAULT 0,
     CONSTRAINT repositories_pkey PRIMARY KEY (repository_id),
@@ -5234,6 +5088,7 @@ CREATE TABLE repositories (
         'unavailable'::text, 'held'::text, 'deleting'::text, 'deleted'::text, 'detached'::text])),
     CONSTRAINT repositories_web_url_check CHECK (web_url <> ''::text)
 );
+CREATE INDEX repositories_awaiting_recapture ON repositories (storage_id) WHERE awaits_recapture;
 CREATE INDEX repositories_by_lowercase_name ON repositories (lower(name COLLATE "C"));
 CREATE INDEX repositories_by_retired_path ON repositories (retired_from) WHERE retired_from IS NOT NULL;
 CREATE INDEX repositories_deleted_by_name ON repositories (name) WHERE state = 'deleted'::text;
@@ -5471,6 +5326,8 @@ CREATE TABLE storages (
     public_url text,
     -- When an operator declared it lost, or it was found empty and without a server. Opening it again clears this.
     forgotten_at timestamp with time zone,
+    -- The database was restored from a backup, which may lack repositories that this storage finds again.
+    was_restored boolean NOT NULL DEFAULT false,
     CONSTRAINT storages_pkey PRIMARY KEY (storage_id),
     CONSTRAINT storages_public_url_check CHECK (public_url <> ''::text)
 );
@@ -5742,7 +5599,7 @@ BEGIN
     RETURN NEW;
 END $function$;
 
--- The code of a message that a release up to 0.3.0 stored without one. Internal.
+-- Unused. Release 0.11.0 still calls it.
 CREATE OR REPLACE FUNCTION surehook_released_reason_code(message text)
  RETURNS text
  LANGUAGE sql
@@ -5751,20 +5608,6 @@ AS $function$
     SELECT CASE WHEN starts_with(message, 'its capture is suspended after') THEN 'capture_suspended'
                 WHEN message = 'the mirror is in use by another fetch, a backup or maintenance' THEN 'mirror_locked' END
 $function$;
-
--- Unused.
-CREATE OR REPLACE FUNCTION surehook_skip_further_build_alert()
- RETURNS trigger
- LANGUAGE plpgsql
- SET search_path TO 'public', 'pg_temp'
-AS $function$
-BEGIN
-    IF EXISTS (SELECT FROM alerts WHERE kind = NEW.kind AND subject = split_part(NEW.subject, ':', 1)
-                                    AND resolved_at IS NULL AND cause IS NOT NULL) THEN
-        RETURN NULL;
-    END IF;
-    RETURN NEW;
-END $function$;
 
 -- Internal. Starts the wait of a remote at a webhook, and ends it at a successful fetch.
 CREATE OR REPLACE FUNCTION surehook_track_waiting_push()
@@ -5801,6 +5644,9 @@ END $function$;
 --   7. crates/surehook-store/migrations/m0142_commit_search.sql
 --   8. crates/surehook-store/migrations/m0162_old_misses.sql
 --   9. crates/surehook-store/migrations/m0163_lost_history.sql
+--  10. crates/surehook-store/migrations/m0214_old_alerts.sql
+--  11. crates/surehook-store/migrations/m0217_result_deadlines.sql
+--  12. crates/surehook-store/migrations/m0234_page_recipients.sql
 
 -- Pushes with their indexed fields. An application's own events that name a ref are indexed by commit only. Internal.
 CREATE VIEW surehook_push_events AS
