@@ -14,6 +14,7 @@ SELECT coalesce(json_agg(push), '[]')
 """
 PENDING_OF_REPOSITORIES = """
 SELECT s.delivery_id FROM outbox_status AS s JOIN endpoints AS p USING (endpoint_id)
+  JOIN outbox_lanes AS l ON l.lane_id = s.lane_id AND l.ordering_key NOT LIKE '%/%'
  WHERE s.status = 'pending' AND s.aggregate_id IN (SELECT repository_id::text FROM repositories)
    AND p.on_dead <> 'block' AND p.send = 'always' AND p.state <> 'removed'
 """

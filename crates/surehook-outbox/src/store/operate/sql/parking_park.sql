@@ -11,4 +11,6 @@ UPDATE outbox_lanes AS l
        uncertain_seq = CASE WHEN l.owner IS NOT NULL THEN l.last_seq ELSE l.uncertain_seq END
   FROM unnest($1::bigint[], $2::text[]) AS u (lane_id, aggregate_id), endpoints AS e
  WHERE l.lane_id = u.lane_id AND (l.ready_at < 'infinity' OR l.ready_at IS NOT NULL AND l.parked_for IS NOT NULL)
+   -- A lane with a slash in its key has no pushes. Early releases relayed a forge's events there, which must not be overtaken.
+   AND strpos(l.ordering_key, '/') = 0
    AND e.endpoint_id = l.endpoint_id AND e.on_dead <> 'block' AND e.send = 'always' AND e.state <> 'removed'
