@@ -164,6 +164,29 @@ async fn missed_tags_that_are_sent_in_order_all_arrive() {
 }
 
 #[tokio::test]
+async fn a_catch_up_does_not_read_the_later_tags_for_each_dead_letter() {
+    const TAGS: i64 = 30;
+    let test = TestApp::new().await;
+    let releases = Releases::new(&test, json!({})).await;
+    let _worker = test.start_worker();
+    for number in 0..TAGS {
+        releases.release(&format!("v1.{number}"), if number == 10 { 200 } else { 400 }).await;
+    }
+    // The rule calls this function for each ended delivery that it reads. None is withheld here.
+    test.execute(
+        "CREATE SEQUENCE deliveries_read;
+         CREATE OR REPLACE FUNCTION outbox_is_withheld(ends text, cause_code text, worker uuid) RETURNS boolean
+         LANGUAGE sql AS $$ SELECT nextval('deliveries_read') < 0 $$",
+    )
+    .await;
+
+    releases.catch_up().await;
+    let read = test.count("SELECT last_value FROM deliveries_read").await;
+    assert!((TAGS..=4 * TAGS).contains(&read), "{read} deliveries were read");
+    assert_eq!(releases.received(30).await, Vec::from_iter((11..TAGS).map(|number| format!("v1.{number}"))));
+}
+
+#[tokio::test]
 async fn a_backfill_skips_only_the_tags_below_a_delivered_one() {
     let test = TestApp::new().await;
     let releases = Releases::new(&test, json!({ "tags": ["v2*"] })).await;

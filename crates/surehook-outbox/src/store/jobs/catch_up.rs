@@ -14,10 +14,11 @@ use crate::model::settings::StoredEndpoint;
 use crate::store::endpoints::endpoint_rows;
 use crate::store::endpoints::scoped_events::IS_BUILT_IN;
 use crate::store::operate::outdated::Placement;
+use crate::store::operate::outdated::tags::HigherTags;
 use crate::store::operate::{ReplaySettings, SubjectOf, replay_placed};
 use crate::store::postgres::reader_plans::disable_jit;
 use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Transaction};
+use crate::store::{Database, DatabaseError, Transaction, column};
 
 /// The result of [`catch_up`].
 #[derive(Debug)]
@@ -189,10 +190,14 @@ async fn replay_in_order(
     // The others can be outdated, or block their lane.
     statement!(LIST_REMAINING_LETTERS = include_str!("sql/catch_up_remaining_letters.sql"));
     let settings = ReplaySettings { subject_of: Some(subject_of), new_id: false };
-    for letter in transaction.fetch_all(&LIST_REMAINING_LETTERS, &[&endpoint_id]).await? {
+    let letters = transaction.fetch_all(&LIST_REMAINING_LETTERS, &[&endpoint_id]).await?;
+    let events = column(&letters, |letter| (endpoint_id, letter.get::<_, Uuid>("event_id")));
+    let higher_tags = HigherTags::read(transaction, &events).await?;
+    for letter in letters {
         let delivery_id = letter.try_get("delivery_id")?;
         let placement = if letter.try_get("is_sent_in_order")? { Placement::InEventOrder } else { Placement::Last };
-        let outcome = admission::transient(replay_placed(transaction, delivery_id, &settings, placement)).await?;
+        let replay = replay_placed(transaction, delivery_id, &settings, placement, Some(&higher_tags));
+        let outcome = admission::transient(replay).await?;
         if outcome.skip_word().is_none() {
             replayed += 1;
         }

@@ -1,6 +1,7 @@
 //! Predicts the outcome of a replay without locking or changing anything.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use tokio_postgres::Row;
@@ -8,11 +9,12 @@ use uuid::Uuid;
 
 use super::dead_letters::{COLUMNS, DeadLetter, DeadLetterSelection, MATCHES_FILTER, from_row};
 use super::dismiss::BLOCKS_LANE;
+use super::outdated::tags::HigherTags;
 use super::outdated::{Original, Topic};
 use super::replay::{Replayed, SubjectOf};
 use crate::store::postgres::session::Params;
 use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Sql};
+use crate::store::{Database, DatabaseError, Sql, column};
 
 /// Dead letters read per query.
 const BATCH: i64 = 50;
@@ -48,7 +50,7 @@ pub async fn preview_replay(
     );
     let selection = selection.unresolved();
     let mut preview = ReplayPreview::default();
-    let mut simulation = Simulation { subject_of, queued: HashMap::new() };
+    let mut simulation = Simulation { subject_of, higher_tags: None, queued: HashMap::new() };
     let mut event_at = Timestamp::UNIX_EPOCH;
     let mut lane_id = 0_i64;
     let mut seq = 0_i64;
@@ -59,6 +61,10 @@ pub async fn preview_replay(
         let rows = session.fetch_all(&READ_NEXT_LETTERS, &[&selection.params()[..], cursor].concat()).await?;
         if rows.is_empty() {
             return Ok(preview);
+        }
+        if subject_of.is_some() {
+            let events = column(&rows, |row| (row.get::<_, Uuid>("endpoint_id"), row.get::<_, Uuid>("event_id")));
+            simulation.higher_tags = Some(HigherTags::read(&session, &events).await?);
         }
         for row in &rows {
             let letter = from_row(row)?;
@@ -88,7 +94,7 @@ pub async fn replay_refusal(
     let Some(row) = session.fetch_optional(&FIND_LETTER, &[&delivery_id]).await? else {
         return Ok(Some(Replayed::Unknown));
     };
-    Simulation { subject_of, queued: HashMap::new() }.refusal(&session, from_row(&row)?, &row).await
+    Simulation { subject_of, higher_tags: None, queued: HashMap::new() }.refusal(&session, from_row(&row)?, &row).await
 }
 
 /// A query for the dead letters `q` that satisfy `{CONDITION}`, with the facts that a [`Simulation`] needs.
@@ -100,6 +106,8 @@ const LETTER_FACTS: &str = "
 
 struct Simulation {
     subject_of: Option<SubjectOf>,
+    /// Those of the current batch.
+    higher_tags: Option<Arc<HigherTags>>,
     /// The event position and id of the last replay, by endpoint, ordering key and subject. Among events with one
     /// timestamp a job can reach the newer first, and its replay then outdates the older.
     queued: HashMap<(Uuid, String, String), (i32, Uuid)>,
@@ -119,9 +127,10 @@ impl Simulation {
             return Ok(Some(Replayed::EndpointRemoved));
         }
         let Some(subject_of) = self.subject_of else { return Ok(None) };
-        let Some(topic) = Topic::read(client, Original::from(&letter), subject_of).await? else {
+        let Some(mut topic) = Topic::read(client, Original::from(&letter), subject_of).await? else {
             return Ok(None);
         };
+        topic.higher_tags.clone_from(&self.higher_tags);
         let key = (letter.endpoint_id, letter.ordering_key, topic.subject.clone());
         let refusal = if row.try_get::<_, bool>("blocks_lane")? && topic.is_ordered() {
             topic.outdated_at_head_by(client).await?

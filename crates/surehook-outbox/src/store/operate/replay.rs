@@ -1,9 +1,12 @@
 //! Replays a dead letter: queues the body stored in `outbox_dlq` again, under the same id or a new one.
 
+use std::sync::Arc;
+
 use uuid::Uuid;
 
 use super::dead_letters::{DeadLetter, DeadLetterState, find_dead_letter};
 use super::head::revive_head;
+use super::outdated::tags::HigherTags;
 use super::outdated::{Original, Placement, Topic};
 use crate::crash::point;
 use crate::store::postgres::sql::{RunStatement as _, statement};
@@ -107,15 +110,16 @@ pub(in crate::store) async fn replay_in(
     delivery_id: Uuid,
     settings: &ReplaySettings,
 ) -> Result<Replayed, DatabaseError> {
-    replay_placed(transaction, delivery_id, settings, Placement::Last).await
+    replay_placed(transaction, delivery_id, settings, Placement::Last, None).await
 }
 
-/// Like [`replay_in`], for a caller that may move the replay afterwards.
+/// Like [`replay_in`], for a caller that replays many dead letters, and may move them afterwards.
 pub(in crate::store) async fn replay_placed(
     transaction: &Transaction<'_>,
     delivery_id: Uuid,
     settings: &ReplaySettings,
     placement: Placement,
+    higher_tags: Option<&Arc<HigherTags>>,
 ) -> Result<Replayed, DatabaseError> {
     let Some(letter) = find_dead_letter(transaction, delivery_id).await? else { return Ok(Replayed::Unknown) };
     if letter.body_bytes.is_none() {
@@ -129,6 +133,7 @@ pub(in crate::store) async fn replay_placed(
     let guard = match topic {
         Some(mut topic) => {
             topic.placement = placement;
+            topic.higher_tags = higher_tags.cloned();
             let compared_until = last_seq(transaction, &letter).await?;
             Some((topic.outdated_by(transaction, 0).await?, topic, compared_until))
         }

@@ -8,8 +8,11 @@ pub(crate) mod marking;
 pub(crate) mod rule;
 pub(crate) mod tags;
 
+use std::sync::Arc;
+
 use jiff::Timestamp;
 use rule::{COUNTED_DELIVERY, Counted, NewerDelivery, OutdatedRule, SubjectKind};
+use tags::HigherTags;
 use uuid::Uuid;
 
 use super::bodies::IS_INSPECTED;
@@ -92,6 +95,8 @@ pub(super) struct Topic {
     is_tag: bool,
     is_presumed_outdated: bool,
     pub(super) placement: Placement,
+    /// Set by a caller that checks many dead letters.
+    pub(super) higher_tags: Option<Arc<HigherTags>>,
 }
 
 impl Topic {
@@ -148,8 +153,7 @@ impl Topic {
 
         let position = row.try_get("position_in_call")?;
         let is_tag = indexed_ref.is_some_and(|name| name.starts_with("refs/tags/"));
-        let placement = Placement::Last;
-        Ok(Some(Self { letter, subject_of, subject, position, rule, search, is_tag, is_presumed_outdated, placement }))
+        Ok(Some(Self { letter, subject_of, subject, position, rule, search, is_tag, is_presumed_outdated, placement: Placement::Last, higher_tags: None }))
     }
 
     pub(super) fn is_ordered(&self) -> bool {
@@ -214,7 +218,11 @@ impl Topic {
         if !self.is_tag {
             return Ok(None);
         }
-        let higher = tags::find(client, self.rule, (self.letter.endpoint_id, self.letter.event_id), counted).await?;
+        let own = (self.letter.endpoint_id, self.letter.event_id);
+        let higher = match &self.higher_tags {
+            Some(known) => known.get(own, counted),
+            None => tags::find(client, self.rule, own, counted).await?,
+        };
         Ok(higher.map(|tag| Replayed::Outdated {
             by: tag.delivery_id,
             published: tag.is_published,

@@ -4,6 +4,9 @@
 //! `v1.3` outdates `v1.2`, but `api/v1.3` and a later `v1.1.9` do not. Unlike a newer push to a branch, the higher tag
 //! does not replace the lower one: that release was never built, so its dead letter still alerts.
 
+use std::collections::HashMap;
+use std::sync::Arc;
+
 use uuid::Uuid;
 
 use super::rule::{COUNTED_DELIVERY, Counted, OutdatedRule, SubjectKind};
@@ -27,6 +30,7 @@ pub(in crate::store) const TAGS_WITH_PREFIX: &str = r#"
            BETWEEN own.aggregate_id || ' ' || own.prefix || '0' AND own.aggregate_id || ' ' || own.prefix || ':'"#;
 
 /// The delivery of a tag that outdates a lower one.
+#[derive(Clone)]
 pub(super) struct HigherTag {
     /// The start of both refs, such as `refs/tags/v`.
     pub(super) prefix: String,
@@ -40,31 +44,70 @@ pub async fn has_higher_tag(client: &impl Sql, endpoint_id: Uuid, event_id: Uuid
     Ok(find(client, rule, (endpoint_id, event_id), Counted::All).await?.is_some())
 }
 
+/// The higher tags of many dead letters, found at once. Finding each letter's own reads all later tags every time.
+pub(in crate::store) struct HigherTags {
+    all: TagsByEvent,
+    ahead_of_lane: TagsByEvent,
+}
+
+/// The key is an endpoint and an event.
+type TagsByEvent = HashMap<(Uuid, Uuid), HigherTag>;
+
+impl HigherTags {
+    /// `events` has an endpoint and an event for each letter. The result stays valid while the letters are replayed in
+    /// the order of their events, because only a later tag outdates another.
+    pub(in crate::store) async fn read(client: &impl Sql, events: &[(Uuid, Uuid)]) -> Result<Arc<Self>, DatabaseError> {
+        let rule = OutdatedRule::read(client).await?;
+        let all = find_many(client, rule, events, Counted::All).await?;
+        // Fewer deliveries count ahead of the lane, so only these events can be outdated there.
+        let outdated = Vec::from_iter(all.keys().copied());
+        let ahead_of_lane = find_many(client, rule, &outdated, Counted::AheadOfLane).await?;
+        Ok(Arc::new(Self { all, ahead_of_lane }))
+    }
+
+    pub(super) fn get(&self, event: (Uuid, Uuid), counted: Counted) -> Option<HigherTag> {
+        let tags = if counted == Counted::AheadOfLane { &self.ahead_of_lane } else { &self.all };
+        tags.get(&event).cloned()
+    }
+}
+
 pub(super) async fn find(
     client: &impl Sql,
     rule: OutdatedRule,
-    (endpoint_id, event_id): (Uuid, Uuid),
+    event: (Uuid, Uuid),
     counted: Counted,
 ) -> Result<Option<HigherTag>, DatabaseError> {
-    if !rule.covers(SubjectKind::Ref) {
-        return Ok(None);
+    Ok(find_many(client, rule, &[event], counted).await?.remove(&event))
+}
+
+async fn find_many(
+    client: &impl Sql,
+    rule: OutdatedRule,
+    events: &[(Uuid, Uuid)],
+    counted: Counted,
+) -> Result<TagsByEvent, DatabaseError> {
+    let mut tags = HashMap::new();
+    if events.is_empty() || !rule.covers(SubjectKind::Ref) {
+        return Ok(tags);
     }
-    let Some(row) = client.fetch_optional(&find_higher_tag(rule, counted), &[&endpoint_id, &event_id]).await? else {
-        return Ok(None);
-    };
-    Ok(Some(read_row!(row => HigherTag { prefix, delivery_id, is_published })))
+    let (endpoint_ids, event_ids): (Vec<Uuid>, Vec<Uuid>) = events.iter().copied().unzip();
+    for row in client.fetch_all(&find_higher_tags(rule, counted), &[&endpoint_ids, &event_ids]).await? {
+        let event = (row.try_get("endpoint_id")?, row.try_get("event_id")?);
+        tags.insert(event, read_row!(row => HigherTag { prefix, delivery_id, is_published }));
+    }
+    Ok(tags)
 }
 
 statement! {
-    fn find_higher_tag(rule: OutdatedRule, counted: Counted) = include_str!("sql/tags_find.sql"),
+    fn find_higher_tags(rule: OutdatedRule, counted: Counted) = include_str!("sql/tags_find.sql"),
         TAG_VERSION,
         OUTDATED_TAGS,
         PUSHES = TAGS_WITH_PREFIX,
-        IS_IN_QUESTION = "newer.event_id = $2",
+        IS_IN_QUESTION = "newer.event_id = ANY (own.event_ids)",
         COUNTED_DELIVERY,
         COUNTS_PENDING = counted.counts_pending(),
         NEEDS_NO_BUILD = rule.needs_no_build();
     shapes = OutdatedRule::SHAPES
         .into_iter()
-        .flat_map(|rule| [Counted::All, Counted::AheadOfLane].map(|counted| find_higher_tag(rule, counted)));
+        .flat_map(|rule| [Counted::All, Counted::AheadOfLane].map(|counted| find_higher_tags(rule, counted)));
 }
