@@ -155,6 +155,10 @@ fn require_done(id: Uuid, outcome: HeadOutcome, if_in_flight: String) -> Result<
             )
         }
         HeadOutcome::Leased { .. } => ("is being sent right now".into(), if_in_flight),
+        HeadOutcome::Parked => (
+            "waits for a capture after the restore, because its ref may have a newer push".into(),
+            "Start `surehook serve`. If it is running, check the repository with: surehook doctor".into(),
+        ),
         HeadOutcome::Ended(DeliveryStatus::Failed) => {
             ("is a dead letter".into(), format!("Send it again with: surehook dlq replay {id}"))
         }

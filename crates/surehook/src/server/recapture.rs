@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use surehook_capture::capture::capturer::Capturer;
+use surehook_capture::capture::capturer::{CaptureError, Captured, Capturer};
 use surehook_capture::repository::hosted::Storage;
 use surehook_outbox::internal::conditions::Condition;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};
@@ -16,7 +16,7 @@ use super::disks::Disks;
 use super::loops::{RETRY_AFTER, StorageContext};
 
 const EVERY: Duration = Duration::from_secs(1);
-/// After a failed capture, which the scan repeats and reports.
+/// After a failed or unsettled capture. The scan reports that, and a delivery that stays parked alerts too.
 const AFTER_FAILURE: Duration = Duration::from_secs(10);
 
 pub(super) struct Recapture {
@@ -38,7 +38,7 @@ impl Recapture {
         }
     }
 
-    /// Returns whether the capture has succeeded.
+    /// Returns whether the capture ends the wait.
     async fn capture(&self, repository_id: Uuid) -> Result<bool, DatabaseError> {
         let Some(repository) = repositories::find_by_id(&self.database, repository_id).await? else { return Ok(false) };
         if self.storage.check().is_err() || self.disks.is_hung(&repository.git_dir(&self.storage.root)) {
@@ -49,8 +49,14 @@ impl Recapture {
             let error = error_chain(error);
             tracing::warn!(repository = repository.name, error, "its webhooks wait for a capture after the restore");
         }
-        Ok(outcome.is_ok())
+        Ok(ends_wait(&outcome))
     }
+}
+
+/// The next capture finds the newest push of an unsettled ref. One that is unreadable or set aside needs an operator and
+/// has its own alert, so it does not hold back the others.
+fn ends_wait(outcome: &Result<Captured, CaptureError>) -> bool {
+    matches!(outcome, Ok(Captured { unsettled: 0, .. }))
 }
 
 impl PeriodicTask for Recapture {
@@ -85,5 +91,17 @@ impl PeriodicTask for Recapture {
 
     fn precondition(&self) -> Option<Condition> {
         Some(Condition::new(&self.database, &AWAITS_RECAPTURE))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_wait_lasts_while_another_capture_can_find_more() {
+        assert!(!ends_wait(&Ok(Captured { events: 3, unsettled: 1, ..Captured::default() })));
+        assert!(!ends_wait(&Err(CaptureError::Broken("cancelled".into()))));
+        assert!(ends_wait(&Ok(Captured { set_aside: 1, unknown: vec!["refs/heads/x".into()], ..Captured::default() })));
     }
 }

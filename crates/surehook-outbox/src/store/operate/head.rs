@@ -28,6 +28,8 @@ pub enum HeadOutcome {
         /// When the lease expires.
         until: Timestamp,
     },
+    /// Refused: the database was restored, and the lane waits until its repository has been captured again.
+    Parked,
     /// Refused: the delivery has finished.
     Ended(DeliveryStatus),
     /// There is no such delivery.
@@ -44,6 +46,9 @@ pub async fn retry_now(database: &Database, delivery_id: Uuid) -> Result<HeadOut
         Ok(lane) => lane,
         Err(refused) => return Ok(refused),
     };
+    if lane.is_parked {
+        return Ok(HeadOutcome::Parked);
+    }
     if lane.blocked {
         if is_blocker_outdated(&transaction, delivery_id).await? {
             return Ok(HeadOutcome::Ended(DeliveryStatus::Failed));
@@ -106,7 +111,7 @@ async fn end_waits(database: &Database, endpoint_id: Uuid) -> Result<u64, Databa
 }
 
 /// Atomically records the head of a lane as `skipped`, in an attempt row, and advances the lane. A delivery in flight
-/// is skipped only with `force`, and its response is then discarded.
+/// is skipped only with `force`, and its response is then discarded. A parked lane stays parked.
 pub async fn skip(database: &Database, delivery_id: Uuid, force: bool) -> Result<HeadOutcome, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
@@ -138,13 +143,14 @@ pub async fn skip(database: &Database, delivery_id: Uuid, force: bool) -> Result
     statement!(
         ADVANCE_LANE = "
         UPDATE outbox_lanes
-           SET done_seq = done_seq + 1, ready_at = CASE WHEN done_seq + 1 < last_seq THEN clock_timestamp() END,
+           SET done_seq = done_seq + 1,
+               ready_at = CASE WHEN done_seq + 1 = last_seq THEN NULL WHEN $2 THEN ready_at ELSE clock_timestamp() END,
                leased_until = NULL, owner = NULL, epoch = epoch + 1, attempts = 0, strikes = 0, unanswered = 0,
                crashes = 0, uncertain_seq = CASE WHEN owner IS NOT NULL THEN last_seq ELSE uncertain_seq END,
                may_have_arrived = false, first_tried_at = NULL, last_error = NULL, updated_at = clock_timestamp()
          WHERE lane_id = $1"
     );
-    transaction.run(&ADVANCE_LANE, &[&lane.lane_id]).await?;
+    transaction.run(&ADVANCE_LANE, &[&lane.lane_id, &lane.is_parked]).await?;
     // Skipping a replay makes its dead letter unresolved again.
     statement!(
         REOPEN_LETTER = "
@@ -192,6 +198,7 @@ pub(super) async fn revive_head(transaction: &Transaction<'_>, lane_id: i64) -> 
 struct Lane {
     lane_id: i64,
     blocked: bool,
+    is_parked: bool,
     head_ended: bool,
 }
 
@@ -217,7 +224,8 @@ async fn lock(
     statement!(
         LOCK_LANE = "
         SELECT done_seq, CASE WHEN leased_until > clock_timestamp() THEN leased_until END AS leased_until,
-               coalesce(ready_at = 'infinity', false) AS blocked
+               coalesce(ready_at = 'infinity', false) AND parked_for IS NULL AS blocked,
+               coalesce(ready_at = 'infinity', false) AND parked_for IS NOT NULL AS is_parked
           FROM outbox_lanes WHERE lane_id = $1 FOR UPDATE"
     );
     let lane = transaction.fetch_optional(&LOCK_LANE, &[&lane_id]).await?;
@@ -248,5 +256,5 @@ async fn lock(
             "SELECT EXISTS (SELECT 1 FROM outbox_attempts WHERE lane_id = $1 AND seq = $2 AND ends IS NOT NULL)"
     );
     let head_ended = transaction.fetch_one(&HAS_ENDED, &[&lane_id, &seq]).await?.try_get(0)?;
-    Ok(Ok(Lane { lane_id, blocked: lane.try_get("blocked")?, head_ended }))
+    Ok(Ok(Lane { lane_id, blocked: lane.try_get("blocked")?, is_parked: lane.try_get("is_parked")?, head_ended }))
 }

@@ -3,7 +3,7 @@
 -- $1  The storage of the server that asks.
 --
 -- Returns each id, and whether it needs that capture. A repository that is unavailable or held is left out until it is
--- active again, and so is a mirror until a poll succeeds. Each of those has an alert of its own.
+-- active again, and so is a mirror until it matches its upstream. Each of those has an alert of its own.
 SELECT r.repository_id, r.state = 'active' AND m.repository_id IS NULL
   FROM repositories AS r LEFT JOIN remotes AS m USING (repository_id)
  WHERE r.awaits_recapture

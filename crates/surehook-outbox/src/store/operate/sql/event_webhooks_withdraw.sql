@@ -15,6 +15,6 @@ WITH lane AS MATERIALIZED (
        AND NOT EXISTS (SELECT FROM outbox_dlq AS q WHERE q.delivery_id = d.delivery_id)
     RETURNING d.lane_id, d.seq = l.done_seq + 1 AS is_head
 )
--- A withdrawn head need not wait for its next retry.
+-- A withdrawn head need not wait for its next retry. A parked lane stays parked.
 UPDATE outbox_lanes SET ready_at = least(ready_at, clock_timestamp())
- WHERE lane_id = ANY (ARRAY(SELECT lane_id FROM withdrawn WHERE is_head))
+ WHERE lane_id = ANY (ARRAY(SELECT lane_id FROM withdrawn WHERE is_head)) AND ready_at < 'infinity'

@@ -17,7 +17,7 @@ UPDATE remotes AS m
        rate_limited = $6, last_error_cause = $8,
        failures = CASE WHEN $3 IS NULL THEN 0 ELSE failures + 1 END,
        is_cloned = is_cloned OR $3 IS NULL, failure_persists = failure_persists AND $3 IS NOT NULL,
-       awaits_refetch = awaits_refetch AND $3 IS NOT NULL,
+       awaits_refetch = awaits_refetch AND ($3 IS NOT NULL OR $9),
        -- Missing refs start the hold, and only a success ends it.
        deletions_held = $3 IS NOT NULL AND (deletions_held OR $3 = 'refs_missing'),
        failing_since = CASE WHEN $3 IS NOT NULL THEN coalesce(failing_since, now()) END,
