@@ -5,5 +5,6 @@ mod guarantees;
 mod history;
 mod lost_history;
 mod outdated_tags;
+mod parked_lanes;
 mod redeliveries;
 mod sending;

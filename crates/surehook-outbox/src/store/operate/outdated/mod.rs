@@ -153,7 +153,18 @@ impl Topic {
 
         let position = row.try_get("position_in_call")?;
         let is_tag = indexed_ref.is_some_and(|name| name.starts_with("refs/tags/"));
-        Ok(Some(Self { letter, subject_of, subject, position, rule, search, is_tag, is_presumed_outdated, placement: Placement::Last, higher_tags: None }))
+        Ok(Some(Self {
+            letter,
+            subject_of,
+            subject,
+            position,
+            rule,
+            search,
+            is_tag,
+            is_presumed_outdated,
+            placement: Placement::Last,
+            higher_tags: None,
+        }))
     }
 
     pub(super) fn is_ordered(&self) -> bool {
