@@ -14,6 +14,7 @@ use surehook_outbox::Database;
 use surehook_outbox::http::{Exchange, Sender};
 use surehook_outbox::internal::bodies::{find_by_key, list_subscribed_keys};
 use surehook_outbox::internal::endpoints::StoredEndpoint;
+use surehook_outbox::internal::event_webhooks::{has_higher_tag, outdating_event};
 use surehook_outbox::internal::{ProxyUse, admission, exchange_code, proxy_use, retry_recovered};
 use surehook_outbox::model::delivery::Delivery;
 use surehook_outbox::model::retry::AttemptResponse;
@@ -124,13 +125,19 @@ impl TestReport {
 }
 
 /// Renders the subject for the endpoint and sends each resulting webhook once. A rejection is a report, not an error.
-/// If the test is accepted, the endpoint's failed deliveries are retried at once.
-pub async fn send(app: &App, name: &str, subject: TestSubject) -> Result<TestReport, AppError> {
+/// If the test is accepted, the endpoint's failed deliveries are retried at once. An outdated event needs `force`.
+pub async fn send(app: &App, name: &str, subject: TestSubject, force: bool) -> Result<TestReport, AppError> {
     let endpoint = find(app, name).await?;
-    app.audited("endpoint.test", &endpoint.name, json!({ "subject": subject }), send_to(app, &endpoint, subject)).await
+    let details = json!({ "subject": subject, "force": force });
+    app.audited("endpoint.test", &endpoint.name, details, send_to(app, &endpoint, subject, force)).await
 }
 
-async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> Result<TestReport, AppError> {
+async fn send_to(
+    app: &App,
+    endpoint: &StoredEndpoint,
+    subject: TestSubject,
+    force: bool,
+) -> Result<TestReport, AppError> {
     let database = &app.database;
     let name = &endpoint.name;
     if endpoint.settings.url.is_empty() {
@@ -143,6 +150,10 @@ async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> 
     })?;
     let Rendered { event, webhooks } = render(database, endpoint, subject).await?;
     let event_id = event.as_ref().map(|event| event.event_id);
+    if !force && let Some(event_id) = event_id {
+        Box::pin(refuse_outdated(database, endpoint, event_id)).await?;
+    }
+
     // A ping has no event, and gets no event headers.
     let (event_type, aggregate_id) = event.map(|event| (event.event_type, event.aggregate_id)).unwrap_or_default();
     let sender = Sender::new();
@@ -187,6 +198,26 @@ async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> 
         custom_headers: endpoint.settings.headers.keys().map(|name| name.to_ascii_lowercase()).collect(),
         paused_notice: paused_notice(endpoint),
     })
+}
+
+/// A receiver cannot tell a test of a real event from its delivery, so it would deploy the older version.
+async fn refuse_outdated(database: &Database, endpoint: &StoredEndpoint, event_id: Uuid) -> Result<(), AppError> {
+    let session = database.session().await?;
+    let name = &endpoint.name;
+    let reason = match outdating_event(&session, endpoint.endpoint_id, event_id).await? {
+        Some(newer) if newer.is_nil() => "a newer event may have been delivered (that history has expired)".to_owned(),
+        Some(newer) => format!("the newer event {newer} is about the same ref or pull request"),
+        None if has_higher_tag(&session, endpoint.endpoint_id, event_id).await? => {
+            "a later tag has a higher version".to_owned()
+        }
+        None => return Ok(()),
+    };
+
+    let message = format!("Event {event_id} is outdated at endpoint {name}: {reason}. Nothing was sent.");
+    Err(AppError::conflict(message).hint(format!(
+        "It could deploy an older version. To send it anyway, run: surehook endpoint test {name} --event {event_id} --force\n\
+         In the API, set force."
+    )))
 }
 
 /// GitHub's ping repeats the endpoint's URL. The rest of the body stays as it was sent.

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use surehook_app::deliveries::replay;
+use surehook_app::endpoints::probe::{self, TestSubject};
 use surehook_outbox::internal::{catch_up, retry_endpoint};
 use surehook_test_app::{TestApp, request, view};
 use surehook_testkit::git::Checkout;
@@ -93,6 +94,35 @@ async fn an_older_release_alerts_until_it_is_forced() {
 
         replay::one(&test.app, failed, request(json!({ "force": true }))).await.unwrap();
         assert_eq!(releases.received(3).await, ["v1.2"]);
+    }
+}
+
+#[tokio::test]
+async fn a_test_sends_an_outdated_push_or_tag_only_if_it_is_forced() {
+    let test = TestApp::new().await;
+    let releases = Releases::new(&test, json!({})).await;
+    let _worker = test.start_worker();
+    for text in ["older", "newer"] {
+        releases.work.commit("file", text).await;
+        test.push(&releases.work, "HEAD:refs/heads/main").await;
+    }
+    releases.release("v1.2", 200).await;
+    releases.release("v1.3", 200).await;
+    let requests = releases.receiver.wait_for(4).await;
+    let send = |nth: usize, force: bool| {
+        let event_id = requests[nth].header("x-event-id").unwrap().parse().unwrap();
+        Box::pin(probe::send(&test.app, "ci", TestSubject::Event(event_id), force))
+    };
+
+    for (nth, reason) in [(0, "same ref"), (2, "higher version")] {
+        let refusal = error_text(send(nth, false).await.unwrap_err());
+        assert!(refusal.contains(reason) && refusal.contains("--force"), "{refusal}");
+    }
+    assert_eq!(releases.received(4).await, [""; 0]);
+
+    for (nth, force) in [(0, true), (1, false), (2, true), (3, false)] {
+        assert!(send(nth, force).await.unwrap().accepted);
+        assert_eq!(releases.receiver.requests().last().unwrap().text(), requests[nth].text());
     }
 }
 

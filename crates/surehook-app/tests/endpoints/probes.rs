@@ -21,7 +21,7 @@ const ENQUEUE: &str = r#"SELECT outbox_enqueue('OrderSent', 'order-17', '{"order
 const PUBLISH: &str = r#"SELECT outbox_publish('OrderPaid', 'order-17', '{"order": 17, "shop": "Café & Co"}')"#;
 
 async fn ping(site: &TestApp, name: &str) -> TestReport {
-    probe::send(&site.app, name, TestSubject::Ping).await.unwrap()
+    probe::send(&site.app, name, TestSubject::Ping, false).await.unwrap()
 }
 
 /// The mistakes that change none of these bodies, and so go unnoticed.

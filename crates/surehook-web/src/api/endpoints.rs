@@ -44,6 +44,9 @@ struct PauseEndpoint {
 struct TestEndpoint {
     /// Defaults to a ping.
     subject: Option<TestSubject>,
+    /// Send the event even if it is outdated by a higher tag or a newer event of its ref or pull request.
+    #[serde(default)]
+    force: bool,
 }
 
 /// List endpoints with their health
@@ -158,7 +161,7 @@ async fn send_test(
     Path(name): Path<String>,
     Body(request): Body<TestEndpoint>,
 ) -> Reply<TestReport> {
-    ok(probe::send(&app, &name, request.subject.unwrap_or(TestSubject::Ping)).await?.masked(mask()))
+    ok(probe::send(&app, &name, request.subject.unwrap_or(TestSubject::Ping), request.force).await?.masked(mask()))
 }
 
 #[derive(Default, Deserialize, ToSchema)]

@@ -162,7 +162,7 @@ impl Shop {
             json!({ "owner": ERASED, "event_types": ["surehook.endpoint.disabled"], "backfill_since": 3_600_000 });
         self.test.add_endpoint("namesake-notices", &url, notices).await;
         self.push_to_organization("later").await;
-        probe::send(&self.test.app, "namesake", TestSubject::Latest).await.unwrap_err();
+        probe::send(&self.test.app, "namesake", TestSubject::Latest, false).await.unwrap_err();
 
         let event = json!({ "event_type": "user.seen", "aggregate_id": format!("{ERASED}/1"), "payload": "own" });
         self.call("POST", "events", Some(event)).await;
@@ -177,7 +177,7 @@ impl Shop {
         let seed = self.seed;
         let old_id = |field: &str| old_delivery[field].as_str().unwrap();
         let old_event = TestSubject::Event(old_id("event_id").parse().unwrap());
-        probe::send(&self.test.app, "namesake", old_event).await.unwrap_err();
+        probe::send(&self.test.app, "namesake", old_event, false).await.unwrap_err();
         let requests = self.receiver.requests().into_iter().filter(|request| request.path == "/namesake");
         assert_eq!(Vec::from_iter(requests.map(|request| request.text().to_owned())), [r#""own""#; 2], "seed {seed}");
 

@@ -254,7 +254,7 @@ async fn the_headers_of_github_enterprise_reach_the_github_format_with_each_even
         ("hosted", 1, [None; 2]),
     ] {
         assert_eq!(site.received(name).len(), count, "{name}");
-        probe::send(&test.app, name, probe::TestSubject::Ping).await.unwrap();
+        probe::send(&test.app, name, probe::TestSubject::Ping, false).await.unwrap();
         for request in site.received(name) {
             let headers = ["host", "version"].map(|part| request.header(&format!("x-github-enterprise-{part}")));
             assert_eq!(headers, expected, "{name}: {}", request.text());

@@ -169,7 +169,7 @@ impl SimulatedEndpoint {
             EndpointAction::Break(fault) => self.receiver.fail(fault),
             EndpointAction::RecoverAfter(requests) => self.receiver.recover_after(requests),
             EndpointAction::Test => {
-                probe::send(&test.app, name, probe::TestSubject::Ping).await.unwrap();
+                probe::send(&test.app, name, probe::TestSubject::Ping, false).await.unwrap();
             }
             EndpointAction::Pause => {
                 endpoints::pause(&test.app, name, "maintenance").await.unwrap();

@@ -22,7 +22,7 @@ async fn event_headers_are_encoded_identically_for_every_way_of_sending() {
     let _worker = app.start_worker();
     let id = delivery_of_attempt(&app, "ci", 1).await;
     let event = TestSubject::Event(row.get::<_, &str>(0).parse().unwrap());
-    assert!(probe::send(&app.app, "ci", event).await.unwrap().accepted);
+    assert!(probe::send(&app.app, "ci", event, false).await.unwrap().accepted);
     replay::one(&app.app, id, ReplayOptions::default()).await.unwrap();
     app.drained().await;
     replay::one(&app.app, id, ReplayOptions { new_id: true, force: false }).await.unwrap();

@@ -117,7 +117,7 @@ async fn only_an_accepted_test_retries_waiting_deliveries() {
     for (status, ready_at, due) in [(403, in_an_hour, 0), (200, "'infinity'", 0), (200, in_an_hour, 1)] {
         app.execute(&format!("UPDATE outbox_lanes SET attempts = 1, ready_at = {ready_at}")).await;
         receiver.respond_to_all(MockResponse::status(status));
-        probe::send(&app.app, "ci", probe::TestSubject::Ping).await.unwrap();
+        probe::send(&app.app, "ci", probe::TestSubject::Ping, false).await.unwrap();
         assert_eq!(app.count("SELECT count(*) FROM outbox_lanes WHERE ready_at <= now()").await, due, "{status}");
     }
 }

@@ -160,8 +160,8 @@ operations! {
         = endpoints::rotate_secret, POST["endpoints", name, "rotate-secret"];
     fn check_builds(name: &str) -> builds::BuildCheck
         = builds::check, POST["endpoints", name, "check-builds"];
-    fn test_endpoint(name: &str, subject: TestSubject) -> TestReport
-        = probe::send, POST["endpoints", name, "test"].body(json!({ "subject": subject }));
+    fn test_endpoint(name: &str, subject: TestSubject, force: bool) -> TestReport
+        = probe::send, POST["endpoints", name, "test"].body(json!({ "subject": subject, "force": force }));
     fn start_backfill(name: &str, request: BackfillRequest) -> StartedBackfill
         = backfill::start, POST["endpoints", name, "backfill"].body(request);
     fn preview_backfill(name: &str, request: BackfillRequest) -> BackfillPreview

@@ -101,7 +101,7 @@ pub(super) async fn remove(visit: Visit) -> PageResult {
 
 pub(super) async fn test(visit: Visit) -> PageResult {
     let subject = if visit.params().has("latest") { TestSubject::Latest } else { TestSubject::Ping };
-    let report = probe::send(visit.admin()?, visit.params().text("id"), subject).await?.masked(Mask::Hide);
+    let report = probe::send(visit.admin()?, visit.params().text("id"), subject, false).await?.masked(Mask::Hide);
     let (tone, verdict) =
         if report.accepted { (Tone::Good, "The receiver accepted the test.") } else { (Tone::Bad, "The test failed.") };
     let path = visit.request.own_path();

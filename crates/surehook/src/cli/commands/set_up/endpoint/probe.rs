@@ -24,6 +24,9 @@ pub(crate) struct TestArgs {
     /// Send this event
     #[arg(long, value_name = "ID", value_parser = parse_id)]
     event: Option<Uuid>,
+    /// Send the event even if it is outdated by a higher tag or a newer event of its ref or pull request
+    #[arg(long)]
+    force: bool,
 }
 
 pub(super) async fn run(client: Client<'_>, args: TestArgs, mask: Mask, out: Out) -> Result<(), CliError> {
@@ -38,7 +41,7 @@ pub(super) async fn run(client: Client<'_>, args: TestArgs, mask: Mask, out: Out
         let text = format!("Endpoint {} has no URL, so nothing was sent.", args.name);
         return print_with_required_check(client, &args.name, &serde_json::Map::new(), &text, out).await;
     }
-    let report = client.test_endpoint(&args.name, subject).await?;
+    let report = client.test_endpoint(&args.name, subject, args.force).await?;
     let masked = report.clone().masked(mask);
     let mut parts = Vec::from_iter(masked.attempts.iter().map(transcript));
     parts.extend(report.caveat.clone());
