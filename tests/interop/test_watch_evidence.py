@@ -102,7 +102,7 @@ def test_old_history_is_held_and_pushes_are_not(watcher, root):
     clone.git("push", root / "migrated.git", "main")
     watcher.expect("migrated", early)
     assert watcher.surehook("repo", "confirm", "migrated", "--skip")["skipped_refs"] == len(VERSIONS)
-    assert watcher.surehook("repo", "confirm", "fetched")["events"] == len(history)
+    assert watcher.surehook("repo", "confirm", "fetched", "--send")["events"] == len(history)
     watcher.expect_in_order("fetched", *history)
     wait_for("their alerts to resolve", lambda: held(watcher) == ["busy", "fork", "moved", "small"])
     watcher.expect("migrated", push(clone, root / "migrated.git"))

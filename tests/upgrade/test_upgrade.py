@@ -195,7 +195,7 @@ class SinceFormat3(SinceFormat2):
             return sorted(ref for ref in refs if ref in scenario_3.HELD_TAGS)
 
         self.assertEqual(sent(), [])
-        self.site.cli("repo confirm forge/migrated")
+        self.site.cli("repo confirm forge/migrated --send")
         wait_for("the held refs", lambda: len(sent()) >= len(scenario_3.HELD_TAGS))
         self.assertEqual(sent(), sorted(scenario_3.HELD_TAGS))
 

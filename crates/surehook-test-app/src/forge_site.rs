@@ -107,9 +107,15 @@ impl ForgeSite {
         self.fetch(name).await;
     }
 
-    /// Confirms a repository's deletion, or sends its held refs.
+    /// Confirms a repository's deletion.
     pub async fn confirm(&self, name: &str) -> Value {
         view(Box::pin(lifecycle::confirm(&self.test.app, name, request(json!({})))).await.expect("it is confirmed"))
+    }
+
+    /// Sends a repository's held refs, and returns the number of events.
+    pub async fn send_held_refs(&self, name: &str) -> usize {
+        let send = request(json!({ "send": true }));
+        Box::pin(lifecycle::confirm(&self.test.app, name, send)).await.expect("the refs are sent").events
     }
 
     /// Skips a repository's held refs, and returns their number.

@@ -2,6 +2,7 @@
 
 use jiff::SignedDuration;
 use serde_json::json;
+use surehook_app::repositories::lifecycle;
 use surehook_testkit::forge::Dialect;
 
 use super::new_site;
@@ -56,7 +57,11 @@ async fn history_is_skipped_or_held_whatever_the_forges_clock() {
     site.copy_refs("other/source", "acme/mirrored");
     site.fetch("acme/mirrored").await;
     assert_eq!(site.events().await, ["acme/mirrored created main"]);
-    assert_eq!(site.confirm("acme/mirrored").await["events"], 11);
+    let plain = Box::pin(lifecycle::confirm(&site.test.app, "acme/mirrored", Default::default())).await;
+    let refusal = plain.unwrap_err().with_hint().to_string();
+    assert!(refusal.contains("--skip") && refusal.contains("--send"), "{refusal}");
+    site.assert_no_events().await;
+    assert_eq!(site.send_held_refs("acme/mirrored").await, 11);
     assert_eq!(site.events().await.len(), 11);
     site.push("acme/mirrored").await;
     assert_eq!(site.events().await, ["acme/mirrored updated main"]);
@@ -115,7 +120,7 @@ async fn refs_that_predate_a_new_repository_are_held_except_for_its_main_branch(
             assert_eq!(site.skip_held_refs("acme/fresh").await, 2);
         }
         assert_eq!(site.events().await, expected, "{dialect:?}");
-        site.confirm("acme/migrated").await;
+        site.send_held_refs("acme/migrated").await;
         assert_eq!(site.events().await, ["acme/migrated created old", "acme/migrated created v1"]);
     }
 }

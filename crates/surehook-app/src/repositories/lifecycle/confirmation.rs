@@ -26,7 +26,7 @@ pub struct ConfirmRepository {
     /// Send nothing for the refs that appeared, disappeared or went back without a push.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skip: bool,
-    /// Send those refs. A stale copy needs this or `skip`, because its older refs are sent as force pushes and deletions.
+    /// Send those refs. A stale copy and held refs need this or `skip`, because sending them can deploy an old version.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub send: bool,
 }
@@ -113,9 +113,8 @@ pub async fn confirm(app: &App, name: &str, request: ConfirmRepository) -> Resul
     }
     let repository = find(app, name).await?;
     let subject = subject(app, &repository, request.skip).await?;
-    let is_stale_copy = matches!(&subject, Subject::Hold(plan) if plan.is_stale_copy);
-    if is_stale_copy && !request.skip && !request.send {
-        return Err(missing_choice(&repository.name));
+    if !request.skip && !request.send {
+        refuse_old_versions(&repository.name, &subject)?;
     }
 
     let ConfirmationPreview { name, meaning, explanation, updates, skipped_refs, .. } =
@@ -130,14 +129,24 @@ pub async fn confirm(app: &App, name: &str, request: ConfirmRepository) -> Resul
     Ok(ConfirmedRepository { name, state: state.into(), events, skipped_refs, meaning, explanation, updates })
 }
 
-/// Only an operator knows whether putting the copy back was meant as a rollback.
-fn missing_choice(name: &str) -> AppError {
-    let message = format!("{name} is a stale copy that lacks recorded pushes, so you must choose what is sent.");
-    AppError::conflict(message).hint(format!(
-        "To send nothing for what is lost: surehook repo confirm {name} --skip\n\
-         To send its older refs as force pushes and deletions: surehook repo confirm {name} --send\n\
+/// Fails if sending the subject could deploy an old version. Only an operator knows whether that is wanted.
+fn refuse_old_versions(name: &str, subject: &Subject) -> Result<(), AppError> {
+    let (problem, skip_effect, send_effect) = match subject {
+        Subject::Hold(plan) if plan.is_stale_copy => (
+            "is a stale copy that lacks recorded pushes",
+            "send nothing for what is lost",
+            "send its older refs as force pushes and deletions",
+        ),
+        Subject::HeldRefs(_) => {
+            ("has held refs that may be old history", "send nothing for them", "send each of them as created")
+        }
+        Subject::Hold(_) | Subject::SuspendedCapture | Subject::GoneFromForge => return Ok(()),
+    };
+    Err(AppError::conflict(format!("{name} {problem}, so you must choose what is sent.")).hint(format!(
+        "To {skip_effect}: surehook repo confirm {name} --skip\n\
+         To {send_effect}: surehook repo confirm {name} --send\n\
          In the API, set skip or send."
-    ))
+    )))
 }
 
 async fn subject(app: &App, repository: &Repository, skip: bool) -> Result<Subject, AppError> {

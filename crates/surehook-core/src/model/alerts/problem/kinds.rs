@@ -302,7 +302,7 @@ kinds! {
     RefsHeld = "refs_held", "The webhooks of new refs are held",
     Some(Warning), explained_by: [], remedy: [
         "If they are old history: surehook repo confirm {name} --skip",
-        "To send each of them as created: surehook repo confirm {name}",
+        "To send each of them as created: surehook repo confirm {name} --send",
         "Later pushes are not held.",
     ];
     /// A lock file that is older than a minute makes pushes to an imported or watched repository fail.

@@ -92,7 +92,8 @@ pub(crate) enum RepoCommand {
         With --skip, you can push the lost commits again, and only what receivers have not seen is sent. \
         --send sends its older refs as force pushes and deletions.\n\n\
         The server kept crashing while it captured the repository. Retries the capture, and confirms no deletion.\n\n\
-        Refs appeared without a push, as in a migration. Sends each of them as created.\n\n\
+        Refs appeared without a push, as in a migration. You must choose. \
+        --skip sends nothing for them, and --send sends each of them as created.\n\n\
         The token of a forge connection no longer sees the repository. Marks it as gone, and sends nothing.")]
     Confirm {
         /// Repository name or id
@@ -100,7 +101,7 @@ pub(crate) enum RepoCommand {
         /// Send nothing for the refs that appeared, disappeared or went back without a push
         #[arg(long)]
         skip: bool,
-        /// Send those refs. A stale copy needs this or --skip
+        /// Send those refs. A stale copy and refs that appeared without a push need this or --skip
         #[arg(long, conflicts_with = "skip")]
         send: bool,
         /// Show what would be sent, and change nothing

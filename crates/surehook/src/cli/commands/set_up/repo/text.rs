@@ -56,6 +56,9 @@ pub(super) fn confirmation_preview(preview: &ConfirmationPreview, skip: bool) ->
             "That needs --send. With --skip, it sends no rollbacks, and you can push the lost commits again.".into(),
         );
     }
+    if preview.meaning == "held_refs" && !skip {
+        lines.push("That needs --send. If they are old history, use --skip.".into());
+    }
     lines.push("Nothing was changed.".into());
     lines.join("\n")
 }
