@@ -211,7 +211,7 @@ async fn missing_builds_share_one_alert_until_each_is_reported_or_dismissed() {
     let test = observed_app().await;
     let _worker = test.start_worker();
     let mut check = test.start_deadline_check().await;
-    let checkout = prepare(&test, "team/app", &receiver, json!({})).await;
+    let checkout = prepare(&test, "team/app", &receiver, json!({ "expect_result_within_s": 0 })).await;
     let ci = StatusClient::new(&test, json!({ "status": ["*"] })).await;
     let mut shas = Vec::new();
     for branch in ["a", "b", "c", "d"] {
