@@ -117,21 +117,29 @@ async fn an_upgrade_allows_for_long_builds_and_pages_only_for_new_ones_that_hang
         assert_eq!(ci.report(repository, &sha, "pending", "ci/test").await, 201);
         sha
     };
-    let long = start_build("slow", &slow, "main").await;
     start_build("app", &app, "old").await;
-    assert_eq!(check.states_after(0).await, "running running");
-    assert_eq!(check.states_after(3).await, "running running");
+    let rerun = start_build("app", &app, "rerun").await;
+    let short = start_build("app", &app, "short").await;
+    assert_eq!(ci.report("app", &short, "success", "ci/test").await, 201);
+    assert_eq!(check.states_after(0).await, "running running finished");
+    check.states_after(48).await;
+    let long = start_build("slow", &slow, "main").await;
+    start_build("app", &app, "recent").await;
+    check.states_after(0).await;
+    assert_eq!(check.states_after(3).await, "running running finished running running");
+    // Only the start of the short build was moved back.
+    test.execute("UPDATE expected_builds SET progressed_at = counted_from WHERE state = 'finished'").await;
+    assert_eq!(ci.report("app", &rerun, "success", "ci/test").await, 201);
     assert_eq!(ci.report("slow", &long, "success", "ci/test").await, 201);
-    assert_eq!(check.states_after(0).await, "finished running");
+    assert_eq!(check.states_after(0).await, "running finished finished finished running");
 
     upgrade(&test).await;
-    // Twice a little over three hours, in whole hours.
+    // Twice a little over three hours, in whole hours. The build that was run again after two days does not count.
     assert_eq!([deadline_s(&test, "ci").await, deadline_s(&test, "quick").await], [7 * 3600, 3600]);
-    assert_eq!(check.states_after(5).await, "finished dismissed");
+    assert_eq!(check.states_after(0).await, "dismissed finished finished finished running");
     assert!(apply(&test, "").await.unwrap_err().contains("To keep it, add expect_result_within_s = 25200"));
 
-    start_build("app", &app, "new").await;
     start_build("slow", &slow, "next").await;
-    assert_eq!(check.states_after(0).await, "finished dismissed running running");
-    assert_eq!(check.states_after(4).await, "finished dismissed missing running");
+    check.states_after(0).await;
+    assert_eq!(check.states_after(4).await, "dismissed finished finished finished missing running");
 }
