@@ -405,18 +405,25 @@ fn patch(step: &Step) -> Result<EndpointPatch, AppError> {
     })
 }
 
-/// Fails if removing the endpoint would cancel webhooks. The manifest may only have renamed it.
+/// Fails if the endpoint has undelivered webhooks, which its removal would end. The manifest may only have renamed it.
 pub(super) async fn check_removal(app: &App, name: &str) -> Result<(), AppError> {
     let endpoint_id = endpoints::find(app, name).await?.endpoint_id;
-    let pending = endpoint_backlog(&app.database.session().await?, endpoint_id).await?.pending;
-    if pending == 0 {
-        return Ok(());
+    let backlog = endpoint_backlog(&app.database.session().await?, endpoint_id).await?;
+    if backlog.pending > 0 {
+        return Err(AppError::conflict(format!(
+            "Pruning endpoint {name} would cancel {}. Keep its table in the manifest until it has none, or cancel them \
+             with: surehook endpoint remove {name}",
+            count(backlog.pending, "waiting webhook", "waiting webhooks")
+        )));
     }
-    Err(AppError::conflict(format!(
-        "Pruning endpoint {name} would cancel {}. Keep its table in the manifest until it has none, or cancel them \
-         with: surehook endpoint remove {name}",
-        count(pending, "waiting webhook", "waiting webhooks")
-    )))
+    if backlog.dead_letters > 0 {
+        return Err(AppError::conflict(format!(
+            "Endpoint {name} has {}, which could not be replayed after pruning. Replay or dismiss them first. List them \
+             with: surehook dlq list --endpoint {name}",
+            count(backlog.dead_letters, "dead letter", "dead letters")
+        )));
+    }
+    Ok(())
 }
 
 pub(super) async fn remove(app: &App, name: &str) -> Result<Vec<Warning>, AppError> {

@@ -1,8 +1,10 @@
 //! Pruning cancels no webhook.
 
 use serde_json::json;
+use surehook_app::deliveries::dead_letters;
 use surehook_app::endpoints;
-use surehook_testkit::receiver::Receiver;
+use surehook_test_app::request;
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::{Site, changes};
 
@@ -47,4 +49,20 @@ async fn an_explicit_removal_cancels_the_webhooks_that_prevent_pruning() {
     assert_eq!(endpoints::remove(&site.app.app, "old").await.unwrap().cancelled, 1);
     let applied = site.apply(&manifest("new", &receiver), json!({ "prune": true })).await;
     assert_eq!(changes(&applied), ["create endpoint new"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_endpoint_is_pruned_only_after_its_dead_letters_are_settled() {
+    let receiver = Receiver::start(|_| MockResponse::status(400)).await;
+    let site = site_with_waiting_webhook(&receiver).await;
+    endpoints::update(&site.app.app, "old", request(json!({ "max_attempts": 1 }))).await.unwrap();
+    let _worker = site.app.start_worker();
+    site.app.until("EXISTS (SELECT FROM outbox_dlq)").await;
+    let renamed = manifest("new", &receiver);
+    let error = site.failure(&renamed, json!({ "prune": true })).await;
+    assert!(error.contains("1 dead letter"), "{error}");
+
+    dead_letters::dismiss_many(&site.app.app, request(json!({ "endpoint": "old" }))).await.unwrap();
+    let applied = site.apply(&renamed, json!({ "prune": true })).await;
+    assert_eq!(changes(&applied), ["create endpoint new", "remove endpoint old"]);
 }

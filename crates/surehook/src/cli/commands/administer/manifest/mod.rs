@@ -37,7 +37,7 @@ pub(crate) struct ApplyArgs {
     /// Like --dry-run, but read no secret and contact no URL of the file. Use it for a file that you do not trust
     #[arg(long)]
     offline: bool,
-    /// Also remove the endpoints, forges and remotes that the file lacks. Fails if such an endpoint has waiting webhooks. Repositories are never removed
+    /// Also remove the endpoints, forges and remotes that the file lacks. Fails if such an endpoint has waiting webhooks or dead letters. Repositories are never removed
     #[arg(long)]
     prune: bool,
 }
