@@ -248,7 +248,6 @@ class SinceFormat3(SinceFormat2):
         self.site.migrate()
         self.fixture.start_receiver()
         site = self.site
-        site.cli("migrate")
         self.follow_the_errors_of_apply(site.root / "exported.toml")
         self.assertEqual(site.cli("apply -f exported.toml --prune")["changes"], [])
         site.cli("endpoint set scoped --repo team/app --timeout 1s")
