@@ -168,6 +168,7 @@ def test_a_forgotten_database_url_creates_no_database(original):
     assert "pass --database-url" in stderr_of(site.keyless, "repo", "list")
     assert [path.name for path in site.data.iterdir()] == ["repositories"]
     # A receiver may have an embedded cluster in the same directory.
+    site.keyless("migrate", "--receiver")
     assert site.keyless("receive", "list") == []
     assert "pass --database-url" in stderr_of(site.keyless, "repo", "list")
     assert foreign_files(site.data) == []

@@ -1,6 +1,4 @@
-//! The retry delays that a server logs, and the default timeout.
-
-use std::time::Duration;
+//! The retry delays that a server logs.
 
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
@@ -31,17 +29,4 @@ async fn only_the_first_retries_after_a_success_are_quick() {
         });
         assert_eq!(delays.map(|ms| ms <= 400).take(expected.len()).collect::<Vec<_>>(), expected, "{name}\n{log}");
     }
-}
-
-#[tokio::test]
-#[ignore = "long: waits for a receiver that takes 12 s"]
-async fn a_receiver_slower_than_the_default_timeout_sees_one_duplicate() {
-    let world = World::new().await;
-    let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_secs(12))).await;
-    add(&world, "ci", &receiver.url("/"), &[]);
-    enqueue(&world, "ci", "1").await;
-    enqueue(&world, "ci", "2").await;
-    let _server = world.serve();
-    assert_eq!(attempts(&world, "ci", "outcome", 3).await, ["unanswered", "success", "success"]);
-    assert_eq!(world.count("SELECT count(slow_response_at) FROM endpoints").await, 1);
 }

@@ -35,7 +35,7 @@ async fn with_cluster() -> (World, Cluster) {
     let cluster = Cluster::start(Settings::default()).await;
     postgres::connect(&cluster.url("postgres")).await.batch_execute("CREATE DATABASE surehook").await.unwrap();
     world.database_url = cluster.url("surehook");
-    world.run(&["endpoint", "list"]);
+    world.run(&["migrate"]);
     (world, cluster)
 }
 

@@ -37,8 +37,7 @@ impl Fleet {
         postgres::connect(&cluster.url("postgres")).await.batch_execute("CREATE DATABASE surehook").await.unwrap();
         let url = cluster.url("surehook");
         world.database_url.clone_from(&url);
-        // Any command makes the schema.
-        world.run(&["endpoint", "list"]);
+        world.run(&["migrate"]);
         let sql = postgres::connect(&url).await;
         sql.batch_execute(CRASH_LOG).await.unwrap();
         (Self { world, url, sql }, cluster)
