@@ -38,7 +38,7 @@ impl IfMissing {
                 return Err(CliError::new(
                     format!("There is no surehook installation in {location}."),
                     "Check --data, --database-url and --schema, and their SUREHOOK_* variables. `surehook serve` \
-                     creates a new installation.",
+                     creates a new installation, and `surehook receive` that of a receiver.",
                 ));
             }
         }
