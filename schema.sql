@@ -1643,7 +1643,7 @@ BEGIN
         f.reported := 'disabled';
         UPDATE endpoints
            SET state = 'paused', state_reason = reason, gone_reason = reason, disabled_at = clock_timestamp(), updated_at = clock_timestamp()
-          FROM format('it was disabled after failing since %s UTC; resume it, then backfill the events that it has missed',
+          FROM format('it was disabled after failing since %s UTC; resume it to send the events that it has missed',
                       to_char(f.began_at AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI')) AS reason
          WHERE endpoint_id = endpoint;
         PERFORM outbox_publish_transition('disabled', endpoint, e.name, e.owner, request_cause, f.began_at);
