@@ -303,7 +303,7 @@ pub(crate) async fn read(
     read_by(statement, session, ranges, not_before, bytes_max).await
 }
 
-/// Like [`read`], but searches all rows. A delivery whose event was deleted has no body.
+/// Like `read`, but searches all rows. A delivery whose event was deleted has no body.
 pub async fn read_anywhere(
     session: &Session,
     ranges: &[Range],
