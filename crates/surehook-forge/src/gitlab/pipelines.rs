@@ -70,10 +70,6 @@ pub(super) async fn combine(
         for job in &mut jobs {
             job.origin.trigger = status.origin.trigger;
             job.origin.start_failure = status.origin.start_failure;
-            // A pipeline is scheduled only while nothing but its delayed jobs remains.
-            if job.state == StatusState::Pending && status.description.as_deref() == Some(AWAITS_START) {
-                job.description = Some(AWAITS_START.into());
-            }
         }
         // The jobs that ran decide, because most manual jobs are never started.
         if is_blocked && !jobs.is_empty() {

@@ -12,11 +12,11 @@ use super::deadlines::assert_status;
 use super::forge_results::{APP, deliver, prepare, push, seconds_ago};
 use crate::problems::{assert_cleared, assert_reported};
 
-const TESTS: Run<'_> = Run { workflow: "Tests", event: "push", branch: "main" };
+pub(super) const TESTS: Run<'_> = Run { workflow: "Tests", event: "push", branch: "main" };
 const LINT: Run<'_> = Run { workflow: "Lint", ..TESTS };
 
 /// Watches a repository whose default branch has this many earlier commits, on each of which `report` has reported.
-async fn watch(
+pub(super) async fn watch(
     dialect: Dialect,
     receiver: &Receiver,
     send: &str,
@@ -38,7 +38,7 @@ async fn watch(
 }
 
 /// Lets the surveys of finished builds run, which wait for a poll. Returns the state of the newest build.
-async fn settle(site: &ForgeSite, check: &mut DeadlineCheck<'_>) -> String {
+pub(super) async fn settle(site: &ForgeSite, check: &mut DeadlineCheck<'_>) -> String {
     check.states_after(2).await;
     deliver(site).await;
     site.test.execute("UPDATE expected_builds SET survey_due_at = now() WHERE survey_due_at IS NOT NULL").await;
@@ -402,7 +402,7 @@ async fn a_push_that_deletes_one_stopped_workflow_leaves_the_other_stopped() {
 
 #[tokio::test]
 async fn a_delayed_job_of_gitlab_is_no_hang_but_a_job_beside_it_can_be() {
-    for (pipeline, expected) in [("scheduled", "dismissed"), ("running", "missing")] {
+    for (pipeline, expected) in [("scheduled", "dismissed"), ("manual", "dismissed"), ("running", "missing")] {
         let receiver = Receiver::accepting().await;
         let (site, _) = prepare(Dialect::Gitlab, &receiver, json!({ "expect_result_within_s": 3 * 3600 })).await;
         let _worker = site.test.start_worker();
