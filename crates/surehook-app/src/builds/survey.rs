@@ -76,6 +76,11 @@ async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) 
     let mut updates = facts::updates(database, &due.event_ids).await?;
     updates.sort_by_key(|update| update.target.order());
     let mut recorder = Recorder::open(database, due, deadline).await?;
+    for Update { class, target, .. } in &updates {
+        if recorder.record.is_renamed(class, target.pushed_at) {
+            recorder.change(|record| record.follow_rename(class, target.pushed_at)).await?;
+        }
+    }
 
     let precedents = read_usual(database, &Policy::of(deadline), due.repository_id).await?.precedents;
     let are_provisional = precedents.are_provisional(&deadline.context);

@@ -13,7 +13,7 @@ const BOT_PREFIXES: [&str; 4] = ["atlantis/apply", "verification/cla-", "cla-ass
 /// The rest of such a context is the name of a job or project, which can have any word.
 const CI_PREFIXES: [&str; 7] =
     ["ci/", "continuous-integration/", "buildbot/", "buildkite/", "jenkins/", "teamcity/", "aws codebuild "];
-/// The slugs of the apps through which CI servers report check runs begin with these.
+/// The slugs of the apps through which CI servers report check runs have one of these at the start of a word.
 const CI_APPS: &str = "github-actions appveyor azure-pipelines bitrise buildkite circleci cirrus-ci codemagic \
     google-cloud-build jenkins semaphore teamcity travis-ci xcode-cloud";
 const ACTIONS_APP: &str = "github-actions";
@@ -139,12 +139,17 @@ impl Report {
     /// A forge names the trigger only for the jobs of its own CI.
     fn has_ci_origin(&self) -> bool {
         let origin = &self.origin;
-        let is_ci_app = |app: &str| CI_APPS.split_whitespace().any(|known| app.starts_with(known));
         origin.trigger.is_some()
             || origin.workflow_id().is_some()
             || origin.is_pipeline()
             || origin.app().is_some_and(is_ci_app)
     }
+}
+
+/// A team names the app of its own server, as in `ci-jenkins-acme`. The word `ci` alone is also in the names of reviews.
+fn is_ci_app(slug: &str) -> bool {
+    let starts_word = |at: usize| !slug[..at].ends_with(char::is_alphanumeric);
+    CI_APPS.split_whitespace().any(|known| slug.match_indices(known).any(|(at, _)| starts_word(at)))
 }
 
 /// `context` is in lowercase.

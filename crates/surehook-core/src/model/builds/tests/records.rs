@@ -38,7 +38,8 @@ fn play(class: &UpdateClass, story: &str) -> BuildRecord {
 fn update(step: &str, second: i64) -> RecordedUpdate {
     let (step, property) = step.split_once('+').unwrap_or((step, ""));
     let (workflows, directory) = step.split_once('@').map_or((step, None), |(start, name)| (start, Some(name)));
-    let (others, workflows): (Vec<_>, Vec<_>) = workflows.split(',').partition(|name| name.starts_with('~'));
+    let (others, workflows): (Vec<_>, Vec<_>) =
+        workflows.split(',').partition(|name| name.starts_with('~') && property != "recognized");
     let workflows = workflows.into_iter().filter(|name| *name != "-");
     RecordedUpdate {
         commit: second.to_string(),
@@ -109,6 +110,37 @@ fn a_workflow_stops_with_three_misses_after_twenty_runs() {
 }
 
 #[test]
+fn a_renamed_default_branch_continues_its_record() {
+    let master = UpdateClass::DefaultBranch("master".into());
+    let push_to_main = |record: &mut BuildRecord, step: &str, seconds: std::ops::Range<i64>| {
+        for second in seconds {
+            record.follow_rename(&main(), at(second));
+            record.add(&main(), [update(step, second)]);
+        }
+        Vec::from_iter(record.stopped().iter().map(|stopped| format!("{} for {}", stopped.name, stopped.updates)))
+    };
+
+    let mut record = play(&master, "20*lint,test");
+    assert_eq!(push_to_main(&mut record, "lint", 30..33), ["test for pushes to main"]);
+    assert!(record.usual_ci().builds(&main()) && !record.usual_ci().builds(&master));
+    assert!(!record.is_renamed(&master, at(20)), "a late report for the old name");
+
+    // A stop from before the rename ends with a run after it.
+    let mut record = play(&master, "20*lint,test 3*lint");
+    assert_eq!(push_to_main(&mut record, "lint", 30..31), ["test for pushes to main"]);
+    assert_eq!(push_to_main(&mut record, "lint,test", 31..32), [""; 0]);
+
+    // With a commit of its own, `main` was in use beside `master`. A shared one is only its history.
+    for (commit, is_renamed) in [("own", false), ("10", true)] {
+        let mut record = play(&master, "20*lint,deploy");
+        let earlier =
+            RecordedUpdate { commit: commit.into(), ref_name: "refs/heads/main".into(), ..update("lint", 10) };
+        record.add(&UpdateClass::SpecialBranch("main".into()), [earlier]);
+        assert_eq!(record.is_renamed(&main(), at(30)), is_renamed, "{commit}");
+    }
+}
+
+#[test]
 fn any_steady_service_of_the_default_branch_can_stop() {
     for (story, expected) in [
         ("20*lint,~host 3*lint", "~host"),
@@ -117,6 +149,7 @@ fn any_steady_service_of_the_default_branch_can_stop() {
         ("19*lint,~host 3*lint", ""),
         ("20*lint,~host 3*lint+red", ""),
         ("20*lint,~host 3*lint,~successor", ""),
+        ("20*lint,~host 3*lint,~host+recognized", ""),
         // The previous release has recorded no such service, and one that appears replaces no workflow.
         ("20*lint,~host 3*lint+old", ""),
         ("20*lint,test+old 3*lint,~host", "test"),

@@ -7,7 +7,7 @@
 //!
 //! An update without a build of its own is not recorded, so an outage changes neither answer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -111,6 +111,23 @@ impl BuildRecord {
         self.limit_classes(&key);
     }
 
+    /// Whether [`Self::follow_rename`] would change it.
+    pub fn is_renamed(&self, class: &UpdateClass, pushed_at: Timestamp) -> bool {
+        self.key_before_rename(class, pushed_at).is_some()
+    }
+
+    /// If an update shows that the default branch has a new name, continues its record under that name. A workflow whose
+    /// trigger has the old one is then seen to stop.
+    pub fn follow_rename(&mut self, class: &UpdateClass, pushed_at: Timestamp) {
+        let Some(former_key) = self.key_before_rename(class, pushed_at) else { return };
+        let updates = self.classes.remove(&former_key).unwrap_or_default();
+        self.usual_ci.learn(&former_key, &[]);
+        for stopped in &mut self.stopped {
+            stopped.follow_rename(&former_key, class);
+        }
+        self.add(class, updates);
+    }
+
     /// Whether [`Self::drop_doubtful_seeds`] would change it.
     pub fn has_doubtful_seeds(&self) -> bool {
         self.classes.iter().any(|(key, known)| known.iter().any(|update| is_doubtful_seed(key, update)))
@@ -189,6 +206,28 @@ impl BuildRecord {
         }
     }
 
+    /// The key of the default branch before this update, if that is its first under another name.
+    fn key_before_rename(&self, class: &UpdateClass, pushed_at: Timestamp) -> Option<String> {
+        let UpdateClass::DefaultBranch(name) = class else { return None };
+        if self.is_seeded(class) {
+            return None;
+        }
+
+        let any_default = UpdateClass::DefaultBranch(String::new()).to_key();
+        let defaults = self.classes.iter().filter(|(key, _)| key.starts_with(&any_default));
+        let (key, former) = defaults.max_by_key(|(_, updates)| updates.last().map(|update| update.pushed_at))?;
+        let period = former.first()?.pushed_at..former.last()?.pushed_at;
+
+        // A branch that was in use beside the former default one, such as `develop`, can have other workflows.
+        let ref_name = recorded_name(&format!("refs/heads/{name}"));
+        let was_beside = self.classes.values().flatten().any(|update| {
+            update.ref_name == ref_name
+                && period.contains(&update.pushed_at)
+                && former.iter().all(|other| other.commit != update.commit)
+        });
+        (pushed_at > period.end && !was_beside).then(|| key.clone())
+    }
+
     fn has_workflow(&self, id: &str) -> bool {
         self.classes.values().flatten().any(|update| update.workflows.contains_key(id))
     }
@@ -219,10 +258,17 @@ impl BuildRecord {
 
 /// The updates of the services that are no CI server. Only those of the default branch are steady enough to watch.
 fn watched_others(class: &UpdateClass, updates: &[RecordedUpdate]) -> Vec<RecordedUpdate> {
-    match class {
-        UpdateClass::DefaultBranch(_) => updates.iter().filter_map(RecordedUpdate::of_others).collect(),
-        _ => Vec::new(),
+    if !matches!(class, UpdateClass::DefaultBranch(_)) {
+        return Vec::new();
     }
+
+    // A service that has since been recognized as a CI server has not stopped.
+    let recognized = BTreeSet::from_iter(updates.iter().flat_map(|update| update.workflows.keys()));
+    let mut others = Vec::from_iter(updates.iter().filter_map(RecordedUpdate::of_others));
+    for update in &mut others {
+        update.workflows.retain(|id, _| !recognized.contains(id));
+    }
+    others
 }
 
 /// Every tag that is recorded now has known directories. The runs of GitHub Actions name their ref.

@@ -142,6 +142,14 @@ impl StoppedWorkflow {
         if self.is_own_member { format!("{repository_id} {}", self.id) } else { repository_id.to_string() }
     }
 
+    /// Moves it to the class that continues the one with this key.
+    pub(super) fn follow_rename(&mut self, former_key: &str, class: &UpdateClass) {
+        if self.class == former_key {
+            self.class = class.to_key();
+            self.updates = class.describe();
+        }
+    }
+
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.id == other.id && self.class == other.class
     }
