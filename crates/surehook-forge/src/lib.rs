@@ -47,6 +47,7 @@ use surehook_core::model::message::{Message, Part};
 use uuid::Uuid;
 
 use self::api::Api;
+pub use self::api::visibility::if_visible;
 pub use self::changed_paths::ChangeSet;
 pub use self::credential::{AppKey, Credential};
 pub use self::dialect::pulls::PullDetails;
@@ -251,7 +252,7 @@ impl Client {
         self.dialect().latest_runs(self, full_name).await
     }
 
-    /// Whether a tag is known to have a published release. A prerelease can start other workflows, and does not count.
+    /// Whether a tag has a published release. A prerelease can start other workflows, and does not count.
     /// Costs one request on a forge that names a release as the cause of a run, and is false on the others.
     pub async fn has_release(&self, full_name: &str, tag: &str) -> Result<bool, ForgeError> {
         self.dialect().has_release(self, full_name, tag).await

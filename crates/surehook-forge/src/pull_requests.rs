@@ -88,7 +88,7 @@ impl Client {
         let listed = match self.read_pulls(&route, REPOSITORY_PAGES_MAX, since).await {
             // Its pull requests are turned off, or a listing of the repositories reports that it has gone.
             Err(ForgeError::NotFound(_)) => return Ok(Vec::new()),
-            Err(ForgeError::Rejected(_)) if dialect.refuses_disabled_pulls() => return Ok(Vec::new()),
+            Err(error) if error.is_absence() && dialect.refuses_disabled_pulls() => return Ok(Vec::new()),
             listed => listed?,
         };
         let too_many = || format!("{full_name} has more than {REPOSITORY_PAGES_MAX} pages of pull requests");
@@ -102,8 +102,8 @@ impl Client {
         let route = format!("{}?{}", dialect.pulls_route(id, full_name), dialect.pulls_query(false));
         match self.read_page_of_pulls(&route, 1).await {
             Err(ForgeError::NotFound(_)) => Ok(LatestPulls::default()),
-            Err(ForgeError::Rejected(_)) if dialect.refuses_disabled_pulls() => Ok(LatestPulls::default()),
-            Err(ForgeError::Rejected(_)) => {
+            Err(error) if error.is_absence() && dialect.refuses_disabled_pulls() => Ok(LatestPulls::default()),
+            Err(error) if error.is_absence() => {
                 Ok(LatestPulls { pulls: Vec::new(), incomplete_until: Some(Timestamp::MAX) })
             }
             page => {

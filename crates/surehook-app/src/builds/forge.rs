@@ -158,20 +158,37 @@ async fn read_connection(
     Ok(())
 }
 
-/// Reads a build's commit. If the build would become missing, it also reads the repository's latest runs, its pull
-/// request or release, the commits of combined and later pushes, and those that can speak against its rescue.
+/// Reads a build's commit, and then what else its verdict needs. It fails only if that commit cannot be read.
 async fn read_build(
     database: &Database,
     reader: &mut Reader<'_>,
     read: &DueRead,
     deadline: &BuildDeadline,
 ) -> Result<(), ReadError> {
+    let labeled = Box::pin(read_own_commits(database, reader, read, deadline)).await?;
+    match Box::pin(complete_read(database, reader, read, deadline, labeled)).await {
+        // The connection has just worked, so only this verdict waits for the next read.
+        Err(ReadError::Forge(error)) => {
+            Ok(forge_statuses::record_failure(database, std::slice::from_ref(read), &error).await?)
+        }
+        completed => completed,
+    }
+}
+
+/// Records the read. If the build would become missing, it first reads the repository's latest runs, its pull request or
+/// release, the commits of combined and later pushes, and those that can speak against its rescue.
+async fn complete_read(
+    database: &Database,
+    reader: &mut Reader<'_>,
+    read: &DueRead,
+    deadline: &BuildDeadline,
+    mut labeled: LabeledFacts,
+) -> Result<(), ReadError> {
     let push = &read.build.push;
     // This read makes its statuses known up to now.
     let stored = StoredBuild { known_until: read.as_of, ..read.build.stored(read.as_of) };
     let is_missing = |labeled: &LabeledFacts| builds::is_overdue(labeled, stored);
 
-    let mut labeled = Box::pin(read_own_commits(database, reader, read, deadline)).await?;
     let is_verdict_near = (read.is_deciding || read.is_evidence_requested) && is_missing(&labeled);
     if is_verdict_near && reader.read_latest_runs(&read.source).await? {
         labeled = Box::pin(read_own_commits(database, reader, read, deadline)).await?;
@@ -181,7 +198,7 @@ async fn read_build(
     let is_overdue = is_missing(&labeled) && !Box::pin(reader.end_pull_request(read, &labeled)).await?;
     if read.is_deciding && is_overdue {
         if labeled.policy.expects_only_usual && !is_running {
-            reader.read_release(read, &labeled.facts.update(push)).await?;
+            reader.read_release(read, &labeled).await?;
         }
         for sha in labeled.inner_heads_to_read(push) {
             reader.read_commit(&read.source, sha).await?;

@@ -8,7 +8,7 @@ use surehook_core::model::builds::pull_request::{PullRequestChange, number_in};
 use surehook_core::model::builds::status::{AWAITS_APPROVAL, AWAITS_START, StatusOrigin, Trigger};
 use surehook_core::model::builds::{ContextGlob, LabeledFacts, Update};
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
-use surehook_forge::{ChangeSet, Client, ForkBuild, LatestRuns, PullDetails};
+use surehook_forge::{ChangeSet, Client, ForkBuild, LatestRuns, PullDetails, if_visible};
 use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::builds::forge_statuses::{self, DueRead, ReadStatus};
 use surehook_store::builds::status_reads::{self, ForgeSource, ReadPermit};
@@ -229,12 +229,9 @@ impl<'a> Reader<'a> {
         let (source, build) = (&read.source, &read.build.push);
         let number = number_in(&build.ref_name).filter(|_| build.is_pull_request());
         let Some(number) = number.and_then(|number| number.parse().ok()) else { return Ok(false) };
-        let pull = match self.client.pull_request(source.upstream_id, &source.name, number).await {
-            Ok(Some(pull)) => pull,
-            // The token may be limited to statuses, and that must not hide a missing build.
-            Ok(None) | Err(ForgeError::Rejected(_)) => return Ok(false),
-            Err(error) => return Err(error.into()),
-        };
+        // The token may be limited to statuses, and that must not hide a missing build.
+        let pull = if_visible(self.client.pull_request(source.upstream_id, &source.name, number).await)?;
+        let Some(pull) = pull.flatten() else { return Ok(false) };
 
         let state = &pull.state;
         if state.is_open && !state.is_draft {
@@ -254,13 +251,18 @@ impl<'a> Reader<'a> {
 
     /// Records whether an overdue tag has a release, without which no run of a release is expected. A tag that is moved
     /// keeps its release, which starts nothing again.
-    pub(super) async fn read_release(&self, read: &DueRead, update: &Update) -> Result<(), ReadError> {
-        if let Some(tag) = update.target.ref_name.strip_prefix("refs/tags/").filter(|_| update.is_created)
-            && self.client.has_release(&read.source.name, tag).await?
-        {
-            expected::record_release(self.database, &read.build).await?;
+    pub(super) async fn read_release(&self, read: &DueRead, labeled: &LabeledFacts) -> Result<(), ReadError> {
+        let update = labeled.facts.update(&read.build.push);
+        let Some(tag) = update.target.ref_name.strip_prefix("refs/tags/").filter(|_| update.is_created) else {
+            return Ok(());
+        };
+
+        let is_needed = labeled.precedents.as_ref().is_some_and(|precedents| precedents.depend_on_release(&update));
+        match self.client.has_release(&read.source.name, tag).await {
+            Ok(true) => Ok(expected::record_release(self.database, &read.build).await?),
+            Err(error) if is_needed => Err(error.into()),
+            Ok(false) | Err(_) => Ok(()),
         }
-        Ok(())
     }
 
     /// Where only Actions are usual, a conflict or a path filter spares the page. So it waits for the forge to find a
@@ -282,8 +284,8 @@ impl<'a> Reader<'a> {
         let update = labeled.facts.update(&build.push);
         if update.is_from_fork && update.listed_paths.is_none() && pull.state.head == build.push.commit_sha {
             let change = ChangeSet::PullRequest(pull.number);
-            // A failure must not keep the build from becoming missing.
-            if let Ok(Some(paths)) = self.client.changed_paths(source.upstream_id, &source.name, change).await {
+            let paths = if_visible(self.client.changed_paths(source.upstream_id, &source.name, change).await)?;
+            if let Some(paths) = paths.flatten() {
                 let session = self.database.session().await?;
                 pull_request_changes::save_listed_paths(&session, build.push.event_id, &paths).await?;
             }

@@ -14,7 +14,7 @@ use surehook_core::model::forges::identity::ForgeIdentity;
 use surehook_core::model::forges::remote::RemoteUrl;
 use surehook_core::model::forges::{ForgeError, ForgeRepository, name_in};
 use surehook_core::model::message::Message;
-use surehook_forge::Client;
+use surehook_forge::{Client, if_visible};
 use surehook_git::backend::ObjectFormat;
 use surehook_git::name::RepoName;
 use surehook_outbox::DatabaseError;
@@ -105,14 +105,20 @@ impl<'a> Reconciler<'a> {
             let (first_fetch, outcome) = match self.members.get(&found.id) {
                 Some(member) => (None, self.update(member, found).await),
                 None => {
-                    let mut first_fetch = self.first_fetch(found).await?;
+                    let mut first_fetch = self.first_fetch(found);
                     first_fetch.awaits_code = !found.has_code;
                     first_fetch.add_pushed(pushed_refs.get(&found.id).map(Vec::as_slice).unwrap_or_default());
                     if found.is_importing || !found.has_code {
                         unfollowed.insert(found.id, Unfollowed::Waiting(first_fetch));
                         continue;
                     }
-                    let outcome = Box::pin(self.register(found, &first_fetch)).await;
+                    let outcome = match self.add_parent(found, &mut first_fetch).await {
+                        Ok(()) => Box::pin(self.register(found, &first_fetch)).await,
+                        Err(error @ ForgeError::RateLimited(_)) => return Err(error.into()),
+                        Err(error) => {
+                            Err(AppError::unavailable(Message::from(error.to_string()).because(error.cause())))
+                        }
+                    };
                     if outcome.is_ok() {
                         registered += 1;
                         repositories::refresh_plans(&self.app.database, registered, "remotes").await;
@@ -291,33 +297,31 @@ impl<'a> Reconciler<'a> {
         members::stop(&self.app.database.session().await?, member, reason).await
     }
 
-    async fn first_fetch(&self, found: &ForgeRepository) -> Result<FirstFetch, ForgeError> {
+    fn first_fetch(&self, found: &ForgeRepository) -> FirstFetch {
         let forge = self.forge;
         match forge.unfollowed.get(&found.id) {
-            Some(Unfollowed::Waiting(first) | Unfollowed::Failed { first_fetch: Some(first), .. }) => {
-                return Ok(first.clone());
-            }
+            Some(Unfollowed::Waiting(first) | Unfollowed::Failed { first_fetch: Some(first), .. }) => first.clone(),
             // A later one was not the repository that the previous listing had under this id.
             Some(_) if found.created_at.is_none_or(|at| at <= forge.listed_at + CLOCK_ERROR) => {
-                return Ok(FirstFetch::existing(found, forge.as_of));
+                FirstFetch::existing(found, forge.as_of)
             }
-            _ => {}
+            _ => FirstFetch::found(found, [forge.first_listed_at, forge.listed_at], forge.as_of),
         }
-        let mut first = FirstFetch::found(found, [forge.first_listed_at, forge.listed_at], forge.as_of);
-        if first.provenance == Provenance::Copy && Some(first.since) == found.created_at {
-            let parent = match &found.parent {
-                Some(parent) => Some(parent.clone()),
-                // GitHub's listing does not name the parent.
-                None => match self.client.repository(found.id).await {
-                    Err(error @ ForgeError::RateLimited(_)) => return Err(error),
-                    // After any other failure, it is a fork whose parent cannot be compared.
-                    details => details.ok().flatten().and_then(|found| found.parent),
-                },
-            };
-            let url = parent.and_then(|parent| forge.settings.url.clone_url(&parent, None));
-            first.parent_url = url.map(|url| url.as_str().to_owned());
+    }
+
+    /// Names the parent of a new fork, whose refs show what was pushed to the fork.
+    async fn add_parent(&self, found: &ForgeRepository, first: &mut FirstFetch) -> Result<(), ForgeError> {
+        if first.provenance != Provenance::Copy || Some(first.since) != found.created_at || first.parent_url.is_some() {
+            return Ok(());
         }
-        Ok(first)
+        // GitHub's listing does not name the parent.
+        let mut parent = found.parent.clone();
+        if parent.is_none() {
+            parent = if_visible(self.client.repository(found.id).await)?.flatten().and_then(|found| found.parent);
+        }
+        let url = parent.and_then(|parent| self.forge.settings.url.clone_url(&parent, None));
+        first.parent_url = url.map(|url| url.as_str().to_owned());
+        Ok(())
     }
 
     /// Applies a rename or transfer, or resumes polling. Polls move to the new URL even if the name cannot change.

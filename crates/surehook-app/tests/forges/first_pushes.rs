@@ -3,7 +3,8 @@
 use jiff::SignedDuration;
 use serde_json::json;
 use surehook_app::repositories::lifecycle;
-use surehook_testkit::forge::Dialect;
+use surehook_testkit::forge::{Dialect, Fault};
+use surehook_testkit::receiver::MockResponse;
 
 use super::new_site;
 
@@ -123,4 +124,23 @@ async fn refs_that_predate_a_new_repository_are_held_except_for_its_main_branch(
         site.send_held_refs("acme/migrated").await;
         assert_eq!(site.events().await, ["acme/migrated created old", "acme/migrated created v1"]);
     }
+}
+
+#[tokio::test]
+async fn a_fork_whose_parent_cannot_be_looked_up_waits_alone() {
+    let site = new_site(Dialect::Github).await;
+    site.create("other/source", &["v1"]);
+    site.mock.create("acme/first");
+    site.connect(json!({})).await;
+
+    site.create("acme/new", &[]);
+    site.mock.fork("other/source", "acme/fork");
+    site.mock.git("acme/fork", ["branch", "topic", "v1"]);
+    site.mock.fail(Fault::Route("/repositories/", MockResponse::status(502)));
+    site.sync().await;
+    assert_eq!(site.events().await, ["acme/new created main"]);
+
+    site.mock.recover();
+    site.sync().await;
+    assert_eq!(site.events().await, ["acme/fork created topic"]);
 }

@@ -33,18 +33,16 @@ impl CheckRunAccess {
                 *self.0.lock() = Some(Instant::now());
                 Ok(Err(HIDDEN_FROM_TOKEN.into()))
             }
-            Err(error @ (ForgeError::Rejected(_) | ForgeError::NotFound(_))) => {
-                Ok(Err(format!("check runs are invisible: {error}")))
-            }
+            Err(error) if error.is_absence() => Ok(Err(format!("check runs are invisible: {error}"))),
             found => found.map(Ok),
         }
     }
 }
 
 /// `None` if the forge does not have it, or hides it from the credential. Any other error may be transient, and stays one.
-pub(crate) fn if_visible<T>(read: Result<T, ForgeError>) -> Result<Option<T>, ForgeError> {
+pub fn if_visible<T>(read: Result<T, ForgeError>) -> Result<Option<T>, ForgeError> {
     match read {
-        Err(ForgeError::NotFound(_) | ForgeError::Rejected(_)) => Ok(None),
+        Err(error) if error.is_absence() => Ok(None),
         read => read.map(Some),
     }
 }

@@ -60,7 +60,7 @@ pub(super) async fn add(
     let mut runs = match Box::pin(workflow_runs(client, full_name, sha)).await {
         // The suites and their times then tell the check runs apart.
         Err(ForgeError::NotFound(_)) => Vec::new(),
-        Err(ForgeError::Rejected(_)) => {
+        Err(error) if error.is_absence() => {
             unreadable = unreadable.as_deref().map(visibility::without_actions);
             Vec::new()
         }
@@ -97,7 +97,7 @@ async fn released_tags(client: &Client, full_name: &str, runs: &[WorkflowRun]) -
 
     let mut released = Vec::new();
     for tag in tags.into_iter().take(EXAMINED_RUNS_MAX) {
-        if has_release(client, full_name, &tag).await? {
+        if if_visible(has_release(client, full_name, &tag).await)? == Some(true) {
             released.push(tag);
         }
     }
@@ -106,12 +106,8 @@ async fn released_tags(client: &Client, full_name: &str, runs: &[WorkflowRun]) -
 
 /// See [`Client::has_release`]. This route omits drafts.
 pub(super) async fn has_release(client: &Client, full_name: &str, tag: &str) -> Result<bool, ForgeError> {
-    match client.api.get_once(&format!("/repos/{full_name}/releases/tags/{}", escaped(tag))).await {
-        Ok(release) => Ok(release["prerelease"] == false),
-        Err(error @ ForgeError::RateLimited(_)) => Err(error),
-        // A fault of this route must not hold back the builds that no release starts.
-        Err(_) => Ok(false),
-    }
+    let release = client.read_object(&format!("/repos/{full_name}/releases/tags/{}", escaped(tag))).await?;
+    Ok(release.is_some_and(|release| release["prerelease"] == false))
 }
 
 /// GitHub takes a list with a filter from an index that can lag, and this list from its database.

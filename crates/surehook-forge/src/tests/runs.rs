@@ -105,6 +105,24 @@ async fn only_a_failed_run_that_executed_nothing_has_a_start_failure() {
 }
 
 #[tokio::test]
+async fn only_a_refusal_of_a_valid_credential_hides_a_part_of_the_results() {
+    for (dialect, route, event) in [
+        (Dialect::Github, "/check-runs", "push"),
+        (Dialect::Github, "/actions/runs", "push"),
+        (Dialect::Github, "/releases/", "release"),
+        (Dialect::Gitlab, "/pipelines", "push"),
+    ] {
+        let site = Site::start(dialect).await;
+        site.forge.add_run(APP, SHA, Run { event, ..PUSH }, Passed);
+        for (status, is_answer) in [(403, true), (404, true), (401, false), (502, false)] {
+            site.forge.fail(Fault::Route(route, MockResponse::status(status)));
+            let results = site.client.results(site.id, APP, SHA, false, &LatestRuns::default()).await;
+            assert_eq!(results.is_ok(), is_answer, "{status} from {route}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_skipped_job_does_not_count_and_one_that_ran_does() {
     let site = Site::start(Dialect::Github).await;
     let job = json!({ "check_suite": { "id": site.forge.add_run(APP, SHA, PUSH, NoSteps) } });

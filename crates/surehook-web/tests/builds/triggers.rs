@@ -5,8 +5,8 @@ use serde_json::json;
 use surehook_app::builds::{self, CheckExtent};
 use surehook_app::pushes::progress::ProgressResult::{Failure, NotSent};
 use surehook_test_app::{DeadlineCheck, ForgeSite, view};
-use surehook_testkit::forge::{Dialect, PullRequest, Run, RunOutcome};
-use surehook_testkit::receiver::Receiver;
+use surehook_testkit::forge::{Dialect, Fault, PullRequest, Run, RunOutcome};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::deadlines::assert_status;
 use super::forge_results::{APP, deliver, prepare, seconds_ago};
@@ -195,6 +195,24 @@ async fn a_pull_request_is_excused_by_a_path_filter_or_a_conflict() {
     assert_status(&site.test, &conflicting, Failure, "has a conflict, so no workflow starts").await;
 
     open_pull(&site, "never-tried", &["api/a.c"], |pull| pull.is_merge_untried = true).await;
+    assert_eq!(settle(&site, &mut check).await, "missing");
+}
+
+#[tokio::test]
+async fn a_fork_whose_files_cannot_be_read_now_gets_its_verdict_later() {
+    let receiver = Receiver::accepting().await;
+    let site = watch_pull_requests(&receiver).await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    site.mock.fail(Fault::Route("/files", MockResponse::status(502)));
+    open_pull(&site, "fork", &["tools/a.sh"], |_| {}).await;
+    assert_eq!(settle(&site, &mut check).await, "expected");
+    site.mock.recover();
+    assert_eq!(settle(&site, &mut check).await, "dismissed");
+
+    site.mock.fail(Fault::Route("/files", MockResponse::status(403)));
+    open_pull(&site, "fork-hidden", &["tools/b.sh"], |_| {}).await;
     assert_eq!(settle(&site, &mut check).await, "missing");
 }
 

@@ -321,6 +321,16 @@ impl ForgeError {
             Self::RateLimited(_) => Cause::RateLimited,
         }
     }
+
+    /// Whether the forge has answered that it lacks the resource, or hides it from a valid credential. Any other error
+    /// says nothing about the resource, and must not be taken for its absence.
+    pub fn is_absence(&self) -> bool {
+        match self {
+            Self::NotFound(_) => true,
+            Self::Rejected(message) => matches!(message.cause(), Cause::Http(_)),
+            Self::Unreachable(_) | Self::RateLimited(_) => false,
+        }
+    }
 }
 
 #[cfg(test)]

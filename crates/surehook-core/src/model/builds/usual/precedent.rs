@@ -104,6 +104,11 @@ impl Precedents {
         has_release(false) && !has_release(true)
     }
 
+    /// Whether such a tag needs a build only if it has a release.
+    pub fn depend_on_release(&self, update: &Update) -> bool {
+        self.has_release_for(update) && !self.has(&update.precedent_class())
+    }
+
     /// Whether the builds of such an update have something left to teach. Releases before 0.9.0 stored only the name of
     /// the default branch, so its role may be unknown although it has a precedent.
     pub fn are_incomplete_for(&self, update: &Update) -> bool {
