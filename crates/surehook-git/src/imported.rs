@@ -8,6 +8,7 @@ pub mod reflogs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use surehook_core::blocking;
 use surehook_core::files::if_exists;
 use uuid::Uuid;
 
@@ -17,6 +18,7 @@ use super::hooks::{self, IMPORT_MARK, POST_RECEIVE};
 use super::hosted::ID_KEY;
 use super::network_disk;
 use super::scope::{RefScope, SCOPE_KEY};
+use crate::account_config::{AccountConfig, LoggedRefs};
 use crate::owner::{Owner, Relation, git_command, quoted};
 
 const LOG_KEY: &str = "core.logAllRefUpdates";
@@ -194,11 +196,11 @@ impl ImportedRepository {
         reflogs::try_hooks(self).await;
         reflogs::repair(self, false).await?;
         // An included file can override the setting.
-        if !keeps_logs(&self.git, &self.path).await {
+        if !blocking::in_place(|| keeps_logs(&self.path))? {
             self.record_with_hooks().await?;
         }
 
-        let elsewhere = self.git.config_value(&self.path, "core.hooksPath").await?;
+        let elsewhere = blocking::in_place(|| AccountConfig::of_repository(&self.path))?.hooks_path;
         let hook = self.path.join("hooks").join(POST_RECEIVE);
         let line = hook_line_for(id, notify_command);
         if let Some(elsewhere) = elsewhere {
@@ -274,7 +276,7 @@ impl ImportedRepository {
 
     fn install_recording_hooks(&self) -> Result<(), ImportedError> {
         let install = || self.owner.act(|| hooks::install_recording(&self.path));
-        surehook_core::blocking::in_place(install).map_err(failed("installing hooks in", &self.path))
+        blocking::in_place(install).map_err(failed("installing hooks in", &self.path))
     }
 
     /// Reads a setting without starting a process.
@@ -283,26 +285,30 @@ impl ImportedRepository {
     }
 }
 
-/// Whether the repository's own configuration enables reflogs for branches.
-pub fn logs_branches(repository: &gix::Repository) -> bool {
+/// Whether the repository's own file, to which surehook adds its setting, enables reflogs for branches.
+fn logs_branches(repository: &gix::Repository) -> bool {
     let config = repository.config_snapshot();
     config.boolean(LOG_KEY) == Some(true)
         || config.string(LOG_KEY).is_some_and(|value| value.eq_ignore_ascii_case(LOG_ALWAYS.as_bytes()))
 }
 
-/// Whether the effective configuration enables reflogs for all refs.
-pub async fn keeps_logs(git: &Git, repository: &Path) -> bool {
-    let value = git.effective_value(repository, LOG_KEY).await.ok().flatten();
-    value.is_some_and(|value| value.eq_ignore_ascii_case(LOG_ALWAYS))
+/// Whether Git keeps reflogs for all refs when the repository's owner updates them. Blocking.
+pub fn keeps_logs(repository: &Path) -> Result<bool, GitError> {
+    if let Some(logged) = AccountConfig::of_repository(repository)?.logged {
+        return Ok(logged == LoggedRefs::All);
+    }
+    let configs = AccountConfig::all_of(Owner::of(repository).map_err(GitError::Run)?, repository)?;
+    Ok(configs.iter().all(|config| config.logged == Some(LoggedRefs::All)))
 }
 
 /// Whether the repository has an executable `post-receive` hook, or one in `post-receive.d`, that mentions this id.
-pub async fn has_notify_hook(git: &Git, repository: &Path, id: Uuid) -> bool {
-    let elsewhere = git.config_value(repository, "core.hooksPath").await.ok().flatten();
-    let hook = repository.join(elsewhere.as_deref().unwrap_or("hooks")).join(POST_RECEIVE);
+/// Blocking.
+pub fn has_notify_hook(repository: &Path, id: Uuid) -> Result<bool, GitError> {
+    let elsewhere = AccountConfig::of_repository(repository)?.hooks_path;
+    let hook = repository.join(elsewhere.as_deref().unwrap_or(Path::new("hooks"))).join(POST_RECEIVE);
     let parts = std::fs::read_dir(hook.with_extension("d")).into_iter().flatten().flatten();
     let mut scripts = parts.map(|part| part.path()).chain([hook]).filter_map(|path| hooks::read_executable(&path));
-    scripts.any(|script| script.contains(&id.to_string()))
+    Ok(scripts.any(|script| script.contains(&id.to_string())))
 }
 
 /// A shell command that notifies the server and never fails.

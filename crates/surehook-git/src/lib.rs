@@ -8,7 +8,7 @@
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
 #![expect(missing_docs, reason = "an item here is public for the crates above, not for users")]
 
-mod account_config;
+pub mod account_config;
 pub mod advertisement;
 pub mod backend;
 pub mod command;

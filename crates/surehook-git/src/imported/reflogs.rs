@@ -11,6 +11,8 @@ use surehook_core::blocking;
 pub use self::state::Unrecorded;
 use self::state::{Change, ReflogState};
 use super::{ImportedError, ImportedRepository, LOG_ALWAYS, LOG_KEY, failed, logs_branches, open};
+use crate::account_config::{own_file, refers_to_other_files};
+use crate::owner::{Owner, git_command, quoted};
 use crate::sharing::SharedRepository;
 use crate::sharing::obsolete_acl::ObsoleteAcl;
 
@@ -29,9 +31,21 @@ const LOGS_ADDED_KEY: &str = "surehook.addedLogsFolder";
 /// The ids of the other accounts that have written to the repository. `git gc` replaces the files that show them.
 pub(super) const OTHER_ACCOUNTS_KEY: &str = "surehook.otherAccounts";
 
-/// Whether [`try_hooks`] or [`repair`] has anything to do. Blocking; it starts no process.
+/// Whether [`try_hooks`] or [`repair`] has anything to do. Blocking.
 pub fn needs_repair(git_dir: &Path) -> bool {
     ReflogState::read(git_dir).is_some_and(|state| state.change.is_some() || state.has_new_account || state.needs_hooks)
+}
+
+/// The shell command that gives `core.logAllRefUpdates` this value. Blocking.
+pub fn enable_command(git_dir: &Path, value: &str) -> String {
+    if !own_file(git_dir).is_some_and(|file| refers_to_other_files(&file)) {
+        return git_command(git_dir, &format!("config --replace-all {LOG_KEY} {value}"));
+    }
+
+    // `git config` writes to the existing section, and an included file that follows it would still win.
+    let as_owner = Owner::of(git_dir).map(Owner::command_prefix).unwrap_or_default();
+    let file = quoted(&git_dir.join("config"));
+    format!(r"printf '\n[core]\n\tlogAllRefUpdates = {value}\n' | {as_owner}tee -a {file}")
 }
 
 /// Installs the recording hooks if they should replace the reflogs. Idempotent.

@@ -1,4 +1,6 @@
-//! No command deletes a reflog.
+//! No command deletes a reflog, and `doctor` notices when Git writes none.
+
+use serde_json::Value;
 
 use super::support::{Fixture, all_files};
 
@@ -33,4 +35,45 @@ async fn a_watch_sets_aside_the_reflogs_of_pull_requests_that_an_import_caused()
     fixture.world.run(&["repo", "watch", fixture.path("git").to_str().unwrap()]);
     assert!(!path.exists());
     assert!(all_files(bare.path()).values().any(|(_, _, bytes)| *bytes == reflog));
+}
+
+#[tokio::test]
+async fn an_included_file_that_turns_off_hooks_and_reflogs_is_reported_with_a_fix() {
+    for (command, key) in [("watch", "include.path"), ("import", "includeIf.onbranch:main.path")] {
+        let fixture = Fixture::new().await;
+        let (bare, work, _) = fixture.with_a_commit("git/app.git").await;
+        let path = if command == "watch" { fixture.path("git") } else { bare.path().to_owned() };
+        fixture.world.run(&["repo", command, path.to_str().unwrap()]);
+        let doctor = || -> Value {
+            let output = fixture.world.command(&fixture.world.database_url, &["doctor", "--json"]).output().unwrap();
+            serde_json::from_slice(&output.stdout).unwrap()
+        };
+        let advice_for = |kind: &str| {
+            let report = doctor();
+            let finding = report["findings"].as_array().unwrap().iter().find(|finding| finding["kind"] == kind);
+            finding.map(|finding| finding["advice"].as_str().unwrap().to_owned())
+        };
+        let is_logged = async |branch: &str| {
+            work.ok(["push", "--quiet", "origin", &format!("main:{branch}")]).await;
+            bare.path().join("logs/refs/heads").join(branch).exists()
+        };
+
+        let included = fixture.path("included");
+        std::fs::write(&included, "[user]\nname = Ada\n").unwrap();
+        bare.ok(["config", key, included.to_str().unwrap()]).await;
+        assert_eq!(advice_for("updates_unrecorded"), None, "{command}");
+
+        std::fs::write(&included, "[core]\nhooksPath = /dev/null\nlogAllRefUpdates = false\n").unwrap();
+        assert!(!is_logged("before").await);
+        let advice = advice_for("updates_unrecorded").expect("the lack of any record is reported");
+        assert!(advice_for("hook_missing").is_some(), "{command}");
+
+        let fix = advice.split_once(": ").unwrap().1;
+        assert!(std::process::Command::new("sh").args(["-ec", fix]).output().unwrap().status.success(), "{fix}");
+        assert!(is_logged("after").await, "{fix}");
+        assert_eq!(advice_for("updates_unrecorded"), None, "{command}");
+
+        std::fs::write(&included, "[core").unwrap();
+        assert!(doctor().to_string().contains("its hooks and reflogs cannot be checked"), "{command}");
+    }
 }

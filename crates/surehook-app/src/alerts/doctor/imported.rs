@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use surehook_core::model::alerts::problem::{Kind, Problem};
-use surehook_git::command::{Git, GitSettings};
-use surehook_git::imported::reflogs::Unrecorded;
+use surehook_git::command::GitError;
+use surehook_git::imported::reflogs::{self, Unrecorded};
 use surehook_git::imported::{has_notify_hook, keeps_logs};
-use surehook_git::owner::git_command;
 use surehook_git::sharing::SharedRepository;
+use surehook_outbox::error_chain;
 use surehook_store::repositories::Repository;
 
 use super::Finding;
@@ -28,13 +28,19 @@ pub(super) async fn check(repository: &Repository, git_dir: &Path) -> Result<Vec
     }
 
     let Repository { repository_id, name, .. } = repository;
+    let (path, id) = (git_dir.to_owned(), *repository_id);
+    let read = move || Ok::<_, GitError>((has_notify_hook(&path, id)?, keeps_logs(&path)?));
+    // `unrecorded_updates` reports a configuration that Git cannot read.
+    let Ok((has_hook, has_reflogs)) = on_disk(git_dir, read).await? else {
+        return Ok(vec![Finding::unchecked(&[Kind::HookMissing, Kind::ReflogsOff])]);
+    };
+
     let problem = |kind, found: &str| Problem::new(kind, repository_id, name, format!("{name}: {found}"));
     let mut add = |problem, advice: String| {
         findings.push(Finding::problem(problem).with_check("imported").with_advice(advice));
     };
 
-    let git = Git::new(GitSettings::default());
-    if !has_notify_hook(&git, git_dir, *repository_id).await {
+    if !has_hook {
         let hook = git_dir.join("hooks/post-receive");
         add(
             problem(
@@ -45,7 +51,7 @@ pub(super) async fn check(repository: &Repository, git_dir: &Path) -> Result<Vec
         );
     }
 
-    if !keeps_logs(&git, git_dir).await {
+    if !has_reflogs {
         let found = "git does not log every change of a ref, so consecutive pushes may be merged into one event";
         let path = git_dir.to_owned();
         let command = on_disk(git_dir, move || enable_reflogs_command(&path, "always")).await?;
@@ -64,7 +70,7 @@ pub(super) async fn check(repository: &Repository, git_dir: &Path) -> Result<Vec
 
 /// The shell command that sets `core.logAllRefUpdates`, and locks out no pusher. Blocking.
 pub(super) fn enable_reflogs_command(git_dir: &Path, value: &str) -> String {
-    let enable = git_command(git_dir, &format!("config --replace-all core.logAllRefUpdates {value}"));
+    let enable = reflogs::enable_command(git_dir, value);
     match SharedRepository::detect(git_dir) {
         Some(shared) => format!("{} && {enable}", shared.repair_command()),
         None => enable,
@@ -72,9 +78,17 @@ pub(super) fn enable_reflogs_command(git_dir: &Path, value: &str) -> String {
 }
 
 /// Reports an imported or watched repository whose updates neither reflogs nor hooks record. Blocking.
-pub(super) fn unrecorded_updates(repository: &Repository, git_dir: &Path, is_watched: bool) -> Option<Finding> {
-    let Unrecorded { obstacle, is_repairable } = Unrecorded::find(git_dir)?;
+pub(super) fn unrecorded_updates(repository: &Repository, git_dir: &Path, is_watched: bool) -> Vec<Finding> {
     let Repository { repository_id, name, .. } = repository;
+    let Unrecorded { obstacle, is_repairable } = match Unrecorded::find(git_dir) {
+        Ok(Some(found)) => found,
+        Ok(None) => return Vec::new(),
+        Err(error) => {
+            let found = format!("{name}: its hooks and reflogs cannot be checked: {}", error_chain(&error));
+            let warning = Finding::warn("reflogs", found, "Correct the Git configuration that the error names.");
+            return vec![warning, Finding::unchecked(&[Kind::UpdatesUnrecorded])];
+        }
+    };
     let details = format!("{name} has no reflogs, and {obstacle}");
     let problem = Problem::new(Kind::UpdatesUnrecorded, repository_id, name, details);
 
@@ -84,7 +98,7 @@ pub(super) fn unrecorded_updates(repository: &Repository, git_dir: &Path, is_wat
         let command = enable_reflogs_command(git_dir, if is_watched { "true" } else { "always" });
         format!("To turn them on, run as root: {command}")
     };
-    Some(Finding::problem(Problem { is_tentative: is_repairable, ..problem }).with_advice(advice))
+    vec![Finding::problem(Problem { is_tentative: is_repairable, ..problem }).with_advice(advice)]
 }
 
 /// Warns if the reflogs of an imported or watched repository make Git reject a push. Blocking.

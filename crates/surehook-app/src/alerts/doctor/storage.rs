@@ -70,9 +70,7 @@ async fn check_storage(
     for watch in watches::of_storage(database, storage.storage_id).await? {
         let members = watches::members(database, storage.storage_id, Some(watch.watch_id)).await?;
         watched.extend(members.iter().map(|member| member.repository_id));
-        let path = watch.path.clone();
-        let storage_root = root.to_owned();
-        findings.extend(on_disk(&path, move || super::watches::check(&watch, &members, &storage_root)).await?);
+        findings.extend(super::watches::check(watch, members, root).await?);
     }
     for repository in repositories::list_of_storage(database, storage.storage_id).await? {
         let git_dir = repository.git_dir(root);

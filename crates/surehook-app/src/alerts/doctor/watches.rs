@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use surehook_core::model::alerts::problem::{Kind, Problem};
+use surehook_git::account_config::AccountConfig;
 use surehook_git::hooks;
-use surehook_git::imported::logs_branches;
 use surehook_git::sharing::SharedRepository;
 use surehook_store::repositories::watches::{Member, Watch};
 
 use super::imported::enable_reflogs_command;
+use super::storage::on_disk;
 use super::{Finding, Level};
+use crate::AppError;
 use crate::repositories::watches::{OnlyWorkTrees, only_work_trees};
 use crate::wording::{count, shell_quote};
 
@@ -27,7 +29,20 @@ enum Defect {
     },
 }
 
-pub(super) fn check(watch: &Watch, members: &[Member], storage_root: &Path) -> Vec<Finding> {
+pub(super) async fn check(watch: Watch, members: Vec<Member>, storage_root: &Path) -> Result<Vec<Finding>, AppError> {
+    // Each repository can need a process, so one probe for all could take as long as that of a hung disk.
+    let mut found = Vec::new();
+    for member in &members {
+        let git_dir = member.path.clone();
+        found.push(on_disk(&watch.path, move || defects(&git_dir)).await?);
+    }
+
+    let (path, storage_root) = (watch.path.clone(), storage_root.to_owned());
+    on_disk(&path, move || report(&watch, &members, found, &storage_root)).await
+}
+
+/// `defects` has those of each member. Blocking.
+fn report(watch: &Watch, members: &[Member], defects: Vec<Vec<Defect>>, storage_root: &Path) -> Vec<Finding> {
     let command = format!("surehook repo watch {}", shell_quote(&watch.path));
     let size = count(members.len(), "repository", "repositories");
     let skipped = &watch.status.skipped;
@@ -52,8 +67,8 @@ pub(super) fn check(watch: &Watch, members: &[Member], storage_root: &Path) -> V
 
     // A defect usually affects every repository of a forge, so each is reported once.
     let mut affected: BTreeMap<Defect, (&Path, usize)> = BTreeMap::new();
-    for member in members {
-        for defect in defects(&member.path) {
+    for (member, defects) in members.iter().zip(defects) {
+        for defect in defects {
             affected.entry(defect).or_insert((&member.path, 0)).1 += 1;
         }
     }
@@ -69,13 +84,18 @@ pub(super) fn check(watch: &Watch, members: &[Member], storage_root: &Path) -> V
 }
 
 fn defects(git_dir: &Path) -> Vec<Defect> {
-    // An alert already reports an unreadable repository.
-    let Ok(repository) = surehook_git::open_options().open(git_dir) else { return Vec::new() };
+    // Other checks report an unreadable repository or configuration.
+    if surehook_git::open_options().open(git_dir).is_err() {
+        return Vec::new();
+    }
     let missing =
         |name| if hooks::is_gitolite(git_dir) { Defect::MissingInGitolite(name) } else { Defect::MissingHook(name) };
     let mut defects: Vec<Defect> = hooks::missing_recording(git_dir).map(missing).collect();
-    defects.extend(repository.config_snapshot().string("core.hooksPath").map(|_| Defect::HooksPath));
-    if !logs_branches(&repository) {
+    let Ok(config) = AccountConfig::of_repository(git_dir) else { return defects };
+    if config.hooks_path.is_some() {
+        defects.push(Defect::HooksPath);
+    }
+    if !config.has_reflogs() {
         defects.push(Defect::NoReflogs { is_shared: SharedRepository::detect(git_dir).is_some() });
     }
     defects

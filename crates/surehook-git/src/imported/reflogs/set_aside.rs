@@ -58,8 +58,8 @@ pub(super) fn pull_request_reflogs(git_dir: &Path) -> io::Result<()> {
 }
 
 fn wanted_reflogs(git_dir: &Path) -> io::Result<LoggedRefs> {
-    let configs = AccountConfig::all_of(Owner::of(git_dir)?, git_dir);
-    Ok(configs.iter().map(|config| config.logged).max().unwrap_or_default())
+    let configs = AccountConfig::all_of(Owner::of(git_dir)?, git_dir).map_err(io::Error::other)?;
+    Ok(configs.iter().filter_map(|config| config.logged).max().unwrap_or_default())
 }
 
 fn new_directory(git_dir: &Path) -> PathBuf {

@@ -11,10 +11,11 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use gix::config::{File, Source};
+use gix::config::File;
 
 use super::{ALL_REFS, BRANCHES, LOGS_ADDED_KEY, OTHER_ACCOUNTS_KEY};
-use crate::account_config::{AccountConfig, LoggedRefs};
+use crate::account_config::{AccountConfig, LoggedRefs, own_file};
+use crate::command::GitError;
 use crate::hooks::recording::{Obstacle, Recording};
 use crate::hooks::{self, records};
 use crate::hosted::ID_KEY;
@@ -31,28 +32,33 @@ pub struct Unrecorded {
 }
 
 impl Unrecorded {
-    pub fn find(git_dir: &Path) -> Option<Self> {
-        let config = read_config(git_dir)?;
-        if LoggedRefs::of(&config) > Some(LoggedRefs::None) {
-            return None;
+    /// Fails if Git cannot read the configuration.
+    pub fn find(git_dir: &Path) -> Result<Option<Self>, GitError> {
+        let Some(file) = own_file(git_dir).filter(is_imported) else { return Ok(None) };
+        let config = AccountConfig::of_repository(git_dir)?;
+        if config.has_reflogs() {
+            return Ok(None);
         }
 
-        let state = ReflogState::of(git_dir, &config)?;
-        let owner = Owner::of(git_dir).ok()?;
+        let state = ReflogState::of(git_dir, &file, config.logged)?;
+        let owner = Owner::of(git_dir).map_err(GitError::Run)?;
         let others = state.other_accounts.iter().map(|user| Owner { user: *user, ..owner });
         let can_write_records = state.other_accounts.is_empty()
             || SharedRepository::detect(git_dir).is_none_or(|shared| shared.can_write(&records::directory(git_dir)));
 
-        let configs = [owner].into_iter().chain(others).flat_map(|account| AccountConfig::all_of(account, git_dir));
-        let obstacle =
-            configs.filter(|config| config.logged == LoggedRefs::None).find_map(|config| {
-                match Recording::of(git_dir, config.hooks_path.as_deref()) {
-                    Recording::Impossible(obstacle) => Some(obstacle),
-                    _ if !can_write_records => Some(Obstacle::RecordsNotWritable),
-                    Recording::Certain | Recording::Possible => None,
-                }
-            })?;
-        Some(Self { obstacle, is_repairable: matches!(state.change, Some(Change::Enable { .. })) })
+        let mut configs = Vec::new();
+        for account in [owner].into_iter().chain(others) {
+            configs.extend(AccountConfig::all_of(account, git_dir)?);
+        }
+        let obstacle = configs.iter().filter(|config| !config.has_reflogs()).find_map(|config| {
+            match Recording::of(git_dir, config.hooks_path.as_deref()) {
+                Recording::Impossible(obstacle) => Some(obstacle),
+                _ if !can_write_records => Some(Obstacle::RecordsNotWritable),
+                Recording::Certain | Recording::Possible => None,
+            }
+        });
+        let is_repairable = matches!(state.change, Some(Change::Enable { .. }));
+        Ok(obstacle.map(|obstacle| Self { obstacle, is_repairable }))
     }
 }
 
@@ -74,25 +80,23 @@ pub(super) struct ReflogState {
 }
 
 impl ReflogState {
-    /// `None` if the repository is unreadable or detached.
+    /// `None` if the repository is unreadable or detached. The health check reports a configuration that Git cannot read.
     pub(super) fn read(git_dir: &Path) -> Option<Self> {
-        Self::of(git_dir, &read_config(git_dir)?)
+        let file = own_file(git_dir).filter(is_imported)?;
+        Self::of(git_dir, &file, AccountConfig::of_repository(git_dir).ok()?.logged).ok()
     }
 
-    fn of(git_dir: &Path, config: &File) -> Option<Self> {
+    /// `config` has surehook's own keys, and `logged` is the repository's effective setting.
+    fn of(git_dir: &Path, config: &File, logged: Option<LoggedRefs>) -> Result<Self, GitError> {
         let is_set = |key: &str| config.string(key).is_some();
-        if !is_set(ID_KEY) {
-            return None;
-        }
         let is_watched = is_set(WATCHED_BY_KEY);
         let is_added = is_set(ALL_REFS.marker) || is_set(BRANCHES.marker);
-        let logged = LoggedRefs::of(config);
         let needed = if is_watched { LoggedRefs::Branches } else { LoggedRefs::All };
         let mut state =
             Self { change: None, other_accounts: stored_accounts(config), has_new_account: false, needs_hooks: false };
         // The administrator has enabled the reflogs.
         if !is_added && logged >= Some(needed) {
-            return Some(state);
+            return Ok(state);
         }
 
         // If a later release than 0.9.0 enabled the reflogs, even an identical ACL is an administrator's.
@@ -100,7 +104,7 @@ impl ReflogState {
         let at_risk = SharedRepository::at_risk(git_dir, obsolete.as_ref());
         let mut keeps_reflogs = true;
         if let Some(shared) = &at_risk {
-            let has_hook = relies_on_hook(git_dir, is_added);
+            let has_hook = relies_on_hook(git_dir, is_added)?;
             // Objects are many, and matter only if they decide: they are all that a rejected push leaves.
             let checks_objects = !has_hook && state.other_accounts.is_empty();
             for account in shared.other_writers(checks_objects) {
@@ -118,19 +122,18 @@ impl ReflogState {
             (false, _) if is_added => Some(Change::Withdraw),
             _ => None,
         };
-        Some(state)
+        Ok(state)
     }
 }
 
-fn relies_on_hook(git_dir: &Path, has_reflogs: bool) -> bool {
-    let Ok(owner) = Owner::of(git_dir) else { return false };
-    let configs = AccountConfig::all_of(owner, git_dir);
-    configs.iter().all(|config| match Recording::of(git_dir, config.hooks_path.as_deref()) {
+fn relies_on_hook(git_dir: &Path, has_reflogs: bool) -> Result<bool, GitError> {
+    let configs = AccountConfig::all_of(Owner::of(git_dir).map_err(GitError::Run)?, git_dir)?;
+    Ok(configs.iter().all(|config| match Recording::of(git_dir, config.hooks_path.as_deref()) {
         Recording::Certain => true,
         // A guess neither takes reflogs away, nor adds any that can reject a push.
         Recording::Possible => !has_reflogs,
         Recording::Impossible(_) => false,
-    })
+    }))
 }
 
 fn stored_accounts(config: &File) -> BTreeSet<u32> {
@@ -138,10 +141,6 @@ fn stored_accounts(config: &File) -> BTreeSet<u32> {
     ids.split(' ').filter_map(|id| id.parse().ok()).collect()
 }
 
-fn read_config(git_dir: &Path) -> Option<File> {
-    let path = git_dir.join("config");
-    if !path.is_file() {
-        return None;
-    }
-    File::from_path_no_includes(path, Source::Local).ok()
+fn is_imported(config: &File) -> bool {
+    config.string(ID_KEY).is_some()
 }
