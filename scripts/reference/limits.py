@@ -103,12 +103,14 @@ def git() -> Rows:
 def push_payloads() -> Rows:
     object_size = f"{size('git/lib.rs:OBJECT_BYTES_MAX')} (about half if stored as a delta)"
     total = f"{size('capture/capture/budget.rs:PUSH_BYTES_MAX')} over all refs and formats"
+    recent_refs = f"{count('store/repositories/cursors.rs:RECENT_REFS_MAX')} (the most recently updated)"
     brief = "The remaining refs get [short payloads](formats.md#large-pushes)"
     return [
         ("Commit, tag or tree object", object_size, "Omitted, along with a commit's ancestors; `incomplete`"),
         ("Commit message", size(f"{FACTS}:message_bytes_max"), "Cut; `message_truncated`"),
         ("Author or committer field", size(f"{FACTS}:NAME_BYTES_MAX"), "Cut"),
         ("Commits", count(f"{FACTS}:commits_max"), "The oldest are omitted; `commits_truncated`"),
+        ("Refs that a push is compared with", recent_refs, "A commit can lack `pushed_before`"),
         ("Files per commit", count(f"{FACTS}:files_per_commit_max"), "`files_truncated`"),
         ("Files per event", count(f"{FACTS}:files_per_event_max"), "`files_truncated`"),
         ("Directory depth", count("capture/payload/files.rs:DEPTH_MAX"), "`files_truncated`"),

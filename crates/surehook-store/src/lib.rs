@@ -111,6 +111,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0212_selection_marker",
     "m0216_forge_push_bodies",
     "m0230_recapture",
+    "m0252_recent_refs",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -135,6 +135,20 @@ def test_author(source, limit):
     assert source.add(name="n" * (limit + 1)).payload()["head_commit"]["author"]["name"] == "n" * limit
 
 
+@covers("Refs that a push is compared with")
+def test_refs_that_a_push_is_compared_with(source: Source, limit: int) -> None:
+    source.commit("First", "a")
+    source.payload()
+    source.commit("Second", "b")
+    source.payload("main:topic")
+    source.git("update-ref", "--stdin", stdin="".join(f"create refs/tags/{n} main~\n" for n in range(limit - 1)))
+    source.git("push", *source.remotes, "--tags")
+    source.git("push", *source.remotes, "main")
+    events = f"/repositories/{source.name}/events?after={limit + 1}"
+    (merge,) = wait_for("the last event", lambda: source.api.items(events))
+    assert merge["payload"]["head_commit"]["pushed_before"]
+
+
 @covers("Files per event")
 def test_files_per_event(source, limit):
     commits = source.add(paths=range(limit // 20), count=21).payload()["commits"]

@@ -49,7 +49,7 @@ pub(super) struct Recorded {
     pub(super) cursors: BTreeMap<Vec<u8>, Cursor>,
     aside: Vec<Vec<u8>>,
     pub(super) deletions: Arc<BTreeSet<Vec<u8>>>,
-    /// It has only the cursors of changed refs, and no deletions.
+    /// It has only the cursors of changed and recently updated refs, and no deletions.
     is_partial: bool,
     /// The hook records from before the refs are read.
     pub(super) hook_records: Arc<Records>,
@@ -78,7 +78,7 @@ impl Run<'_> {
             self.await_unpushed_creations().await?;
         }
 
-        // Most pushes need only their own cursors. The others take a second pass with all of them.
+        // Most pushes need only a few cursors. The others take a second pass with all of them.
         let changed = if let Scope::Changed(names) = scope { Some(self.with_recorded_refs(names)) } else { None };
         let mut names = changed.as_deref();
         let mut scope = names.map_or(scope, Scope::Changed);

@@ -95,6 +95,8 @@ pub struct Commit {
     pub modified: Vec<String>,
     /// Whether more files changed.
     pub files_truncated: bool,
+    /// Whether the update lists it although another ref already had it.
+    pub is_pushed_before: bool,
 }
 
 /// The commits and files of one ref update.
@@ -145,7 +147,7 @@ pub struct Update<'a> {
 }
 
 impl Update<'_> {
-    /// Whether its facts can depend on the other refs, because it has no old commit to compare with.
+    /// Whether its list of commits depends on all other refs, because it has no old commit to compare with.
     pub(crate) fn needs_known_commits(self, objects: &mut Objects<'_>) -> bool {
         if self.before.is_null() { !self.is_tag() } else { !matches!(objects.peel(self.before), Ok(Some(_))) }
     }
@@ -228,6 +230,19 @@ impl Reading<'_, '_> {
             self.facts.commits.extend(commit);
         }
         self.facts.commits.reverse();
+
+        // Without an old commit, the list has only commits that no ref had.
+        if before.is_some() {
+            self.mark_pushed_before(known);
+        }
+    }
+
+    fn mark_pushed_before(&mut self, known: &mut KnownCommits) {
+        let listed = Vec::from_iter(self.facts.commits.iter().map(|commit| commit.id));
+        let reached = known.reached_among(self.objects, &listed);
+        for commit in self.facts.commits.iter_mut().chain(&mut self.facts.head_commit) {
+            commit.is_pushed_before = reached.contains(&commit.id);
+        }
     }
 
     /// The commit that `before` resolves to. If it is missing, the update is compared with the other refs instead.
@@ -275,6 +290,7 @@ impl Reading<'_, '_> {
             removed: paths(&changes.removed),
             modified: paths(&changes.modified),
             files_truncated: changes.truncated,
+            is_pushed_before: false,
             parents: commit.parents,
         };
         self.paths_bytes += read.paths_bytes();

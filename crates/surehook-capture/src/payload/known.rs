@@ -1,4 +1,4 @@
-//! The commits that existing refs reach, which a new branch does not list.
+//! The commits that existing refs reach, which a new branch does not list, and another update marks.
 //!
 //! The set is explored from the newest commit down, only as far as needed, and is shared by all updates of a capture.
 //! A push of many branches therefore visits each known commit once, not once per branch.
@@ -9,6 +9,9 @@ use gix::ObjectId;
 
 use super::objects::Objects;
 use super::range::{Range, SLACK_COMMITS, range_outside};
+
+/// The most commits that are visited to find out which listed ones were pushed before. A wrong date can be arbitrarily old.
+const MARKING_VISITS_MAX: usize = 10_000;
 
 /// A growing set of ref values, with the commits that they reach.
 #[derive(Default)]
@@ -44,14 +47,35 @@ impl KnownCommits {
         if self.values.contains(&tip) || self.ancestors.reached.contains(&tip) {
             return Range::default();
         }
+        self.resolve_values(objects);
+        let is_complete = self.explore(objects, tip, visits_max);
+        let found = range_outside(objects, tip, &self.ancestors.reached, commits_max, visits_max);
+        Range { cut: found.cut || !is_complete, ..found }
+    }
+
+    /// Those of `commits` that a known value reaches. Every push asks this, so the walk ends at the date of the oldest
+    /// one. It misses a commit whose descendant has an earlier date.
+    pub(super) fn reached_among(&mut self, objects: &mut Objects<'_>, commits: &[ObjectId]) -> Vec<ObjectId> {
+        let dates = commits.iter().filter_map(|id| objects.link(*id).ok().map(|link| link.seconds));
+        let Some(oldest) = dates.min() else { return Vec::new() };
+        self.resolve_values(objects);
+
+        let known = &mut self.ancestors;
+        for _ in 0..MARKING_VISITS_MAX {
+            if known.frontier.peek().is_none_or(|(seconds, _)| *seconds < oldest) {
+                break;
+            }
+            known.advance(objects);
+        }
+        commits.iter().filter(|id| known.reached.contains(*id)).copied().collect()
+    }
+
+    fn resolve_values(&mut self, objects: &mut Objects<'_>) {
         for value in self.unread.drain(..) {
             if let Ok(Some(commit)) = objects.peel(value) {
                 self.ancestors.add(objects, commit);
             }
         }
-        let is_complete = self.explore(objects, tip, visits_max);
-        let found = range_outside(objects, tip, &self.ancestors.reached, commits_max, visits_max);
-        Range { cut: found.cut || !is_complete, ..found }
     }
 
     /// Extends the known commits past the oldest new ancestor of `tip`. Returns false if that exceeds `visits_max`.

@@ -235,6 +235,7 @@ fn body(commit: &Commit, level: &Level) -> payload::Commit {
         removed,
         modified,
         files_truncated: commit.files_truncated || cut_now,
+        pushed_before: commit.is_pushed_before,
     }
 }
 
@@ -257,6 +258,7 @@ mod tests {
             removed: Vec::new(),
             modified: Vec::new(),
             files_truncated: false,
+            is_pushed_before: false,
         }
     }
 

@@ -15,6 +15,9 @@ pub const REF_NAME_BYTES_MAX: usize = 1_000;
 /// The longest wait for a lock in a capture's transaction.
 pub(crate) const LOCK_TIMEOUT: &str = "10s";
 
+/// An ordinary push is compared with this many other refs, so that its cost does not grow with their number.
+const RECENT_REFS_MAX: u32 = 100;
+
 /// A row of `repository_refs`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefRow {
@@ -46,7 +49,7 @@ pub async fn read_refs(client: &impl Sql, repository_id: Uuid) -> Result<BTreeMa
     from_rows(client.fetch_all(&READ_REFS, &[&repository_id]).await?)
 }
 
-/// The cursors of these refs.
+/// The cursors of these refs, and of the most recently updated ones, whose commits a push may merge.
 pub async fn read_named_refs(
     client: &impl Sql,
     repository_id: Uuid,
@@ -56,8 +59,14 @@ pub async fn read_named_refs(
         READ_NAMED_REFS = "
         SELECT {REF_COLUMNS}
           FROM repository_refs
-         WHERE repository_id = $1 AND ref = ANY ($2)",
-        REF_COLUMNS
+         WHERE repository_id = $1 AND ref = ANY ($2)
+         UNION ALL
+       (SELECT {REF_COLUMNS}
+          FROM repository_refs
+         WHERE repository_id = $1
+         ORDER BY updated_at DESC LIMIT {RECENT_REFS_MAX})",
+        REF_COLUMNS,
+        RECENT_REFS_MAX
     );
     from_rows(client.fetch_all(&READ_NAMED_REFS, &[&repository_id, &names]).await?)
 }

@@ -91,8 +91,7 @@ fn commit(push: &Push, commit: &Commit) -> Value {
     let mut body = push.commit(commit);
     body["message"] = commit.message.trim_end_matches('\n').into();
     body["tree_id"] = commit.tree_id.as_str().into();
-    // Buildbot ignores commits that are not distinct, and would miss a fast-forward merge.
-    body["distinct"] = true.into();
+    body["distinct"] = (!commit.pushed_before).into();
     body["author"] = person(&commit.author);
     body["committer"] = person(&commit.committer);
     body

@@ -112,6 +112,9 @@ pub struct Commit {
     pub modified: Vec<String>,
     /// More files changed than are listed.
     pub files_truncated: bool,
+    /// Another ref had the commit before this update, as with the commits of a merged branch.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pushed_before: bool,
 }
 
 /// An author, committer or pusher.
