@@ -207,7 +207,10 @@ impl EndReason {
     fn note(self, args: &RunnerArgs) -> String {
         match self {
             Self::Timeout => {
-                format!("timed out after {} ms", args.timeout_ms.unwrap_or_default())
+                format!(
+                    "timed out after {} ms; for longer builds, raise --timeout of surehook receive",
+                    args.timeout_ms.unwrap_or_default()
+                )
             }
             Self::LogTooLong => format!("terminated because its log exceeded {} bytes", args.log_bytes_max),
         }

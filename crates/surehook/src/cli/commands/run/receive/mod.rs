@@ -68,9 +68,9 @@ pub(crate) struct ReceiveArgs {
     /// Maximum concurrent builds; builds of one repository always run in order
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..))]
     pub jobs: u16,
-    /// Terminate a build that runs longer than this, such as 30m [default: no limit]
-    #[arg(long, value_name = "TIME", value_parser = parse_duration_ms)]
-    pub timeout: Option<i64>,
+    /// Terminate a build that runs longer than this, so that a hung one does not hold later builds forever
+    #[arg(long, value_name = "TIME", value_parser = parse_duration_ms, default_value = "6h")]
+    pub timeout: i64,
     /// Delete a build's log, files and payload this long after it ends, such as 30d [default: keep them]
     #[arg(long, value_name = "TIME", value_parser = parse_age)]
     prune_after: Option<Duration>,
@@ -160,7 +160,7 @@ async fn receive(globals: Globals, args: ReceiveArgs) -> Result<ExitCode, CliErr
         jobs: args.jobs.into(),
         accept_untimed: args.accept_untimed,
         body_bytes_max: BODY_BYTES_MAX,
-        timeout: args.timeout.map(|ms| Duration::from_millis(ms.unsigned_abs())),
+        timeout: Some(Duration::from_millis(args.timeout.unsigned_abs())),
         log_bytes_max: LOG_BYTES_MAX,
         runner: RunnerCommand::current_exe().map_err(|error| {
             CliError::new(format!("Cannot locate this executable: {error}."), "Start it by its full path.")
@@ -296,4 +296,18 @@ async fn log(app: &App, build_id: i64, out: Out) -> Result<(), CliError> {
     }
     let (_, mut log) = receiver::open_log(app, build_id).await?;
     out.copy(&mut log).map_err(|error| CliError::new(format!("Cannot print the log of build {build_id}: {error}."), ""))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::FromArgMatches as _;
+
+    use super::*;
+
+    #[test]
+    fn a_build_has_a_time_limit_by_default() {
+        let command = ReceiveArgs::augment_args(clap::Command::new("receive"));
+        let args = ReceiveArgs::from_arg_matches(&command.get_matches_from(["receive", "--exec", "make"])).unwrap();
+        assert_eq!(args.timeout, 6 * 60 * 60 * 1_000);
+    }
 }
