@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use surehook_capture::payload::relayed::Relayed;
 use surehook_core::model::pushes::payload::EVENT_TYPE;
-use surehook_forge::{AppNeeds, Client, ReceivedHooks};
+use surehook_forge::{AppNeeds, AppSetup, Client, ReceivedHooks};
 use surehook_outbox::internal::endpoints;
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::forges::{Forge, access, app_setup};
@@ -27,9 +27,21 @@ pub(super) async fn record(app: &App, forge: &Forge, client: &Client, age_max: D
 
 /// Empty for a connection with a token.
 pub(super) async fn problems(client: &impl Sql, forge: &ForgeView) -> Result<Vec<String>, DatabaseError> {
+    Ok(read(client, forge).await?.map(|(setup, needs)| setup.problems(&needs)).unwrap_or_default())
+}
+
+/// The one of the view's `app_problems` that loses events. The others only delay them, or may be deliberate.
+pub(crate) async fn lost_events(client: &impl Sql, forge: &ForgeView) -> Result<Option<String>, DatabaseError> {
+    if forge.app_problems.is_empty() {
+        return Ok(None);
+    }
+    Ok(read(client, forge).await?.and_then(|(setup, needs)| setup.lost_events(&needs)))
+}
+
+async fn read(client: &impl Sql, forge: &ForgeView) -> Result<Option<(AppSetup, AppNeeds)>, DatabaseError> {
     let id = forge.connection_id;
-    let Some(app_id) = forge.app_id else { return Ok(Vec::new()) };
-    let Some(setup) = app_setup::find(client, id, app_id).await? else { return Ok(Vec::new()) };
+    let Some(app_id) = forge.app_id else { return Ok(None) };
+    let Some(setup) = app_setup::find(client, id, app_id).await? else { return Ok(None) };
     let received = if forge.last_hook_at.is_none() {
         ReceivedHooks::Never
     } else if access::expects_organization_hook(client, id).await? {
@@ -39,7 +51,7 @@ pub(super) async fn problems(client: &impl Sql, forge: &ForgeView) -> Result<Vec
     };
     let events = selected_events(client, forge).await?;
     let expects_builds = expects_builds(client, forge).await?;
-    Ok(setup.problems(&AppNeeds { events, expects_builds, received }))
+    Ok(Some((setup, AppNeeds { events, expects_builds, received })))
 }
 
 /// The forge's events that an endpoint names for one of the connection's repositories, other than pushes.

@@ -54,10 +54,12 @@ use surehook_store::repositories;
 use uuid::Uuid;
 
 pub(crate) use self::access::expiry_notice;
+pub(crate) use self::app_setup::lost_events;
 pub use self::budget::{AUTOMATIC_INTERVAL, ForgeBudget};
 pub(crate) use self::coverage::Coverage;
 use self::listing::Listing;
 use self::remotes::hook::generate_secret;
+pub(crate) use self::removal::always_sending_endpoints;
 pub use self::requests::{AddForge, RemoveForge, SyncForge, UpdateForge};
 pub(crate) use self::views::SkippedRepository;
 pub use self::views::{ForgeHealth, ForgeView, RemovedForge, ReplacedBody, SavedForge};

@@ -1,4 +1,4 @@
-//! Warns about the receivers that get no webhooks at all once a connection is removed.
+//! Finds the receivers that get no webhooks at all once a connection is removed.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +36,7 @@ pub(super) async fn stopped_builds_warning(app: &App, forge: &Forge) -> Result<O
 }
 
 /// The names of the endpoints that are sent all pushes or pull requests of the connection, and may start builds.
-async fn always_sending_endpoints(app: &App, forge: &Forge) -> Result<Vec<String>, AppError> {
+pub(crate) async fn always_sending_endpoints(app: &App, forge: &Forge) -> Result<Vec<String>, AppError> {
     let pull_request_type = Relayed::pull_request(forge.settings.kind).event_type();
     let mut ids = BTreeSet::new();
     for event_type in [EVENT_TYPE, pull_request_type.as_str()] {

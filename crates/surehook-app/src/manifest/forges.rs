@@ -187,6 +187,21 @@ pub(super) async fn save(app: &App, step: &Step, change: &mut ResourceChange) ->
     Ok(added.warnings)
 }
 
+/// Fails if an endpoint depends on the connection for its builds. `leaving` are those that the manifest may take off it.
+pub(super) async fn check_removal(app: &App, name: &str, leaving: &[&str]) -> Result<(), AppError> {
+    let Some(forge) = rows::find_by_name(&app.database.session().await?, name).await? else { return Ok(()) };
+    let dependent = Box::pin(forges::always_sending_endpoints(app, &forge)).await?;
+    let Some(endpoint) = dependent.iter().filter(|endpoint| !leaving.contains(&endpoint.as_str())).min() else {
+        return Ok(());
+    };
+    Err(AppError::conflict(format!(
+        "Pruning connection {name} would stop its webhooks to endpoint {endpoint}. Keep its table in the manifest, or \
+         turn the receiver's own webhook back on in the forge, and run: surehook forge remove {name}"
+    )))
+}
+
 pub(super) async fn remove(app: &App, name: &str) -> Result<Vec<Warning>, AppError> {
+    // The endpoints now have the manifest's settings.
+    check_removal(app, name, &[]).await?;
     Ok(forges::remove(app, name, RemoveForge { delete_mirrors: false }).await?.warnings)
 }

@@ -52,7 +52,8 @@ pub struct ApplyManifest {
     /// The value of each reference, under `file:PATH` or `env:VARIABLE`. The server reads no file or variable.
     #[serde(default)]
     pub references: BTreeMap<String, String>,
-    /// Only validates the manifest and lists the changes.
+    /// Only validates the manifest and lists the changes. It is `offline` if the manifest uses one of the references
+    /// differently than the last apply.
     #[serde(default)]
     pub dry_run: bool,
     /// A dry run that needs no references and contacts no forge or remote, for a manifest that is not trusted.

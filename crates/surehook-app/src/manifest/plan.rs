@@ -12,10 +12,8 @@ use super::offline::{self, Unvalidated};
 use super::retained::RetainedSettings;
 use super::scopes::{self, ALLOW_MISSING};
 use super::values::{Values, at_key};
-use super::{ApplyManifest, Installation, Kind, Problems, endpoints, forges, references, remotes, repositories};
+use super::{Installation, Kind, Problems, endpoints, forges, references, remotes, repositories};
 use crate::{App, AppError, ErrorKind};
-
-const OFFLINE_WARNING: &str = "Offline, no forge or remote was contacted, and every reference counts as unchanged.";
 
 /// The work that makes an installation match a manifest.
 #[derive(Default)]
@@ -70,20 +68,20 @@ impl Step {
 
 impl Plan {
     /// A plan without steps.
-    pub(super) async fn start(
-        app: &App,
-        request: &ApplyManifest,
-        installation: &Installation,
-    ) -> Result<Self, AppError> {
+    pub(super) async fn start(app: &App, installation: &Installation) -> Result<Self, AppError> {
         let former_names = former_names::all(&app.database.session().await?).await?;
         Ok(Self {
-            is_offline: request.offline,
             former_names,
             retained: RetainedSettings::read(app).await?,
             orgs: scopes::organizations(installation),
-            warnings: Vec::from_iter(request.offline.then(|| OFFLINE_WARNING.to_owned())),
             ..Self::default()
         })
+    }
+
+    /// Makes the validation do without references and requests. `warning` says why.
+    pub(super) fn go_offline(&mut self, warning: &str) {
+        self.is_offline = true;
+        self.warnings.push(warning.to_owned());
     }
 
     /// Adds a step for each entry that differs. Fails with the problems of all entries.

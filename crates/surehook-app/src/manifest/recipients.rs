@@ -41,10 +41,20 @@ impl Recipients {
         recipients
     }
 
+    /// Whether one of the `resolved` values has a setting or a server that it did not have in the last apply.
+    pub(super) async fn has_new_use(
+        &self,
+        app: &App,
+        installation: &Installation,
+        resolved: &BTreeMap<String, String>,
+    ) -> Result<bool, AppError> {
+        let applied = BTreeSet::from_iter(applied_uses(app, installation).await?);
+        Ok(self.uses.iter().any(|used| resolved.contains_key(&used.source) && !applied.contains(used)))
+    }
+
     /// Names each reference that goes to a new server, or replaces another one.
     pub(super) async fn warnings(&self, app: &App, installation: &Installation) -> Result<Vec<String>, AppError> {
-        let existing = Vec::from_iter(installation.keys().map(|(kind, name)| resource_id(*kind, name)));
-        let applied = references::list(&app.database, &existing).await?;
+        let applied = applied_uses(app, installation).await?;
         let known = BTreeSet::from_iter(applied.iter().map(|used| (&used.source, &used.recipient)));
         let sources = BTreeMap::from_iter(applied.iter().map(|used| ((&used.resource, &used.key), &used.source)));
         let mut warnings = Vec::new();
@@ -61,6 +71,12 @@ impl Recipients {
     pub(super) async fn record(&self, app: &App) -> Result<(), AppError> {
         Ok(references::replace(&app.database, &self.resources, &self.uses).await?)
     }
+}
+
+/// The references with which the existing resources were last applied.
+async fn applied_uses(app: &App, installation: &Installation) -> Result<Vec<ReferenceUse>, AppError> {
+    let existing = Vec::from_iter(installation.keys().map(|(kind, name)| resource_id(*kind, name)));
+    Ok(references::list(&app.database, &existing).await?)
 }
 
 /// The server that a table's requests go to, without the parts of its URL that can be secret.

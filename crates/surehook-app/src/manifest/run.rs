@@ -22,6 +22,10 @@ use crate::{App, AppError};
 /// The time that the current change gets to finish after a request to stop.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
+const OFFLINE_WARNING: &str = "Offline, no forge or remote was contacted, and every reference counts as unchanged.";
+const NEW_REFERENCE_WARNING: &str = "The manifest uses a variable or file differently than the last apply, so this dry \
+    run is offline: no forge or remote was contacted, and every reference counts as unchanged.";
+
 /// Validates the whole manifest, and then changes what differs. Idempotent.
 pub async fn apply(app: &App, request: ApplyManifest) -> Result<Applied, AppError> {
     apply_until(app, request, &CancellationToken::new()).await
@@ -74,7 +78,7 @@ impl Validated {
         let declared = entries.iter().filter(|entry| entry.kind == Kind::Endpoint);
         let declared = BTreeSet::from_iter(declared.map(|entry| entry.name.clone()));
         let mut installation = read_installation(app, Some(&declared)).await?;
-        let mut plan = Plan::start(app, request, &installation).await?;
+        let mut plan = Plan::start(app, &installation).await?;
         plan.omissions = renames::follow(&mut entries, &installation, &plan.former_names);
         let connections = stored_connections(&entries, &installation);
         if request.prune {
@@ -82,16 +86,18 @@ impl Validated {
         }
         let recipients = Recipients::of(&entries);
         if request.offline {
+            plan.go_offline(OFFLINE_WARNING);
+        } else if request.dry_run && recipients.has_new_use(app, &installation, &request.references).await? {
+            // Nobody may have reviewed the file yet, and a request or an error could disclose the value.
+            plan.go_offline(NEW_REFERENCE_WARNING);
+        }
+        if plan.is_offline {
             plan.warnings.extend(recipients.warnings(app, &installation).await?);
         }
         let mut undeclared = undeclared(&entries, &installation);
         let removals = if request.prune { std::mem::take(&mut undeclared) } else { Vec::new() };
         let plan = plan.complete(app, entries, &request.references, &installation).await?;
-        for (kind, name) in &removals {
-            if *kind == Kind::Endpoint {
-                endpoints::check_removal(app, name).await.map_err(|error| error.hint("Nothing was changed."))?;
-            }
-        }
+        check_removals(app, &plan, &removals).await.map_err(|error| error.hint("Nothing was changed."))?;
         Ok(Self { plan, recipients, connections, removals, undeclared })
     }
 
@@ -135,6 +141,25 @@ impl Validated {
         }
         Ok(())
     }
+}
+
+/// Fails if pruning would cancel or stop webhooks that the manifest still wants.
+async fn check_removals(app: &App, plan: &Plan, removals: &[(Kind, String)]) -> Result<(), AppError> {
+    let may_leave = |step: &&Step| {
+        let is_selecting = |key: &&String| ["send", "repositories", "event_types"].contains(&key.as_str());
+        step.entry.kind == Kind::Endpoint && step.changed_keys().iter().any(is_selecting)
+    };
+    let mut leaving = Vec::from_iter(plan.steps.iter().filter(may_leave).map(|step| step.entry.name.as_str()));
+    leaving.extend(removals.iter().filter(|(kind, _)| *kind == Kind::Endpoint).map(|(_, name)| name.as_str()));
+
+    for (kind, name) in removals {
+        match kind {
+            Kind::Endpoint => endpoints::check_removal(app, name).await?,
+            Kind::Forge => forges::check_removal(app, name, &leaving).await?,
+            Kind::Remote | Kind::Repository => {}
+        }
+    }
+    Ok(())
 }
 
 /// Makes the changes, and records them.

@@ -99,7 +99,7 @@ async fn removed_settings_return_to_their_defaults_and_pruning_keeps_repositorie
     let endpoints = r#"
 [endpoints.ci-eu]
 url = "http://127.0.0.1:9/{{ after }}"
-repositories = ["*"]
+repositories = ["team/app"]
 format = "template"
 allow_private = true
 

@@ -6,7 +6,8 @@ use surehook_app::endpoints;
 use surehook_test_app::request;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
-use super::{Site, changes};
+use super::portability::{connection, endpoint};
+use super::{Site, changes, forge_with};
 
 const PENDING: &str = "SELECT count(*) FROM outbox_status WHERE status = 'pending'";
 
@@ -65,4 +66,25 @@ async fn an_endpoint_is_pruned_only_after_its_dead_letters_are_settled() {
     dead_letters::dismiss_many(&site.app.app, request(json!({ "endpoint": "old" }))).await.unwrap();
     let applied = site.apply(&renamed, json!({ "prune": true })).await;
     assert_eq!(changes(&applied), ["create endpoint new", "remove endpoint old"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_is_pruned_only_if_no_endpoint_still_needs_its_pushes() {
+    let mut site = Site::new().await;
+    let forge = forge_with(&["acme/api"]).await;
+    let ci = endpoint(&forge, "'acme/*'");
+    let whole = connection(&mut site, &forge) + &ci;
+    site.apply(&whole, json!({})).await;
+    for dry_run in [true, false] {
+        let error = site.failure(&ci, json!({ "prune": true, "dry_run": dry_run })).await;
+        assert!(error.contains("endpoint ci") && error.contains("surehook forge remove acme"), "{error}");
+    }
+    let error = site.failure(&endpoint(&forge, "'acme/api'"), json!({ "prune": true })).await;
+    assert!(error.contains("surehook forge remove acme"), "{error}");
+    assert_eq!(site.app.count("SELECT count(*) FROM forges").await, 1);
+
+    let without_both = site.apply("[repositories.app]", json!({ "prune": true, "dry_run": true })).await;
+    assert_eq!(changes(&without_both), ["create repository app", "remove endpoint ci", "remove forge acme"]);
+    let moved = site.apply(&endpoint(&forge, "'other/*'"), json!({ "prune": true })).await;
+    assert_eq!(changes(&moved), ["update endpoint ci", "remove forge acme"]);
 }

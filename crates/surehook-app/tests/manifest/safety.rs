@@ -1,7 +1,7 @@
 //! What a manifest must not do: change anything when it is rejected, or send a secret where it does not belong.
 
 use serde_json::json;
-use surehook_testkit::forge::Counts;
+use surehook_testkit::forge::{Counts, TOKEN};
 
 use super::lifecycle::full_manifest;
 use super::portability::connection;
@@ -64,6 +64,37 @@ async fn offline_needs_no_references_and_contacts_nothing() {
     let is_about_token = |warning: &&str| warning.starts_with("remote vendor/lib: token will send ");
     assert!(warnings(&preview).into_iter().find(is_about_token).unwrap().contains(&other.url()), "{preview}");
     assert_eq!([forge.counts(), other.counts()], [counts, Counts::default()]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dry_run_uses_a_secret_only_as_the_last_apply_did() {
+    let mut site = Site::new().await;
+    let (forge, other) = (forge_with(&["acme/api"]).await, forge_with(&["acme/api"]).await);
+    let applied = connection(&mut site, &forge);
+    site.apply(&applied, json!({})).await;
+    let dry_run = json!({ "dry_run": true });
+
+    let token = "{ file = 'token' }";
+    let remote = format!("[remotes.lib]\nurl = '{}/acme/api.git'\ntoken = {token}\nallow_private = true", other.url());
+    for addition in [
+        connection(&mut site, &other).replace("forges.acme", "forges.other"),
+        remote,
+        format!(
+            "[endpoints.ci]\nurl = '{}'\nallow_private = true\nrepositories = ['*']\nformat = {token}",
+            other.url()
+        ),
+    ] {
+        let preview = site.apply(&format!("{applied}{addition}"), dry_run.clone()).await;
+        assert!(warnings(&preview).iter().any(|warning| warning.contains("this dry run is offline")), "{preview}");
+        assert!(!preview.to_string().contains(TOKEN), "{preview}");
+        assert_eq!(other.counts(), Counts::default(), "{addition}");
+    }
+
+    // A new value of a known reference is still tried at its server.
+    site.add_file("token", "a-revoked-token");
+    let counts = forge.counts();
+    assert!(site.failure(&applied, dry_run).await.contains("forge acme"));
+    assert_ne!(forge.counts(), counts);
 }
 
 #[tokio::test(flavor = "multi_thread")]

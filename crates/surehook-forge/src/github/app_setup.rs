@@ -39,6 +39,13 @@ pub struct AppNeeds {
     pub received: ReceivedHooks,
 }
 
+impl AppNeeds {
+    /// The selected events other than those about refs, which polls find.
+    fn relayed_events(&self) -> impl Iterator<Item = &str> {
+        self.events.iter().map(String::as_str).filter(|event| !crate::dialect::hooks::REF_EVENTS.contains(event))
+    }
+}
+
 /// Where a connection's webhooks have come from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReceivedHooks {
@@ -109,6 +116,18 @@ impl AppSetup {
         problems
     }
 
+    /// The one of the [problems](Self::problems) because of which events that an endpoint selects never arrive.
+    pub fn lost_events(&self, needs: &AppNeeds) -> Option<String> {
+        // Comparisons find pull requests without a webhook.
+        let mut events = needs.relayed_events().filter(|event| *event != "pull_request");
+        let is_lost = match self.hook {
+            AppHook::Own => events.any(|event| !self.receives(event)),
+            AppHook::OtherUrl | AppHook::Inactive => needs.received == ReceivedHooks::Never && events.next().is_some(),
+            AppHook::Organization | AppHook::Unknown => false,
+        };
+        self.hook_problem(needs).filter(|_| is_lost)
+    }
+
     fn parse(app_id: i64, installation: &Value) -> Self {
         Self {
             app_id,
@@ -145,8 +164,7 @@ impl AppSetup {
             AppHook::OtherUrl => "has another URL",
             AppHook::Inactive => "is inactive",
         };
-        let relays_events =
-            needs.events.iter().any(|event| !crate::dialect::hooks::REF_EVENTS.contains(&event.as_str()));
+        let relays_events = needs.relayed_events().next().is_some();
         let effect = match needs.received {
             ReceivedHooks::Recoverable => "missed events cannot be recovered",
             ReceivedHooks::Never if relays_events => "the events that endpoints select do not arrive",
@@ -190,11 +208,12 @@ mod tests {
 
     #[test]
     fn a_webhook_is_a_problem_only_if_the_connection_needs_more() {
-        let permissions = json!({ "checks": "write", "organization_hooks": "read" });
+        let permissions = json!({ "checks": "write", "organization_hooks": "read", "pull_requests": "read" });
         let installation = json!({ "permissions": permissions, "events": ["push", "repository"] });
         for (hook, received, event, expected) in [
             (Inactive, Never, "create", None),
             (Inactive, Never, "release", Some("is inactive, so the events")),
+            (Inactive, Never, "pull_request", Some("is inactive, so the events")),
             (Inactive, Other, "release", None),
             (Inactive, Recoverable, "push", Some("cannot be recovered")),
             (OtherUrl, Never, "push", Some("has another URL")),
@@ -202,9 +221,12 @@ mod tests {
             (Organization, Recoverable, "release", Some("write access to the organization's Webhooks")),
             (Own, Recoverable, "check_run", None),
             (Own, Recoverable, "create", Some("these events: create;")),
+            (Own, Recoverable, "release", Some("these events: release;")),
         ] {
             let setup = AppSetup { hook, ..AppSetup::parse(1, &installation) };
             let needs = AppNeeds { events: vec![event.to_owned()], expects_builds: false, received };
+            let is_lost = matches!((hook, received, event), (Inactive, Never, "release") | (Own, _, "release"));
+            assert_eq!(setup.lost_events(&needs).is_some(), is_lost, "{hook:?}, {needs:?}");
             match (setup.problems(&needs).as_slice(), expected) {
                 ([], None) => {}
                 ([problem], Some(words)) if problem.contains(words) => {}

@@ -5,6 +5,7 @@ use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
 
 /// A setting whose value comes from a variable or a file.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReferenceUse {
     /// The kind and name of the resource.
     pub resource: String,

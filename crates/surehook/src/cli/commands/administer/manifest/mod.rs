@@ -30,14 +30,14 @@ pub(crate) struct ApplyArgs {
     /// The TOML manifest, or - for standard input
     #[arg(long, short, value_name = "FILE")]
     file: PathBuf,
-    /// Validate the file and print the differences, without changing anything. This sends the file's tokens to its forges
-    /// and remotes
+    /// Validate the file and print the differences, without changing anything. If the file uses a secret differently than the
+    /// last apply, this is like --offline
     #[arg(long)]
     dry_run: bool,
-    /// Like --dry-run, but read no secret and contact no URL of the file. Use it for a file that you do not trust
+    /// Like --dry-run, but always without reading a secret or contacting a URL of the file
     #[arg(long)]
     offline: bool,
-    /// Also remove the endpoints, forges and remotes that the file lacks. Fails if such an endpoint has waiting webhooks or dead letters. Repositories are never removed
+    /// Also remove the endpoints, forges and remotes that the file lacks. Fails if such an endpoint has waiting webhooks or dead letters, or if an endpoint still gets all pushes of such a forge. Repositories are never removed
     #[arg(long)]
     prune: bool,
 }
