@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use surehook_core::model::alerts::problem::{Kind, Problem};
+use surehook_core::model::alerts::problem::Problem;
 use surehook_core::model::builds::unmatched;
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::store::{DatabaseError, Sql};
@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 /// The builds whose contexts an endpoint's details list, and the most contexts there.
 const LISTED_MAX: usize = 20;
-/// The most contexts, and the most repositories, in a notice.
+/// The most contexts, and the most repositories, in a problem.
 const NAMED_MAX: usize = 5;
 
 /// The contexts of an endpoint's latest builds, in alphabetical order.
@@ -39,7 +39,7 @@ pub(crate) async fn check(
     let precedents = contexts::of_precedents(client, &repositories).await?;
     let others = all.iter().filter(|other| other.endpoint_id != *endpoint_id);
     let other_globs = Vec::from_iter(others.map(|other| other.context.as_str()));
-    let found = unmatched::find(&builds, &precedents, glob, &other_globs);
+    let (kind, found) = unmatched::find(&builds, &precedents, glob, &other_globs);
     if found.is_empty() {
         return Ok(None);
     }
@@ -53,7 +53,7 @@ pub(crate) async fn check(
     if let Some(reason) = found.iter().find_map(|build| build.unreadable.as_ref()) {
         details += &format!("; {reason}");
     }
-    Ok(Some(Problem::new(Kind::StatusesUnmatched, *endpoint_id, name, details)))
+    Ok(Some(Problem::new(kind, *endpoint_id, name, details)))
 }
 
 fn names<'a>(all: impl Iterator<Item = &'a String>) -> String {

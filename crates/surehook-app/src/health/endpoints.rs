@@ -119,6 +119,7 @@ fn is_current(alert: &Alert, endpoint: &StoredEndpoint) -> bool {
     use Kind::{BuildMissing, DeadLetters, EndpointFailing, EndpointInvalid, OldestPending};
     match Kind::parse(&alert.kind) {
         Some(BuildMissing | DeadLetters | EndpointFailing | EndpointInvalid | OldestPending) => false,
+        Some(Kind::StatusesUnmatched) => false,
         Some(Kind::CircuitOpen) => endpoint.last_success_at < Some(alert.opened_at),
         Some(Kind::EndpointGone | Kind::AlertEndpointFailing) => endpoint.state == EndpointState::Paused,
         _ => true,

@@ -123,7 +123,7 @@ impl Assessment {
 fn effect(kind: Kind) -> HealthState {
     match kind {
         // No build is known to be lost, so these notices are no alerts.
-        Kind::RescuesRepeated | Kind::StatusesUnmatched => HealthState::Degraded,
+        Kind::RescuesRepeated | Kind::RepositoriesUnwatched => HealthState::Degraded,
         _ if kind.severity().is_none() => HealthState::Healthy,
         _ if kind.covers_other_subjects() => HealthState::Failing,
         Kind::RepositoryHeld | Kind::CaptureSuspended => HealthState::Blocked,

@@ -9,7 +9,8 @@ fn assess(otherwise: HealthState, kinds: &[Kind]) -> Assessment {
 #[test]
 fn every_kind_that_alerts_changes_the_health_and_no_harmless_notice_does() {
     for kind in Kind::ALL {
-        let is_harmless = kind.severity().is_none() && !matches!(kind, Kind::RescuesRepeated | Kind::StatusesUnmatched);
+        let is_harmless =
+            kind.severity().is_none() && !matches!(kind, Kind::RescuesRepeated | Kind::RepositoriesUnwatched);
         for otherwise in [HealthState::Healthy, HealthState::New] {
             assert_eq!(assess(otherwise, &[*kind]).health == otherwise, is_harmless, "{kind:?}");
         }

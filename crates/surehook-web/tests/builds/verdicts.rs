@@ -9,7 +9,7 @@ use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::deadlines::assert_status;
 use super::forge_results::{APP, add_earlier_build, deliver, prepare, push};
-use crate::problems::assert_reported;
+use crate::problems::{assert_cleared, assert_reported};
 
 #[tokio::test]
 async fn a_precedent_comes_from_an_existing_head_and_outlasts_its_status() {
@@ -147,7 +147,7 @@ async fn an_endpoint_that_expects_usual_builds_gets_a_skip_marker_unchanged() {
 }
 
 #[tokio::test]
-async fn an_endpoint_that_reads_or_matches_no_status_is_degraded_until_it_does() {
+async fn an_endpoint_that_reads_or_matches_no_status_alerts_until_it_does() {
     let receiver = Receiver::accepting().await;
     let (site, _) = prepare(Dialect::Github, &receiver, json!({ "send": "never", "expect_builds": "usual" })).await;
     let test = &site.test;
@@ -170,5 +170,7 @@ async fn an_endpoint_that_reads_or_matches_no_status_is_degraded_until_it_does()
         details.contains("acme/app, because no status matches 'lint,test'; the reported contexts are lint; "),
         "{details}"
     );
+    assert_eq!(assert_reported(test, "statuses_unmatched").await["details"], **details);
     assert_eq!(expect("{lint,test}").await.detail.endpoint.health.to_string(), "healthy");
+    assert_cleared(test, "statuses_unmatched").await;
 }

@@ -8,6 +8,7 @@ use surehook_testkit::forge::{APP_ID, APP_KEY, Dialect, TOKEN};
 use surehook_testkit::receiver::Receiver;
 
 use super::new_site;
+use crate::problems::{assert_cleared, assert_reported};
 
 #[track_caller]
 fn assert_problems(forge: &Value, expected: &[&str]) {
@@ -46,6 +47,7 @@ async fn an_app_that_replaces_a_token_names_each_missing_step() {
     mock.set_repository_selection("all");
     mock.set_hook_source("integration");
     assert_problems(&site.sync().await, &["these events: push, repository;"]);
+    assert_cleared(test, "forge_hooks_rejected").await;
     mock.set_app_events(&["push", "repository"]);
     let receiver = Receiver::accepting().await;
     let events = ["push", "create", "pull_request"];
@@ -57,5 +59,12 @@ async fn an_app_that_replaces_a_token_names_each_missing_step() {
     test.add_endpoint("ci", &receiver.url("/"), options("acme/*")).await;
     let expected = ["Pull requests", "Commit statuses", "Checks", "these events: create, pull_request;"];
     assert_problems(&site.show().await, &expected);
+    assert_cleared(test, "forge_hooks_rejected").await;
+
+    let releases = json!({ "repository": "acme/*", "format": "github", "event_types": ["release"] });
+    test.add_endpoint("releases", &receiver.url("/"), releases).await;
+    let alert = assert_reported(test, "forge_hooks_rejected").await;
+    assert!(alert["details"].as_str().unwrap().contains("pull_request, release;"), "{alert}");
     assert_problems(&site.update(json!({ "token": TOKEN })).await, &[]);
+    assert_cleared(test, "forge_hooks_rejected").await;
 }

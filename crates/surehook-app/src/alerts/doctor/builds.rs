@@ -1,4 +1,4 @@
-//! Checks that every running server checks its build deadlines.
+//! Checks that every running server checks its build deadlines, and that each endpoint with one sees its statuses.
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
 use surehook_outbox::Database;
@@ -8,6 +8,7 @@ use surehook_store::builds::deadline_checks;
 use super::Finding;
 use super::overdue::allow_catching_up;
 use crate::AppError;
+use crate::health::contexts;
 
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
     let deadlines = endpoints::build_deadlines(database).await?;
@@ -18,6 +19,10 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
         let problem =
             Problem::new(Kind::LoopFailing, format!("builds:{storage_id}"), node, details).with_cause(Cause::Stalled);
         problems.push(allow_catching_up(&database.session().await?, problem).await?);
+    }
+
+    for deadline in &deadlines {
+        problems.extend(contexts::check(&database.session().await?, deadline, &deadlines).await?);
     }
     Ok(problems.into_iter().map(Finding::problem).collect())
 }

@@ -137,6 +137,8 @@ fn level(kind: Kind) -> Level {
         Kind::Drift | Kind::DiskLow | Kind::DatabasePrivileges | Kind::RetentionFailing => Level::Warn,
         // A running server still captures nearly every push.
         Kind::UpdatesUnrecorded => Level::Warn,
+        // No build is known to be lost.
+        Kind::StatusesUnmatched => Level::Warn,
         _ if kind.severity().is_none() => Level::Warn,
         _ => Level::Fail,
     }

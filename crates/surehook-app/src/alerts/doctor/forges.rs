@@ -9,7 +9,7 @@ use surehook_store::forges::remotes::waits::{PUSH_WAITS, WaitingPush};
 use super::overdue::allow_catching_up;
 use super::parts::{about, combine};
 use super::{Finding, late_pushes};
-use crate::forges::{ForgeHealth, ForgeView, SkippedRepository, expiry_notice};
+use crate::forges::{ForgeHealth, ForgeView, SkippedRepository, expiry_notice, lost_events};
 use crate::wording::{count, when};
 use crate::{App, AppError};
 
@@ -57,7 +57,12 @@ pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
 
         let (rejected, unreachable): (Vec<_>, Vec<_>) =
             reading.into_iter().chain(expiry(&forge)).partition(|problem| problem.kind == Kind::ForgeRejected);
-        let problems = [combine(unreachable), combine(rejected), skipped(&forge), hooks(&forge)];
+        let lost = lost_events(&session, &forge).await?;
+        forge.app_problems.retain(|problem| Some(problem) != lost.as_ref());
+        let unsent = lost.map(|details| about(problem(Kind::ForgeHooksRejected, &forge, &details), "app"));
+        let missing_hooks = combine(Vec::from_iter(hooks(&forge).into_iter().chain(unsent)));
+
+        let problems = [combine(unreachable), combine(rejected), skipped(&forge), missing_hooks];
         if problems.iter().all(Option::is_none) && forge.app_problems.is_empty() {
             findings.push(Finding::ok("forges", summary));
         }
@@ -67,7 +72,7 @@ pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
     Ok(findings)
 }
 
-/// It opens no alert, because the settings may be deliberate.
+/// It opens no alert, because the settings lose no event, or may be deliberate.
 fn app_warning(name: &str, problem: &str) -> Finding {
     let advice = format!("Change the app's settings, then verify: surehook forge sync {name}");
     Finding::warn("forges", format!("{name}: {problem}"), advice)

@@ -78,6 +78,7 @@ impl Waits {
             }
             Kind::BuildMissing => (RECEIVER, health, "the build is marked as missing"),
             Kind::WorkflowStopped => (RECEIVER, poll + MINUTE_S + health, "the deadline of the deciding update"),
+            Kind::StatusesUnmatched => (RECEIVER, health, "the third build is dismissed"),
             Kind::RemoteUnreachable => (FORGE, poll + unreachable + alert, ""),
             Kind::RemoteRejected => (FORGE, poll + MINUTE_S + alert, ""),
             Kind::PollsOverdue => (FORGE, Work::Poll.rules().overdue_after.as_secs() + health, "a poll is due"),
@@ -117,7 +118,7 @@ impl Waits {
             | Kind::EndpointPaused
             | Kind::EndpointUnused
             | Kind::RescuesRepeated
-            | Kind::StatusesUnmatched
+            | Kind::RepositoriesUnwatched
             | Kind::HookMissing
             | Kind::ReflogsOff
             | Kind::ProcessOutdated

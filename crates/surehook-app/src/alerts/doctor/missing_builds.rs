@@ -16,7 +16,7 @@ use super::Finding;
 use crate::AppError;
 use crate::builds::missing_facts::MissingBuild;
 use crate::builds::unbuilt_heads::alerted;
-use crate::health::{contexts, rescues};
+use crate::health::rescues;
 use crate::wording::count;
 
 /// The most builds that the members list, with at least the newest of each endpoint.
@@ -45,12 +45,6 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
 
     for deadline in deadlines.iter().filter(|deadline| deadline.send == SendMode::IfMissing) {
         if let Some(problem) = rescues::check(&database.session().await?, deadline.endpoint_id, &deadline.name).await? {
-            findings.push(Finding::problem(problem));
-        }
-    }
-
-    for deadline in &deadlines {
-        if let Some(problem) = contexts::check(&database.session().await?, deadline, &deadlines).await? {
             findings.push(Finding::problem(problem));
         }
     }

@@ -115,7 +115,7 @@ impl Check {
                 }
                 owners::demote(&app.database, findings).await
             }
-            Self::Builds => builds::check(&app.database).await,
+            Self::Builds => owners::demote(&app.database, builds::check(&app.database).await?).await,
             Self::MissingBuilds => owners::demote(&app.database, missing_builds::check(&app.database).await?).await,
             Self::StoppedWorkflows => {
                 owners::demote(&app.database, stopped_workflows::check(&app.database).await?).await

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::model::alerts::problem::Kind;
 use crate::model::builds::facts::context_glob::ContextGlob;
 use crate::model::builds::facts::reporter::is_auxiliary;
 
@@ -23,14 +24,15 @@ pub struct RecentBuild {
     pub unreadable: Option<String>,
 }
 
-/// The builds that show the problem, or none. `precedents` are pairs of a repository and a context. `other_globs` are
-/// those of the other endpoints.
+/// The builds that show the problem, or none, and its kind. A glob that works in other repositories may omit these on
+/// purpose, so that is only a notice. `precedents` are pairs of a repository and a context. `other_globs` are those of
+/// the other endpoints.
 pub fn find<'b>(
     builds: &'b [RecentBuild],
     precedents: &[(String, String)],
     glob: &str,
     other_globs: &[&str],
-) -> Vec<&'b RecentBuild> {
+) -> (Kind, Vec<&'b RecentBuild>) {
     let matches = matcher(&[glob]);
     let matched = Vec::from_iter(builds.iter().filter(|build| build.contexts.iter().any(|context| matches(context))));
     let mut watched = BTreeSet::from_iter(matched.iter().map(|build| &build.repository));
@@ -40,7 +42,7 @@ pub fn find<'b>(
         Vec::from_iter(builds.iter().filter(|build| build.is_unwatched && !watched.contains(&build.repository)));
     if watched.is_empty() {
         found.retain(|build| build.unreadable.is_some() || build.contexts.iter().any(|context| !is_auxiliary(context)));
-        return if are_enough(&found) { found } else { Vec::new() };
+        return (Kind::StatusesUnmatched, if are_enough(&found) { found } else { Vec::new() });
     }
 
     // The glob works elsewhere. It omits on purpose the contexts beside its own, and those of other endpoints.
@@ -52,7 +54,7 @@ pub fn find<'b>(
 
     found.sort_by_key(|build| &build.repository);
     let by_repository = found.chunk_by(|one, other| one.repository == other.repository);
-    by_repository.filter(|builds| are_enough(builds)).flatten().copied().collect()
+    (Kind::RepositoriesUnwatched, by_repository.filter(|builds| are_enough(builds)).flatten().copied().collect())
 }
 
 fn are_enough(builds: &[&RecentBuild]) -> bool {
@@ -96,7 +98,9 @@ mod tests {
                 }
             }));
             let precedents = Vec::from_iter(words.starts_with('p').then(|| ("p".to_owned(), "ci".to_owned())));
-            let found = find(&builds, &precedents, "ci", &["jenkins"]);
+            let (kind, found) = find(&builds, &precedents, "ci", &["jenkins"]);
+            let works_elsewhere = words.contains(":ci") || !precedents.is_empty();
+            assert_eq!(kind.severity().is_none(), works_elsewhere, "{name}");
             assert_eq!(String::from_iter(found.iter().map(|build| build.repository.as_str())), expected, "{name}");
         }
     }

@@ -177,7 +177,8 @@ impl Installation {
 
     pub(super) async fn has_glob_notice(&self) -> bool {
         let shown = Box::pin(endpoints::show(&self.site.test.app, "ci")).await.unwrap();
-        shown.endpoint.problems.iter().any(|problem| problem.kind == "statuses_unmatched")
+        let kinds = ["statuses_unmatched", "repositories_unwatched"];
+        shown.endpoint.problems.iter().any(|problem| kinds.contains(&problem.kind.as_str()))
     }
 
     /// Compares each build with its twin, because a page names only one build.

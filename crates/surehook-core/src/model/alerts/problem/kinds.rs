@@ -124,6 +124,12 @@ kinds! {
         "Check that its file is valid, that it is enabled, and that its triggers still match. Its next run resolves the alert.",
         "If it was stopped on purpose (--repo selects one repository): surehook build dismiss --endpoint {name} --stopped",
     ];
+    /// An endpoint that expects usual builds keeps getting statuses that it does not match or cannot read, so it notices no missing build.
+    StatusesUnmatched = "statuses_unmatched", "No status matches, so no missing build is noticed",
+    Some(Warning), explained_by: [], remedy: [
+        "Compare its expected status with existing builds: surehook endpoint test {name}",
+        "Then correct --expect-status, or give the forge connection a token that can read the results.",
+    ];
     /// An alert endpoint is paused, or does not accept alerts.
     AlertEndpointFailing = "alert_endpoint_failing", "Alerts are not being delivered",
     Some(Error), explained_by: [], remedy: [
@@ -388,7 +394,7 @@ kinds! {
         "If a repository that the connection no longer sees was deleted: surehook repo confirm REPOSITORY",
         "If all that it does not see were: surehook forge sync {name} --prune",
     ];
-    /// The last three inbound hooks of a forge connection were rejected, or the forge did not report three changes. Pushes and pull requests are therefore late, and other events are lost.
+    /// The last three inbound hooks of a forge connection were rejected, or the forge did not report three changes. Pushes and pull requests are therefore late, and other events are lost. The alert also opens if a GitHub App does not send an event that an endpoint selects.
     ForgeHooksRejected = "forge_hooks_rejected", "A forge's webhooks do not arrive",
     Some(Warning), explained_by: [], remedy: [
         "Show the cause: surehook forge show {name}",
@@ -437,11 +443,11 @@ kinds! {
         "Repair the CI server's webhook in the forge. The next build without a rescue ends this notice.",
         "If that webhook was removed on purpose: surehook endpoint set {name} --send always",
     ];
-    /// An endpoint that expects usual builds keeps getting statuses that it does not match or cannot read, so it notices no missing build.
-    StatusesUnmatched = "statuses_unmatched", "No status matches, so no missing build is noticed",
+    /// The status that an endpoint expects matches in some repositories, but others keep getting only different ones, so it notices no missing build there.
+    RepositoriesUnwatched = "repositories_unwatched", "No status matches in some repositories",
     None, explained_by: [], remedy: [
         "Compare its expected status with existing builds: surehook endpoint test {name}",
-        "Then correct --expect-status, or give the forge connection a token that can read the results.",
+        "If those builds matter, widen --expect-status, or add an endpoint for their CI.",
     ];
     /// A repository lacks surehook's hook, so webhooks are late or lack the pusher.
     HookMissing = "hook_missing", "A repository lacks surehook's hook",

@@ -53,6 +53,7 @@ impl Kind {
             | Self::EndpointPaused
             | Self::RescuesRepeated
             | Self::StatusesUnmatched
+            | Self::RepositoriesUnwatched
             | Self::WorkflowStopped
             | Self::EndpointUnused => Some(SubjectType::Endpoint),
             Self::RepositoryUnavailable
