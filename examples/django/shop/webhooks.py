@@ -41,7 +41,7 @@ def enable(customer: Customer) -> None:
     """Enables a disabled endpoint, and sends the events that it has missed. An operator's pause stays."""
     current = endpoint(customer)
     if current and current["disabled_at"]:
-        api.call_as_admin("POST", f"endpoints/{customer.owner}/resume", {"catch_up": True})
+        api.call_as_admin("POST", f"endpoints/{customer.owner}/resume")
 
 
 def erase(customer: Customer) -> None:

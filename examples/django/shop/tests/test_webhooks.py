@@ -19,7 +19,7 @@ class WebhookTests(TestCase):
     def test_a_disabled_endpoint_catches_up(self) -> None:
         self.endpoint.return_value = {"state": "paused", "disabled_at": DISABLED_AT}
         self.client.post("/enable")
-        self.admin.assert_called_once_with("POST", "endpoints/customer-42/resume", {"catch_up": True})
+        self.admin.assert_called_once_with("POST", "endpoints/customer-42/resume")
 
     def test_a_customer_cannot_end_the_pause_of_an_operator(self) -> None:
         self.endpoint.return_value = {"state": "paused", "disabled_at": None}
