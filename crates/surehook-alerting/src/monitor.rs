@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use surehook_capture::payload::subject::subject_of;
 use surehook_capture::routing::EventRouter;
 use surehook_core::model::alerts::message::{Origin, RenderedAlert, render_follow_up, updates};
 use surehook_core::model::alerts::problem::page::{PageMessage, PageUpdate, UpdateTopic};
 use surehook_core::model::alerts::problem::{Kind, Problem, subject_id};
 use surehook_core::model::alerts::{ALERT_EVENT, FOLLOW_UP_EVENT, UPDATE_EVENT};
 use surehook_outbox::internal::endpoints::{self, EndpointError};
+use surehook_outbox::internal::subject_of;
 use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::monitoring::monitor::{self, Progress};
 use surehook_outbox::store::publishing::routing::enqueue_routed;

@@ -6,9 +6,10 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_capture::payload::subject::subject_of;
 use surehook_capture::routing::EventRouter;
+pub use surehook_outbox::internal::DEFAULT_RATE;
 use surehook_outbox::internal::purges::{self, Purge, PurgeStep};
+use surehook_outbox::internal::subject_of;
 pub use surehook_outbox::store::jobs::JobState;
 use surehook_outbox::store::jobs::{self, Job, JobKind, JobOutcome, Stepped};
 use surehook_outbox::store::lanes::workers;
@@ -19,8 +20,6 @@ use uuid::Uuid;
 use super::time::{self, TimeSpec};
 use super::{App, AppError, Page, PageRequest};
 
-/// Items per second: 10,000 take under two minutes, and new events are not crowded out.
-pub const DEFAULT_RATE: i32 = 100;
 const RATE_MAX: i32 = 100_000;
 
 /// Bounds of the wait for a job that is rate-limited, or that another process is running.

@@ -11,11 +11,14 @@ use crate::http::direct::Direct;
 pub use crate::http::proxy::{ProxyUse, proxy_use};
 use crate::http::{Exchange, Sender, Sent};
 pub use crate::model::random::{generate_secret, random_key};
+pub use crate::model::subject::subject_of;
 use crate::model::target::Target;
 pub use crate::store::installation::encryption::rekey::finish_encryption;
 pub use crate::store::installation::migrate::list::migrations;
+pub use crate::store::jobs::DEFAULT_RATE;
 pub use crate::store::jobs::catch_up::{CaughtUp, Resumed, catch_up, resume};
 pub use crate::store::jobs::problems::job_problems;
+pub use crate::store::jobs::step::JobDuties;
 pub use crate::store::lanes::contention::LONG_LOCKED_LANES;
 pub use crate::store::lanes::shared_lanes::{DELETE_SHARED_LANES, endpoints_with_shared_lanes};
 pub use crate::store::lanes::worker_records::{

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use surehook_outbox::store::endpoints;
 use surehook_outbox::{Error, Event, Message, Outbox, Scope, publish};
 use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, TestDatabase};
@@ -182,4 +183,27 @@ async fn an_owned_endpoint_gets_its_owners_group_and_replaces_nobody_elses() {
         let error = client.execute("UPDATE events.endpoints SET owner = $1", &[&name]).await.unwrap_err();
         assert_eq!(error.code().map(tokio_postgres::error::SqlState::code), Some("23514"), "{name:?}");
     }
+}
+
+#[tokio::test]
+async fn a_resumed_endpoint_gets_what_it_missed_before_new_events() {
+    let (database, outbox) = migrated().await;
+    let client = postgres::connect(database.url()).await;
+    let publish_number = async |number: i32| {
+        let sql = format!("SELECT events.outbox_enqueue('Counted', 'counter', '{number}')");
+        client.batch_execute(&sql).await.unwrap();
+    };
+    let receiver = Receiver::accepting().await;
+    outbox.endpoint("shop", receiver.url("/")).allow_private(true).save().await.unwrap();
+    let worker = outbox.worker().start().await.unwrap();
+    publish_number(1).await;
+    receiver.wait_for(1).await;
+
+    client.batch_execute("UPDATE events.endpoints SET state = 'paused', disabled_at = now()").await.unwrap();
+    publish_number(2).await;
+    endpoints::resume(outbox.database(), "shop").await.unwrap();
+    publish_number(3).await;
+    receiver.wait_for(3).await;
+    assert_eq!(delivered(&outbox, &receiver).await, ["1", "2", "3"]);
+    worker.stop().await;
 }

@@ -4,11 +4,11 @@ use serde_json::Value;
 use surehook_app::deliveries::replay;
 use surehook_app::endpoints::backfill;
 use surehook_app::jobs::{self, JobState};
-use surehook_capture::payload::subject::subject_of;
 use surehook_capture::routing::EventRouter;
 use surehook_outbox::admin::jobs::JobSettings;
 use surehook_outbox::internal::periodic::{NextRun, PeriodicTask as _};
-use surehook_outbox::internal::{JobService, LaneReleases};
+use surehook_outbox::internal::subject_of;
+use surehook_outbox::internal::{JobDuties, JobService, LaneReleases};
 use surehook_outbox::store::jobs::{Stepped, step};
 use surehook_outbox::supervision::loops::LoopProgress;
 use surehook_testkit::DEADLINE;
@@ -31,6 +31,7 @@ impl TestApp {
             database: self.database.clone(),
             wake: self.wake.clone(),
             settings: JobSettings { subject_of, node: "test".into(), observer: None },
+            duties: JobDuties::All,
             router: Some(&EventRouter),
             overdue_after: DEADLINE,
             releases: LaneReleases::default(),

@@ -1,9 +1,9 @@
 //! Diagnoses a delivery or dead letter: why it waits, why it failed, and which steps apply in its current state.
 
 use serde::{Deserialize, Serialize};
-use surehook_capture::payload::subject::subject_of;
 use surehook_core::model::alerts::problem::advice::unhandled_event_steps;
 use surehook_outbox::internal::pending_alerts::STALE_ALERT;
+use surehook_outbox::internal::subject_of;
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::lanes::workers;
 use surehook_outbox::store::operate::{

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_capture::payload::subject::subject_of;
 use surehook_capture::routing::Routing;
 use surehook_outbox::internal::endpoints::{self, StoredEndpoint};
+use surehook_outbox::internal::subject_of;
 use surehook_outbox::internal::{self, CaughtUp, Resumed};
 use surehook_outbox::model::routing::HIDDEN_TEMPLATE;
 use utoipa::ToSchema;

@@ -60,7 +60,7 @@ impl<'a> Releases<'a> {
     }
 
     async fn catch_up(&self) {
-        let subject_of = surehook_capture::payload::subject::subject_of;
+        let subject_of = surehook_outbox::internal::subject_of;
         Box::pin(catch_up(&self.test.database, self.endpoint_id().await, subject_of, 100)).await.unwrap();
     }
 }

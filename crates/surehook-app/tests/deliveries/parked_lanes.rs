@@ -54,7 +54,7 @@ async fn no_command_releases_a_parked_lane() {
     assert!(refusal.contains("waits for a capture after the restore"), "{refusal}");
     deliveries::skip(&test.app, pushes[0], false).await.unwrap();
     assert_eq!(retry_endpoint(&test.database, endpoint_id).await.unwrap(), 0);
-    let subject_of = surehook_capture::payload::subject::subject_of;
+    let subject_of = surehook_outbox::internal::subject_of;
     Box::pin(catch_up(&test.database, endpoint_id, subject_of, 100)).await.unwrap();
     assert_eq!(test.count(DUE_LANES).await, 0);
 

@@ -9,4 +9,3 @@ pub mod object;
 pub mod objects;
 pub mod range;
 pub mod relayed;
-pub mod subject;

@@ -7,6 +7,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::Error;
+use crate::admin::jobs;
 use crate::maintenance::retention::{self, RetentionSettings};
 use crate::maintenance::sweep;
 use crate::model::endpoint::subscriber_name;
@@ -114,7 +115,14 @@ impl WorkerBuilder {
         }
         let count = if is_paused { 0 } else { 1 };
         let listener = Some(Listener { name: "notifications", observer: None });
-        Ok(self.start_with(WorkerParts { count, wake: Wake::default(), loops: Loops::default(), listener }))
+        let (wake, node) = (Wake::default(), self.settings.node.clone());
+        let handle = self.start_with(WorkerParts { count, wake: wake.clone(), loops: Loops::default(), listener });
+
+        // The new events of an endpoint that catches up wait for its backfill, and no other process may be running.
+        handle.supervise("backfills", &handle.database, move |database, _, stop| {
+            jobs::run_backfills(database, wake.clone(), node.clone(), stop)
+        });
+        Ok(handle)
     }
 
     fn start_with(self, WorkerParts { count, wake, loops, listener }: WorkerParts) -> WorkerHandle {
@@ -165,7 +173,7 @@ impl WorkerBuilder {
 }
 
 /// Controls a running worker, which is replaced if it fails, and the loops that create partitions, apply
-/// retention and relay notifications.
+/// retention, run backfills and relay notifications.
 ///
 /// Dropping the handle abandons the requests in flight, which are then sent again by the next worker.
 #[derive(Debug)]

@@ -29,5 +29,6 @@ pub(crate) mod settings;
 pub(crate) mod settings_version;
 pub(crate) mod shared_failure;
 pub(crate) mod sql_enum;
+pub(crate) mod subject;
 pub mod target;
 pub(crate) mod waiting;

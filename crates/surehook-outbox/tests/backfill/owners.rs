@@ -112,7 +112,7 @@ async fn a_catch_up_after_a_declined_one_sends_the_missed_events_once() {
     let settings = "owner = 'acme', aggregate_group = 'acme', state = 'paused', disabled_at = now()";
     let endpoint_id = outbox.endpoint("acme", &receiver.url("/"), settings).await;
     outbox.record_numbered(&["acme/1"], 0, 2).await;
-    endpoints::resume(&outbox.database, "acme").await.unwrap();
+    surehook_outbox::internal::endpoints::set_paused(&outbox.database, "acme", None).await.unwrap();
     outbox.record_numbered(&["acme/2"], 0, 2).await;
 
     let job = catch_up(&outbox.database, endpoint_id, |_| None, RATE).await.unwrap().backfill.unwrap();

@@ -10,7 +10,6 @@ use surehook_alerting::loops::LoopHealth;
 use surehook_alerting::restarts::RestartCheck;
 use surehook_app::App;
 use surehook_capture::capture::capturer::Capturer;
-use surehook_capture::payload::subject::subject_of;
 use surehook_capture::repository::hosted::{DatabaseComparison, Storage, StorageCleanup};
 use surehook_capture::repository::maintenance::{Maintenance, MaintenanceService, Preemption};
 use surehook_capture::routing::EventRouter;
@@ -23,7 +22,8 @@ use surehook_git::command::Git;
 use surehook_outbox::admin::jobs::JobSettings;
 use surehook_outbox::internal::conditions::Condition;
 use surehook_outbox::internal::periodic::{PeriodicTask, Runner};
-use surehook_outbox::internal::{JobService, LaneReleases};
+use surehook_outbox::internal::subject_of;
+use surehook_outbox::internal::{JobDuties, JobService, LaneReleases};
 use surehook_outbox::supervision::liveness::LoopLiveness;
 use surehook_outbox::{Database, Wake};
 use surehook_store::conditions::HAS_FORGES;
@@ -128,6 +128,7 @@ impl ProcessContext {
             database: self.database.clone(),
             wake: self.wake.clone(),
             settings,
+            duties: JobDuties::All,
             router: Some(&EventRouter),
             overdue_after: stall_timeouts(&self.config, JOBS_OVERDUE_AFTER_TIMEOUTS),
             releases: LaneReleases::default(),

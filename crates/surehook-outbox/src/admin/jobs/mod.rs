@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
+use crate::model::subject::subject_of;
 use crate::store::Database;
 use crate::store::jobs::JobKind;
+use crate::store::jobs::step::JobDuties;
 use crate::store::operate::SubjectOf;
 use crate::store::publishing::routing::Router;
 use crate::supervision::loops::LoopProgress;
@@ -51,7 +53,25 @@ pub async fn run_routed(
     router: Option<&dyn Router>,
     stop: CancellationToken,
 ) {
+    run_duties(database, wake, settings, JobDuties::All, router, stop).await;
+}
+
+/// Runs only backfills. A replay is left to a process that knows the subjects of the application's events.
+pub(crate) async fn run_backfills(database: Database, wake: Wake, node: String, stop: CancellationToken) {
+    let settings = JobSettings { subject_of, node, observer: None };
+    run_duties(database, wake, settings, JobDuties::Backfills, None, stop).await;
+}
+
+async fn run_duties(
+    database: Database,
+    wake: Wake,
+    settings: JobSettings,
+    duties: JobDuties,
+    router: Option<&dyn Router>,
+    stop: CancellationToken,
+) {
     let releases = service::LaneReleases::default();
-    let service = service::JobService { database, wake, settings, router, overdue_after: Duration::MAX, releases };
+    let service =
+        service::JobService { database, wake, settings, duties, router, overdue_after: Duration::MAX, releases };
     run_unsupervised(service, LoopProgress::default(), stop).await;
 }

@@ -6,7 +6,8 @@ use uuid::Uuid;
 
 use super::JobSettings;
 use crate::store::jobs::purges::{self, PurgeStep};
-use crate::store::jobs::{Stepped, release_lane, step};
+use crate::store::jobs::step::{JobDuties, step_among};
+use crate::store::jobs::{Stepped, release_lane};
 use crate::store::monitoring::work::HAS_JOB_WORK;
 use crate::store::postgres::conditions::Condition;
 use crate::store::publishing::routing::Router;
@@ -32,6 +33,8 @@ pub struct JobService<'a> {
     pub wake: Wake,
     /// The settings of the service.
     pub settings: JobSettings,
+    /// The jobs that it runs.
+    pub duties: JobDuties,
     /// Without a router, routed endpoints are not served.
     pub router: Option<&'a dyn Router>,
     /// A step that takes longer is reported.
@@ -62,6 +65,9 @@ impl PeriodicTask for JobService<'_> {
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
         let next_run = self.step_job().await?;
+        if self.duties == JobDuties::Backfills {
+            return Ok(next_run);
+        }
         Ok(match purges::step(&self.database, None, &self.settings.node).await? {
             PurgeStep::Advanced => NextRun::Now,
             PurgeStep::Idle => next_run,
@@ -81,7 +87,7 @@ impl JobService<'_> {
     /// Runs one step of a replay or backfill.
     async fn step_job(&mut self) -> Result<NextRun, DatabaseError> {
         let settings = &self.settings;
-        match step(&self.database, None, settings.subject_of, &settings.node, self.router).await? {
+        match step_among(&self.database, None, self.duties, settings.subject_of, &settings.node, self.router).await? {
             Stepped::Nothing { due_in } => return self.release_held_lane(due_in).await,
             Stepped::Did { job_id, kind, done, skipped, ended } => {
                 if done > 0 {

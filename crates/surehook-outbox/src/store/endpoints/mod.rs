@@ -7,7 +7,8 @@
 //! - `scoped_events` finds the events in an endpoint's scopes, `overlaps` the scopes that two owners share, and
 //!   `purge_conditions` the events that a purge may erase.
 //!
-//! This file has the functions for library users, which convert to and from the public types.
+//! This file has the functions for library users, which convert to and from the public types. `resume` can start a job, so
+//! it is only re-exported here.
 
 pub(crate) mod cancellation;
 pub(super) mod endpoint_columns;
@@ -25,6 +26,7 @@ use secrecy::SecretString;
 use self::endpoint_rows as rows;
 pub use self::endpoint_rows::EndpointError;
 use self::options::DeliveryOptionsChange;
+pub use super::jobs::catch_up::resume_endpoint as resume;
 use super::{Database, DatabaseError, Sql};
 use crate::model::endpoint::{Endpoint, EndpointChange, Scope};
 use crate::model::settings::SettingsChange;
@@ -144,13 +146,6 @@ pub async fn set_in(
 /// Pauses deliveries to an endpoint. Updates one row, whatever the size of the backlog. May be repeated.
 pub async fn pause(database: &Database, name_or_id: &str, reason: &str) -> Result<Endpoint, EndpointError> {
     Ok(rows::set_paused(database, name_or_id, Some(reason)).await?.into())
-}
-
-/// Resumes deliveries to an endpoint. Updates one row. May be repeated.
-///
-/// Unlike `surehook endpoint resume`, it does not send a disabled endpoint the events that it has missed.
-pub async fn resume(database: &Database, name_or_id: &str) -> Result<Endpoint, EndpointError> {
-    Ok(rows::set_paused(database, name_or_id, None).await?.into())
 }
 
 /// Removes an endpoint, erases its credentials and cancels its pending deliveries. Responses to requests in flight are

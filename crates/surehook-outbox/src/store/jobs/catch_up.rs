@@ -7,12 +7,13 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::outdated::OutdatedPushes;
-use super::{Backfill, BackfillError, Job, backfill};
+use super::{Backfill, BackfillError, DEFAULT_RATE, Job, backfill};
 use crate::model::admission;
 use crate::model::endpoint::{Endpoint, EndpointState};
 use crate::model::settings::StoredEndpoint;
-use crate::store::endpoints::endpoint_rows;
+use crate::model::subject::subject_of;
 use crate::store::endpoints::scoped_events::IS_BUILT_IN;
+use crate::store::endpoints::{self, EndpointError, endpoint_rows};
 use crate::store::operate::outdated::Placement;
 use crate::store::operate::outdated::tags::HigherTags;
 use crate::store::operate::{ReplaySettings, SubjectOf, replay_placed};
@@ -47,6 +48,26 @@ struct Gaps {
     disabled_at: Option<Timestamp>,
     /// The start of an earlier time of being disabled, which ended without a catch-up.
     declined_since: Option<Timestamp>,
+}
+
+/// Resumes deliveries to an endpoint. May be repeated.
+///
+/// A disabled endpoint first gets its dead letters and the events that it has missed, in order. That is a backfill, which
+/// [`Outbox::worker`](crate::Outbox::worker) runs. Beside a low-level `Worker`, run `admin::jobs`.
+pub async fn resume_endpoint(database: &Database, name_or_id: &str) -> Result<Endpoint, EndpointError> {
+    let Endpoint { endpoint_id, name, .. } = endpoints::find(database, name_or_id).await?;
+    match Box::pin(resume(database, endpoint_id, subject_of, DEFAULT_RATE)).await {
+        Ok(Resumed::Unpaused(endpoint)) => Ok((*endpoint).into()),
+        Ok(Resumed::CaughtUp(caught_up)) => {
+            if let Some(oldest) = caught_up.expired_before {
+                tracing::warn!(endpoint = name, %oldest, "retention has deleted the missed events before this time");
+            }
+            Ok(caught_up.endpoint.into())
+        }
+        Err(BackfillError::Endpoint(error)) => Err(error),
+        Err(BackfillError::Database(error)) => Err(error.into()),
+        Err(other) => Err(DatabaseError::Unsuitable(format!("endpoint {name} cannot catch up: {other}")).into()),
+    }
 }
 
 /// Resumes an endpoint. A disabled one catches up as with [`catch_up`], but not on events that were declined earlier.

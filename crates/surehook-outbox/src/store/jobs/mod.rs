@@ -25,7 +25,7 @@ mod record;
 mod replay_step;
 mod routed;
 mod scan;
-mod step;
+pub(crate) mod step;
 
 use std::collections::BTreeMap;
 
@@ -45,6 +45,9 @@ use super::operate::DeadLetterReason;
 use super::postgres::sql::{RunStatement as _, statement};
 use super::{Database, DatabaseError, read_row};
 use crate::model::sql_enum::impl_sql_enum;
+
+/// Items per second: 10,000 take under two minutes, and new events are not crowded out.
+pub const DEFAULT_RATE: i32 = 100;
 
 /// The type of a job.
 #[derive(

@@ -70,9 +70,9 @@ const POLL_INTERVAL: [SignedDuration; 2] = [SignedDuration::from_millis(50), Sig
 pub(in crate::store) const FAILURES_MAX: i32 = 9;
 
 /// Whether this process can run job `j`. `$1` can name a single job. A backfill of a routed endpoint needs a router
-/// (`$2`).
+/// (`$2`). `$3` admits only backfills.
 const IS_RUNNABLE: &str = "
-    j.state = 'running' AND ($1::uuid IS NULL OR j.job_id = $1)
+    j.state = 'running' AND ($1::uuid IS NULL OR j.job_id = $1) AND (NOT $3 OR j.kind = 'backfill')
     AND ($2 OR j.kind <> 'backfill'
          OR NOT EXISTS (SELECT FROM endpoints AS p WHERE p.endpoint_id = j.endpoint_id AND p.routing IS NOT NULL))";
 
@@ -86,6 +86,28 @@ pub async fn step(
     worked_by: &str,
     router: Option<&dyn Router>,
 ) -> Result<Stepped, DatabaseError> {
+    step_among(database, only, JobDuties::All, subject_of, worked_by, router).await
+}
+
+/// The jobs that a process runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JobDuties {
+    /// Backfills, replays and purges.
+    All,
+    /// Only backfills, for which an endpoint's new events wait.
+    Backfills,
+}
+
+/// Like [`step`], but leaves the jobs outside `duties` to other processes.
+pub(crate) async fn step_among(
+    database: &Database,
+    only: Option<Uuid>,
+    duties: JobDuties,
+    subject_of: SubjectOf,
+    worked_by: &str,
+    router: Option<&dyn Router>,
+) -> Result<Stepped, DatabaseError> {
+    let only_backfills = duties == JobDuties::Backfills;
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     // Locks the most overdue job. Concurrent callers skip it.
@@ -97,14 +119,15 @@ pub async fn step(
         COLUMNS,
         IS_RUNNABLE
     );
-    let Some(row) = transaction.fetch_optional(&LOCK_DUE_JOB, &[&only, &router.is_some()]).await? else {
+    let Some(row) = transaction.fetch_optional(&LOCK_DUE_JOB, &[&only, &router.is_some(), &only_backfills]).await?
+    else {
         statement!(
             READ_TIME_UNTIL_DUE = "
             SELECT (extract(epoch FROM min(next_at) - clock_timestamp()) * 1000)::bigint FROM outbox_jobs AS j
              WHERE {IS_RUNNABLE}",
             IS_RUNNABLE
         );
-        let due = transaction.fetch_one(&READ_TIME_UNTIL_DUE, &[&only, &router.is_some()]).await?;
+        let due = transaction.fetch_one(&READ_TIME_UNTIL_DUE, &[&only, &router.is_some(), &only_backfills]).await?;
         let due_ms: Option<i64> = due.try_get(0)?;
         return Ok(Stepped::Nothing {
             due_in: due_ms.map(|due_ms| Duration::from_millis(u64::try_from(due_ms).unwrap_or(0))),
