@@ -1,6 +1,8 @@
 //! A workflow file of Actions. The input is its text, and its triggers are applied to a few updates.
 
-use crate::triggers::{ActionsDialect, ChangedFiles, Exclusion, TriggerEvent, TriggerVerdict, WorkflowFile};
+use super::triggers::{
+    ActionsDialect, ChangedFiles, Exclusion, MatchBudget, TriggerEvent, TriggerVerdict, WorkflowFile,
+};
 
 const PATH: &str = ".github/workflows/ci.yml";
 const SOURCE: &str = "src/lib/app.c";
@@ -16,7 +18,9 @@ pub fn check(input: &[u8]) {
         TriggerEvent::PullRequest { target: "main".to_owned(), is_new_head: true },
     ];
     for event in &events {
-        let judge = |files: Option<ChangedFiles>| file.judge(ActionsDialect::Github, event, files.as_ref());
+        let judge = |files: Option<ChangedFiles>| {
+            file.judge(ActionsDialect::Github, event, files.as_ref(), &mut MatchBudget::default())
+        };
         let without_files = judge(None);
         let [source, guide, both] = [&[SOURCE][..], &[GUIDE], &[SOURCE, GUIDE]].map(|paths| judge(modified(paths)));
 
@@ -34,7 +38,8 @@ pub fn check(input: &[u8]) {
             assert_eq!(starts(both), Some(source || guide), "two files differ from each of them alone");
         }
 
-        let on_gitea = file.judge(ActionsDialect::Gitea, event, modified(&[SOURCE, GUIDE]).as_ref());
+        let on_gitea =
+            file.judge(ActionsDialect::Gitea, event, modified(&[SOURCE, GUIDE]).as_ref(), &mut MatchBudget::default());
         assert!(on_gitea == both || on_gitea == TriggerVerdict::Unknown, "the dialects contradict each other");
     }
 }

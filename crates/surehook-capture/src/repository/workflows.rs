@@ -8,8 +8,8 @@ use gix::ObjectId;
 use parking_lot::Mutex;
 use surehook_core::model::builds::actions::JudgedFiles;
 use surehook_core::model::builds::triggers::{
-    ActionsDialect, CHANGED_FILES_MAX, ChangedFiles, Exclusion, JudgedWorkflow, TriggerEvent, TriggerInput,
-    TriggerVerdict, WORKFLOW_BYTES_MAX, WORKFLOW_DIRECTORIES, WorkflowFile,
+    ActionsDialect, CHANGED_FILES_MAX, ChangedFiles, Exclusion, JudgedWorkflow, MatchBudget, TriggerEvent,
+    TriggerInput, TriggerVerdict, WORKFLOW_BYTES_MAX, WORKFLOW_DIRECTORIES, WorkflowFile,
 };
 use surehook_core::text::text;
 use uuid::Uuid;
@@ -21,12 +21,10 @@ use crate::payload::{files, object};
 
 /// The most files and subdirectories in the directory of the workflows.
 const ENTRIES_MAX: usize = 500;
-/// The most text in one set of files, and in all sets that are kept.
+/// The longest path of one of them.
+const PATH_BYTES_MAX: usize = 1024;
+/// The most text and patterns in one set of files, and in all sets that are kept.
 const SET_BYTES_MAX: usize = 4 << 20;
-/// The most bytes of patterns in one set, and their greatest product with the bytes of the changed paths. The deadline
-/// check waits for each verdict.
-const PATTERN_BYTES_MAX: usize = 128 * 1024;
-const COMPARISONS_MAX: usize = 200_000_000;
 /// What a file costs in addition to its text.
 const FILE_OVERHEAD_BYTES: usize = 256;
 
@@ -46,6 +44,8 @@ struct WorkflowReader<'repo> {
     repository: &'repo gix::Repository,
     objects: Objects<'repo>,
     dialect: ActionsDialect,
+    /// One for all files and versions.
+    budget: MatchBudget,
 }
 
 /// The verdict for each workflow, also with the files of the `earlier` commits. `None` if they cannot be read.
@@ -57,10 +57,9 @@ pub fn judge(
     earlier: &BTreeSet<String>,
 ) -> Option<JudgedFiles> {
     let repository = directory::open(git_dir, repository_id).ok()?;
-    let mut reader = WorkflowReader { repository: &repository, objects: Objects::new(&repository), dialect };
+    let objects = Objects::new(&repository);
+    let mut reader = WorkflowReader { repository: &repository, objects, dialect, budget: MatchBudget::default() };
     let (versions, changed) = reader.read_update(input)?;
-    let pattern_bytes: usize = versions.iter().map(|set| pattern_bytes(set)).sum();
-    let changed = changed.filter(|changed| changed.bytes().saturating_mul(pattern_bytes) <= COMPARISONS_MAX);
 
     let mut judged =
         JudgedFiles { files: reader.apply(&versions, &input.event, changed.as_ref()), ..JudgedFiles::default() };
@@ -94,7 +93,7 @@ impl WorkflowReader<'_> {
     }
 
     fn apply(
-        &self,
+        &mut self,
         versions: &[Arc<WorkflowSet>],
         event: &TriggerEvent,
         changed: Option<&ChangedFiles>,
@@ -102,7 +101,7 @@ impl WorkflowReader<'_> {
         let mut judged = Vec::new();
         for path in BTreeSet::from_iter(versions.iter().flat_map(|set| set.keys())) {
             let verdict_in = |set: &Arc<WorkflowSet>| match set.get(path) {
-                Some(file) => file.judge(self.dialect, event, changed),
+                Some(file) => file.judge(self.dialect, event, changed, &mut self.budget),
                 None => TriggerVerdict::Excluded(Exclusion::Event),
             };
             let files = Vec::from_iter(versions.iter().filter_map(|set| set.get(path)));
@@ -181,23 +180,20 @@ impl WorkflowReader<'_> {
                     unread.extend(self.dialect.reads_subdirectories().then(|| (format!("{path}/"), entry.id)));
                 } else if matches!(path.rsplit_once('.'), Some((_, "yml" | "yaml"))) {
                     let content = self.content(entry.id);
-                    bytes += content.as_ref().map_or(0, String::len);
-                    set.insert(path.clone(), WorkflowFile::parse(&path, content.as_deref()));
+                    let file = WorkflowFile::parse(&path, content.as_deref());
+                    bytes += content.as_ref().map_or(0, String::len) + file.pattern_bytes;
+                    set.insert(path.clone(), file);
                 }
-                if entries > ENTRIES_MAX || bytes > SET_BYTES_MAX {
+                if entries > ENTRIES_MAX || path.len() > PATH_BYTES_MAX || bytes > SET_BYTES_MAX {
                     return None;
                 }
             }
         }
-        (pattern_bytes(&set) <= PATTERN_BYTES_MAX).then_some((set, bytes))
+        Some((set, bytes))
     }
 
     fn content(&self, blob: ObjectId) -> Option<String> {
         let size = usize::try_from(self.repository.find_header(blob).ok()?.size()).ok()?;
         (size <= WORKFLOW_BYTES_MAX).then(|| String::from_utf8(self.objects.read(blob).ok()?.1).ok())?
     }
-}
-
-fn pattern_bytes(set: &WorkflowSet) -> usize {
-    set.values().map(|file| file.pattern_bytes).sum()
 }

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use super::filter::PatternList;
 use super::yaml::{self, Node, Value};
-use super::{ActionsDialect, ChangedFiles, Exclusion, TriggerEvent, TriggerVerdict};
+use super::{ActionsDialect, ChangedFiles, Exclusion, MatchBudget, TriggerEvent, TriggerVerdict};
 
 /// A larger file is not read.
 pub const WORKFLOW_BYTES_MAX: usize = 512 * 1024;
+/// No more of a name is kept. It is more than the record of builds keeps.
+const NAME_CHARS_MAX: usize = 200;
 
 /// What surehook reads of a workflow.
 #[derive(Clone, Debug)]
@@ -18,7 +20,7 @@ pub struct WorkflowFile {
     pub has_run_name: bool,
     /// It runs for `repository_dispatch`, which another program can send for each update.
     pub is_dispatched: bool,
-    /// The length of its patterns, with which the cost of a verdict grows.
+    /// The length of its patterns. With aliases, it can exceed that of the file.
     pub pattern_bytes: usize,
     /// Some releases of Gitea ignore the whole file.
     is_doubtful_on_gitea: bool,
@@ -63,7 +65,7 @@ impl WorkflowFile {
 
         file.has_run_name = keys.contains_key("run-name");
         file.names = match keys.get("name").and_then(Node::text) {
-            Some(name) => vec![name.trim().to_owned()],
+            Some(name) => vec![format!("{:.NAME_CHARS_MAX$}", name.trim())],
             // GitHub then uses the path, and Gitea the name of the file.
             None => vec![path.to_owned(), path.rsplit('/').next().unwrap_or(path).to_owned()],
         };
@@ -82,13 +84,20 @@ impl WorkflowFile {
     }
 
     /// Whether the event starts the workflow, provided that it starts any. `files` is `None` if they are unknown.
-    pub fn judge(&self, dialect: ActionsDialect, event: &TriggerEvent, files: Option<&ChangedFiles>) -> TriggerVerdict {
+    /// The verdict is unknown if the budget does not suffice.
+    pub fn judge(
+        &self,
+        dialect: ActionsDialect,
+        event: &TriggerEvent,
+        files: Option<&ChangedFiles>,
+        budget: &mut MatchBudget,
+    ) -> TriggerVerdict {
         let trigger = if matches!(event, TriggerEvent::PullRequest { .. }) { &self.pull_request } else { &self.push };
         match trigger {
             _ if self.is_doubtful_on_gitea && dialect == ActionsDialect::Gitea => TriggerVerdict::Unknown,
             EventTrigger::Doubtful => TriggerVerdict::Unknown,
             EventTrigger::Absent => TriggerVerdict::Excluded(Exclusion::Event),
-            EventTrigger::Filtered(filters) => filters.judge(event, files).unwrap_or(TriggerVerdict::Unknown),
+            EventTrigger::Filtered(filters) => filters.judge(event, files, budget).unwrap_or(TriggerVerdict::Unknown),
         }
     }
 }
@@ -126,7 +135,6 @@ impl Filters {
                 continue;
             }
 
-            filters.pattern_bytes += texts.iter().map(|text| text.len()).sum::<usize>();
             let subject = key.strip_suffix("-ignore").unwrap_or(key);
             let list = match subject {
                 "branches" => &mut filters.branches,
@@ -134,7 +142,9 @@ impl Filters {
                 "paths" => &mut filters.paths,
                 _ => return None,
             };
-            if list.replace(PatternList::parse(&texts, subject != key, subject == "paths")?).is_some() {
+            let patterns = PatternList::parse(&texts, subject != key, subject == "paths")?;
+            filters.pattern_bytes += patterns.bytes();
+            if list.replace(patterns).is_some() {
                 return None;
             }
         }
@@ -142,7 +152,12 @@ impl Filters {
     }
 
     /// `None` if the verdict is unknown.
-    fn judge(&self, event: &TriggerEvent, files: Option<&ChangedFiles>) -> Option<TriggerVerdict> {
+    fn judge(
+        &self,
+        event: &TriggerEvent,
+        files: Option<&ChangedFiles>,
+        budget: &mut MatchBudget,
+    ) -> Option<TriggerVerdict> {
         let (name, own_filter, other_filter) = match event {
             TriggerEvent::Tag(name) => (name, &self.tags, &self.branches),
             TriggerEvent::Branch(name) | TriggerEvent::PullRequest { target: name, .. } => {
@@ -150,7 +165,8 @@ impl Filters {
             }
         };
         // A filter for only branches excludes all tags, and the reverse.
-        let passes_refs = own_filter.as_ref().map_or(Some(other_filter.is_none()), |list| list.passes_any([name]))?;
+        let passes_refs =
+            own_filter.as_ref().map_or(Some(other_filter.is_none()), |list| list.passes_any([name], budget))?;
         if !passes_refs {
             return Some(TriggerVerdict::Excluded(Exclusion::Refs));
         }
@@ -158,10 +174,10 @@ impl Filters {
         let mut is_certain = true;
         if let Some(paths) = self.paths.as_ref().filter(|_| !matches!(event, TriggerEvent::Tag(_))) {
             match files {
-                Some(files) if !paths.passes_any(&files.possible)? => {
+                Some(files) if !paths.passes_any(&files.possible, budget)? => {
                     return Some(TriggerVerdict::Excluded(Exclusion::Paths));
                 }
-                Some(files) => is_certain = paths.passes_any(&files.certain)?,
+                Some(files) => is_certain = paths.passes_any(&files.certain, budget)?,
                 None => is_certain = false,
             }
         }

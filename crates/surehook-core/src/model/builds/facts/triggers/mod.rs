@@ -4,16 +4,20 @@
 //! `src/app.c` starts it. Its path filter excludes one that changes only `README.md`, and its filter on refs excludes a
 //! push to another branch. A force push to `main` is unknown, because the forges compare different commits.
 //!
-//! `yaml` reads the text, `file` the triggers in it, and `filter` their patterns. `usual/actions` draws the conclusions.
+//! `yaml` reads the text, `file` the triggers in it, `filter` their lists, and `pattern` one item. `budget` limits the
+//! work of matching. `usual/actions` draws the conclusions.
 
+mod budget;
 mod file;
 mod filter;
+mod pattern;
 #[cfg(test)]
 mod tests;
 mod yaml;
 
 use std::collections::BTreeSet;
 
+pub use self::budget::MatchBudget;
 pub use self::file::{WORKFLOW_BYTES_MAX, WorkflowFile};
 
 /// GitHub's path filters see no more files.
@@ -122,11 +126,6 @@ impl ChangedFiles {
         let has_workflow = paths.iter().any(|path| WORKFLOW_DIRECTORIES.iter().any(|start| path.starts_with(start)));
         let is_usable = !has_workflow && (1..=CHANGED_FILES_MAX).contains(&paths.len());
         is_usable.then(|| Self { certain: BTreeSet::new(), possible: paths.iter().cloned().collect() })
-    }
-
-    /// The length of the paths, with which the cost of a verdict grows.
-    pub fn bytes(&self) -> usize {
-        self.possible.iter().map(String::len).sum()
     }
 
     /// For a forge that has seen one of two differences.

@@ -1,15 +1,20 @@
 //! Reads a stranger's YAML into a tree whose scalars are all text, so that `on` is no boolean and `1.10` no number.
 //!
-//! An alias shares its anchor's node and is never expanded, so the tree is no larger than the text.
+//! An alias shares its anchor's node and is never expanded, and the limits bound the memory of the parser and the tree.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 
-use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
+use saphyr_parser::{BufferedInput, Event, Parser, ScalarStyle};
 
 const DEPTH_MAX: usize = 32;
 /// Each alias can deepen the tree by [`DEPTH_MAX`].
 const ALIASES_MAX: usize = 100;
+/// Two bytes of text can make a map, which takes hundreds.
+const EVENTS_MAX: usize = 50_000;
+/// The most text that the parser may read for one event. It keeps all tokens of a `[]` or `{}` until that ends.
+const LOOKAHEAD_CHARS_MAX: usize = 32 * 1024;
 
 #[derive(Clone)]
 pub(super) struct Node {
@@ -26,15 +31,24 @@ pub(super) enum Value {
 }
 
 struct Reader<'text> {
-    parser: Parser<'text, StrInput<'text>>,
+    parser: Parser<'text, BufferedInput<Box<dyn Iterator<Item = char> + 'text>>>,
+    /// The characters that the parser has requested for the current event.
+    lookahead: &'text Cell<usize>,
+    events: usize,
     anchors: HashMap<usize, Node>,
     aliases: usize,
 }
 
 /// `None` unless the text is one valid document within the limits, without tags and repeated keys.
 pub(super) fn read(text: &str) -> Option<Node> {
-    let parser = Parser::new_from_str(text.trim_start_matches('\u{feff}'));
-    let mut reader = Reader { parser, anchors: HashMap::new(), aliases: 0 };
+    let lookahead = Cell::new(0);
+    let characters = text.trim_start_matches('\u{feff}').chars().take_while(|_| {
+        lookahead.set(lookahead.get() + 1);
+        lookahead.get() <= LOOKAHEAD_CHARS_MAX
+    });
+    let characters: Box<dyn Iterator<Item = char>> = Box::new(characters);
+    let parser = Parser::new_from_iter(characters);
+    let mut reader = Reader { parser, lookahead: &lookahead, events: 0, anchors: HashMap::new(), aliases: 0 };
     let (Event::StreamStart, Event::DocumentStart(_)) = (reader.event()?, reader.event()?) else { return None };
 
     let first = reader.event()?;
@@ -59,7 +73,11 @@ impl Node {
 
 impl<'text> Reader<'text> {
     fn event(&mut self) -> Option<Event<'text>> {
-        Some(self.parser.next_event()?.ok()?.0)
+        self.lookahead.set(0);
+        self.events += 1;
+        let (event, _) = self.parser.next_event()?.ok()?;
+        // Beyond the limit, the parser has seen a text that ends early.
+        (self.lookahead.get() <= LOOKAHEAD_CHARS_MAX && self.events <= EVENTS_MAX).then_some(event)
     }
 
     /// The node that starts with `event`.

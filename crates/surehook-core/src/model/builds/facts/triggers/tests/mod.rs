@@ -1,5 +1,7 @@
 //! The expected verdicts follow GitHub's documentation. The interoperability tests compare the reader with Gitea.
 
+mod cost;
+
 use std::fmt::Write as _;
 
 use super::ActionsDialect::{Gitea, Github};
@@ -9,6 +11,15 @@ use super::*;
 
 fn parse(on: &str) -> WorkflowFile {
     WorkflowFile::parse(".github/workflows/ci.yml", Some(&format!("on: {on}\njobs: {{}}\n")))
+}
+
+fn judge(
+    file: &WorkflowFile,
+    dialect: ActionsDialect,
+    event: &TriggerEvent,
+    files: Option<&ChangedFiles>,
+) -> TriggerVerdict {
+    file.judge(dialect, event, files, &mut MatchBudget::default())
 }
 
 fn names(text: &str) -> Vec<String> {
@@ -22,7 +33,7 @@ fn verdict(on: &str, update: &str, paths: &str) -> TriggerVerdict {
         Some(("tag", name)) => TriggerEvent::Tag(name.into()),
         Some((action, target)) => TriggerEvent::PullRequest { target: target.into(), is_new_head: action == "pull" },
     };
-    parse(on).judge(Github, &event, ChangedFiles::of_diff(Vec::new(), Vec::new(), names(paths)).as_ref())
+    judge(&parse(on), Github, &event, ChangedFiles::of_diff(Vec::new(), Vec::new(), names(paths)).as_ref())
 }
 
 #[test]
@@ -67,6 +78,7 @@ fn patterns_match_as_in_actions() {
         ("src/**/*.c", "src/a.c src/a/b.c", "a/src/b.c"),
         ("*.jsx?", "a.js a.jsx", "a.jsxx"),
         ("v[12].[0-9]+.[0-9]+", "v1.10.1 v2.0.0", "v3.0.0 v1..0 v1x0x0"),
+        ("*a*b*c*d*e*f*g*h*", "abcdefgh xaxbcdefghx", "abcdefg a/bcdefgh"),
         ("(é)|$", "(é)|$", "é"),
     ] {
         for (names, expected) in [(matching, Starts), (others, Excluded(Refs))] {
@@ -96,7 +108,7 @@ fn a_doubtful_trigger_is_unknown() {
         "{paths: ['*.jsx?']}",
         "{branches: ['[z-a]']}",
         "{branches: ['*+']}",
-        "{branches: ['*a*b*c*d*e*f*g*h*']}",
+        "{branches: ['[a-c-e]']}",
         "{branches: [a], branches: [b]}",
         "{branches: !!seq [a]}",
         "{branches: [a]",
@@ -110,8 +122,8 @@ fn a_doubtful_trigger_is_unknown() {
 fn only_github_reads_an_anchor_in_a_trigger() {
     let file = parse("{pull_request: {branches: &all [other]}, push: {branches: *all}}");
     let main = TriggerEvent::Branch("main".into());
-    assert_eq!([Github, Gitea].map(|dialect| file.judge(dialect, &main, None)), [Excluded(Refs), Unknown]);
-    assert_eq!(parse("push\nenv: &shared {}").judge(Gitea, &main, None), Starts);
+    assert_eq!([Github, Gitea].map(|dialect| judge(&file, dialect, &main, None)), [Excluded(Refs), Unknown]);
+    assert_eq!(judge(&parse("push\nenv: &shared {}"), Gitea, &main, None), Starts);
 }
 
 #[test]
@@ -123,7 +135,7 @@ fn another_event_can_make_gitea_ignore_a_file() {
         ("schedule: ['0 0 * * *']", Unknown),
     ] {
         let file = parse(&format!("{{push: , {event}}}"));
-        assert_eq!(file.judge(Gitea, &TriggerEvent::Branch("main".into()), None), expected, "{event}");
+        assert_eq!(judge(&file, Gitea, &TriggerEvent::Branch("main".into()), None), expected, "{event}");
     }
 }
 
@@ -143,7 +155,7 @@ fn a_file_that_only_some_diffs_have_starts_no_workflow_for_certain() {
         (ChangedFiles::of_list(&names("b .github/workflows/ci.yml")), Unknown),
     ] {
         let verdict =
-            parse("{push: {paths: ['src/**']}}").judge(Github, &TriggerEvent::Branch("main".into()), files.as_ref());
+            judge(&parse("{push: {paths: ['src/**']}}"), Github, &TriggerEvent::Branch("main".into()), files.as_ref());
         assert_eq!(verdict, expected, "{files:?}");
     }
 }
