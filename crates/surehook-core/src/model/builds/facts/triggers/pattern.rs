@@ -8,7 +8,7 @@
 use super::budget::MatchBudget;
 
 pub(super) struct Pattern {
-    parts: Vec<Part>,
+    parts: Box<[Part]>,
 }
 
 #[derive(Clone, Copy)]
@@ -24,8 +24,8 @@ enum Part {
 #[derive(Clone, Copy)]
 enum Characters {
     Only(char),
-    /// One bit for each ASCII code.
-    Set(u128),
+    /// One bit for each ASCII code. The alignment of a `u128` would double the size of every part.
+    Set([u8; 16]),
     AllButSlash,
     All,
 }
@@ -57,7 +57,7 @@ impl Pattern {
             parts.push(part);
             rest = &rest[length..];
         }
-        (!parts.is_empty()).then_some(Self { parts })
+        (!parts.is_empty()).then_some(Self { parts: parts.into() })
     }
 
     /// `None` if the budget does not suffice.
@@ -105,7 +105,7 @@ impl Part {
 impl Characters {
     /// `None` unless the text between the brackets has only letters, digits and ascending ranges of those.
     fn of_set(text: &str) -> Option<Self> {
-        let mut bits = 0;
+        let mut bits = 0_u128;
         let mut rest = text.as_bytes();
         while let [first, others @ ..] = rest {
             let (last, others) = if let [b'-', last, others @ ..] = others { (last, others) } else { (first, others) };
@@ -115,13 +115,13 @@ impl Characters {
             bits |= (1_u128 << (last + 1)) - (1_u128 << first);
             rest = others;
         }
-        (bits != 0).then_some(Self::Set(bits))
+        (bits != 0).then_some(Self::Set(bits.to_le_bytes()))
     }
 
     fn contains(self, character: char) -> bool {
         match self {
             Self::Only(only) => character == only,
-            Self::Set(bits) => character.is_ascii() && bits & (1 << u32::from(character)) != 0,
+            Self::Set(bits) => character.is_ascii() && u128::from_le_bytes(bits) & (1 << u32::from(character)) != 0,
             Self::AllButSlash => character != '/',
             Self::All => true,
         }

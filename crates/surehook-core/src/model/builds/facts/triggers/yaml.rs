@@ -14,7 +14,7 @@ const ALIASES_MAX: usize = 100;
 /// Two bytes of text can make a map, which takes hundreds.
 const EVENTS_MAX: usize = 50_000;
 /// The most text that the parser may read for one event. It keeps all tokens of a `[]` or `{}` until that ends.
-const LOOKAHEAD_CHARS_MAX: usize = 32 * 1024;
+const LOOKAHEAD_CHARS_MAX: usize = 24 * 1024;
 
 #[derive(Clone)]
 pub(super) struct Node {
