@@ -10,7 +10,7 @@ use surehook_core::model::forges::comparison::{PullAction, PullState};
 use super::api::{Paging, escaped};
 use super::{Client, Dialect, line, time};
 use crate::dialect::fields::is_marked;
-use crate::dialect::pulls::{MissedChange, PullDetails, state_of, whole_seconds};
+use crate::dialect::pulls::{MissedChange, PullDetails, stack_base, state_of, whole_seconds};
 
 /// GitHub's search returns no more than ten pages.
 const SEARCH_PAGES_MAX: usize = 10;
@@ -35,6 +35,8 @@ pub struct ListedPull {
     pub created_at: Option<Timestamp>,
     /// As far as the list shows them.
     pub facts: PullRequestFacts,
+    /// The branch that its whole stack targets, if it is in one.
+    pub stack_base: Option<String>,
     /// One short line.
     pub title: String,
     /// The login. On GitLab it is the full name, which is closest to what a webhook gives.
@@ -213,6 +215,7 @@ fn listed_pull(dialect: &dyn Dialect, fields: &Value) -> Option<ListedPull> {
         state: state_of(dialect, fields),
         branch: line(&fields["head"]["ref"]).or_else(|| line(&fields["source_branch"])),
         created_at: time(&fields["created_at"]),
+        stack_base: stack_base(fields),
         title: title_of(fields["title"].as_str().unwrap_or_default()),
         author: line(&fields["user"]["login"]).or_else(|| line(&fields["author"]["name"])),
         facts: PullRequestFacts {

@@ -111,6 +111,8 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0212_selection_marker",
     "m0216_forge_push_bodies",
     "m0230_recapture",
+    "m0250_run_files",
+    "m0251_stack_bases",
     "m0252_recent_refs",
 ];
 

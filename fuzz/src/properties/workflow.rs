@@ -15,7 +15,7 @@ pub fn check(input: &[u8]) {
         TriggerEvent::Branch("main".to_owned()),
         TriggerEvent::Branch("release/1.10".to_owned()),
         TriggerEvent::Tag("v1.2.0".to_owned()),
-        TriggerEvent::PullRequest { target: "main".to_owned(), is_new_head: true },
+        TriggerEvent::PullRequest { target: "main".to_owned(), stack_base: None, is_new_head: true },
     ];
     for event in &events {
         let judge = |files: Option<ChangedFiles>| {

@@ -237,6 +237,10 @@ impl<'a> Reader<'a> {
         if state.is_open && !state.is_draft {
             missing::record_conflict(&self.database.session().await?, build.event_id, pull.has_blocking_conflict())
                 .await?;
+            // A pull request joins its stack only after the event that opens it.
+            if let Some(base) = pull.stack_base().filter(|_| labeled.facts.update(build).stack_base.is_none()) {
+                pull_request_changes::save_stack_base(&self.database.session().await?, build.event_id, &base).await?;
+            }
             if read.is_deciding && read.build.expectation.started_at.is_none() {
                 Box::pin(self.read_for_actions(read, labeled, &pull)).await?;
             }

@@ -75,21 +75,28 @@ impl WorkflowReader<'_> {
     /// The versions of the workflows that the forge may have used, and the changed files if they are known.
     fn read_update(&mut self, input: &TriggerInput) -> Option<(Vec<Arc<WorkflowSet>>, Option<ChangedFiles>)> {
         let head = self.commit(&input.head);
-        let TriggerEvent::PullRequest { target, .. } = &input.event else {
+        let TriggerEvent::PullRequest { target, stack_base, .. } = &input.event else {
             let head = head?;
-            let diffs: Option<Vec<_>> = input.bases.iter().map(|base| self.diff(self.commit(base)?, head)).collect();
-            let changed = diffs.and_then(|diffs| diffs.into_iter().reduce(ChangedFiles::or));
+            let bases: Option<Vec<_>> = input.bases.iter().map(|base| self.commit(base)).collect();
+            let changed = bases.and_then(|bases| self.any_diff(&bases, head));
             return Some((vec![self.workflows(head)?], changed));
         };
 
-        let target = self.repository.find_reference(format!("refs/heads/{target}").as_str()).ok()?.try_id()?.detach();
-        let of_target = self.workflows(target)?;
-        if let Some(head) = head {
-            let changed = merge_base(&mut self.objects, head, target).and_then(|base| self.diff(base, head));
-            return Some((vec![self.workflows(head)?, of_target], changed));
+        // GitHub does not document with which of the two it compares a pull request in a stack.
+        let mut bases = vec![self.branch(target)?];
+        if let Some(stack_base) = stack_base.as_ref().filter(|base| *base != target) {
+            bases.push(self.branch(stack_base)?);
         }
+        let mut versions = bases.iter().map(|base| self.workflows(*base)).collect::<Option<Vec<_>>>()?;
+
         // The head of a fork is not mirrored.
-        Some((vec![of_target], Some(ChangedFiles::of_list(input.listed_paths.as_deref()?)?)))
+        let Some(head) = head else {
+            let listed = ChangedFiles::of_list(input.listed_paths.as_deref()?)?;
+            return (bases.len() == 1).then_some((versions, Some(listed)));
+        };
+        versions.push(self.workflows(head)?);
+        let merge_bases: Option<Vec<_>> = bases.iter().map(|base| merge_base(&mut self.objects, head, *base)).collect();
+        Some((versions, merge_bases.and_then(|bases| self.any_diff(&bases, head))))
     }
 
     fn apply(
@@ -122,8 +129,18 @@ impl WorkflowReader<'_> {
         self.tree_of(id).map(|_| id)
     }
 
+    fn branch(&self, name: &str) -> Option<ObjectId> {
+        Some(self.repository.find_reference(format!("refs/heads/{name}").as_str()).ok()?.try_id()?.detach())
+    }
+
     fn tree_of(&self, commit: ObjectId) -> Option<ObjectId> {
         Some(object::commit(&self.objects.commit(commit).ok()?)?.tree)
+    }
+
+    /// For a forge that has compared `new` with one of the `old` commits.
+    fn any_diff(&self, old: &[ObjectId], new: ObjectId) -> Option<ChangedFiles> {
+        let diffs: Option<Vec<_>> = old.iter().map(|old| self.diff(*old, new)).collect();
+        diffs?.into_iter().reduce(ChangedFiles::or)
     }
 
     fn diff(&self, old: ObjectId, new: ObjectId) -> Option<ChangedFiles> {

@@ -5,7 +5,7 @@ use serde_json::Value;
 use surehook_core::model::forges::comparison::{PullAction, PullState};
 
 use super::Dialect;
-use crate::time;
+use crate::{line, time};
 
 /// A pull request with all its fields.
 #[derive(Clone, Debug)]
@@ -30,6 +30,11 @@ impl PullDetails {
     /// Whether the forge has yet to find out about such a conflict. A request makes it start.
     pub fn is_conflict_unknown(&self) -> bool {
         self.fields["mergeable_state"] == "unknown"
+    }
+
+    /// The branch that its whole stack targets, if it is in one.
+    pub fn stack_base(&self) -> Option<String> {
+        stack_base(&self.fields)
     }
 }
 
@@ -61,6 +66,11 @@ pub(crate) fn without_prefix<'a>(title: &'a str, prefixes: &[&str]) -> Option<&'
         let (start, rest) = title.split_at_checked(prefix.len())?;
         start.eq_ignore_ascii_case(prefix).then_some(rest.trim_start())
     })
+}
+
+/// Only GitHub has stacks of pull requests.
+pub(crate) fn stack_base(fields: &Value) -> Option<String> {
+    line(&fields["stack"]["base"]["ref"])
 }
 
 /// Reads a pull request from the API or from a webhook.

@@ -9,7 +9,7 @@ use surehook_core::model::forges::comparison::PullAction;
 use super::Github;
 use crate::Client;
 use crate::dialect::fields::{branch, head, is_marked, time};
-use crate::dialect::pulls::MissedChange;
+use crate::dialect::pulls::{MissedChange, stack_base};
 use crate::dialect::{EventFuture, PullDialect};
 
 impl PullDialect for Github {
@@ -127,6 +127,7 @@ pub(crate) fn build_change(dialect: &dyn PullDialect, body: &Value) -> Option<Pu
         head_sha: head(change, &fields["head"]["sha"])?,
         branch: branch(&fields["head"]["ref"]),
         base_branch: branch(&fields["base"]["ref"]),
+        stack_base: stack_base(fields),
         is_from_fork: head_id != base_id,
         has_skip_marker: is_marked(&fields["title"]),
         updated_at: time(&fields["updated_at"]),

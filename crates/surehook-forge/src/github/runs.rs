@@ -28,6 +28,7 @@ struct WorkflowRun {
     suite_id: i64,
     workflow_id: i64,
     event: String,
+    path: Option<String>,
     branch: Option<String>,
     /// The state of the whole run, with the workflow's name as its context.
     status: Option<ForgeStatus>,
@@ -154,6 +155,8 @@ impl WorkflowRun {
             origin.source = source;
             origin.branch.clone_from(&self.branch);
             origin.trigger = trigger;
+            origin.event = Some(self.event.clone());
+            origin.path.clone_from(&self.path);
             origin.is_incidental = INCIDENTAL_EVENTS.contains(&self.event.as_str());
             origin.start_failure = start_failure;
         };
@@ -238,10 +241,17 @@ fn workflow_run(fields: &Value) -> Option<WorkflowRun> {
         suite_id: fields["check_suite_id"].as_i64()?,
         workflow_id: fields["workflow_id"].as_i64()?,
         event: text(&fields["event"])?,
+        path: line(&fields["path"]).map(|path| without_ref(&path).to_owned()),
         branch: line(&fields["head_branch"]),
         status: workflow_status(fields),
         failed: FailedRun::parse(fields),
     })
+}
+
+/// The path of a run can end with a ref, as in `.github/workflows/ci.yml@main`.
+fn without_ref(path: &str) -> &str {
+    let ends_file = |(at, _): &(usize, &str)| matches!(path[..*at].rsplit_once('.'), Some((_, "yml" | "yaml")));
+    path.match_indices('@').find(ends_file).map_or(path, |(at, _)| &path[..at])
 }
 
 fn workflow_status(fields: &Value) -> Option<ForgeStatus> {
@@ -264,4 +274,16 @@ fn workflow_status(fields: &Value) -> Option<ForgeStatus> {
             ..StatusOrigin::default()
         },
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_path_of_a_run_loses_only_its_ref() {
+        for (path, expected) in [("ci.yml", "ci.yml"), ("ci.yaml@refs/heads/a@b", "ci.yaml"), ("a@b.yml", "a@b.yml")] {
+            assert_eq!(without_ref(path), expected);
+        }
+    }
 }

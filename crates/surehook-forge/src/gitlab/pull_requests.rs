@@ -91,6 +91,7 @@ impl PullDialect for Gitlab {
             head_sha: head(change, &fields["last_commit"]["id"])?,
             branch: branch(&fields["source_branch"]),
             base_branch: branch(&fields["target_branch"]),
+            stack_base: None,
             is_from_fork: fields["source_project_id"] != fields["target_project_id"],
             has_skip_marker: is_marked(&fields["title"]) || is_marked(&fields["last_commit"]["message"]),
             updated_at: time(&fields["updated_at"]),

@@ -189,6 +189,8 @@ async fn save_origins(client: &impl Sql, repository_id: Uuid, read: &[ReadStatus
     let triggers = Vec::from_iter(runs.iter().map(|run| run.origin.trigger.map(<&str>::from)));
     let incidental = Vec::from_iter(runs.iter().map(|run| run.origin.is_incidental));
     let failures = Vec::from_iter(runs.iter().map(|run| run.origin.start_failure.map(<&str>::from)));
+    let events = Vec::from_iter(runs.iter().map(|run| run.origin.event.as_deref()));
+    let paths = Vec::from_iter(runs.iter().map(|run| run.origin.path.as_deref()));
     let params: Params<'_> = &[
         &repository_id,
         &shas,
@@ -201,6 +203,8 @@ async fn save_origins(client: &impl Sql, repository_id: Uuid, read: &[ReadStatus
         &triggers,
         &incidental,
         &failures,
+        &events,
+        &paths,
     ];
     client.run(&SAVE_ORIGINS, params).await.map(drop)
 }

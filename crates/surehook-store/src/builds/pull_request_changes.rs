@@ -34,13 +34,22 @@ pub async fn insert(
     statement!(
         INSERT_CHANGE = "
         INSERT INTO pull_request_changes (event_id, repository_id, ref, change, head_sha, branch, is_from_fork,
-                                          updated_at, created_at, base_branch, has_skip_marker)
+                                          updated_at, created_at, base_branch, has_skip_marker, stack_base)
         VALUES ($1, $2, $3, $4, $5, $6, $7, coalesce($8::timestamptz, clock_timestamp()), clock_timestamp(),
-                nullif($9::text, ''), $10)
+                nullif($9::text, ''), $10, $11)
             ON CONFLICT (event_id) DO NOTHING"
     );
-    let PullRequestEvent { ref_name, change, head_sha, branch, base_branch, is_from_fork, has_skip_marker, updated_at } =
-        event;
+    let PullRequestEvent {
+        ref_name,
+        change,
+        head_sha,
+        branch,
+        base_branch,
+        stack_base,
+        is_from_fork,
+        has_skip_marker,
+        updated_at,
+    } = event;
     let change: &str = (*change).into();
     let params: Params<'_> = &[
         &event_id,
@@ -53,6 +62,7 @@ pub async fn insert(
         updated_at,
         base_branch,
         has_skip_marker,
+        stack_base,
     ];
     client.run(&INSERT_CHANGE, params).await.map(drop)
 }
@@ -150,6 +160,12 @@ pub async fn save_listed_paths(client: &impl Sql, event_id: Uuid, paths: &[Strin
     client.run(&SAVE_LISTED_PATHS, &[&event_id, &paths]).await.map(drop)
 }
 
+/// Stores the base of a stack that the pull request of an event has joined since.
+pub async fn save_stack_base(client: &impl Sql, event_id: Uuid, branch: &str) -> Result<(), DatabaseError> {
+    statement!(SAVE_STACK_BASE = "UPDATE pull_request_changes SET stack_base = $2 WHERE event_id = $1");
+    client.run(&SAVE_STACK_BASE, &[&event_id, &branch]).await.map(drop)
+}
+
 /// Stores the ids of the workflows that the head of an event does not start.
 pub async fn save_excluded_workflows(client: &impl Sql, event_id: Uuid, ids: &[String]) -> Result<(), DatabaseError> {
     statement!(SAVE_EXCLUDED_WORKFLOWS = "UPDATE pull_request_changes SET excluded_workflows = $2 WHERE event_id = $1");
@@ -179,7 +195,7 @@ pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Upda
         LIST_UPDATES = "
         SELECT {TARGET_COLUMNS}, branch, is_from_fork, change = 'resumed' AS is_resumed,
                least(updated_at, created_at) AS earliest_at, has_skip_marker, paths, is_retargeted,
-               base_branch, listed_paths, excluded_workflows
+               base_branch, stack_base, listed_paths, excluded_workflows
           FROM pull_request_changes
          WHERE event_id = ANY ($1) AND change IN ('updated', 'resumed')",
         TARGET_COLUMNS
@@ -195,6 +211,7 @@ pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Upda
             is_documentation: is_only_documentation(row.try_get::<_, Option<Vec<String>>>("paths")?.iter().flatten()),
             is_retargeted: row.try_get("is_retargeted")?,
             target_branch: row.try_get("base_branch")?,
+            stack_base: row.try_get("stack_base")?,
             listed_paths: row.try_get("listed_paths")?,
             excluded_workflows: row.try_get("excluded_workflows")?,
             ..Update::of_target(target(row)?)

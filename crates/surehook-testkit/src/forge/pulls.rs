@@ -25,6 +25,10 @@ pub struct PullRequest {
     pub source_id: i64,
     /// Its branch. If that is set, GitHub and Gitea show it, with the default branch as the base.
     pub branch: Option<String>,
+    /// Another base than the default branch.
+    pub base_branch: Option<String>,
+    /// Whether it is in a stack for the default branch. Only GitHub has those.
+    pub is_stacked: bool,
     pub(super) created_at: Timestamp,
     pub(super) updated_at: Timestamp,
 }
@@ -47,6 +51,8 @@ impl MockForge {
             is_merge_untried: false,
             source_id,
             branch: None,
+            base_branch: None,
+            is_stacked: false,
             created_at,
             updated_at: created_at,
         });
@@ -150,7 +156,11 @@ pub(super) fn details(state: &State, repository: &Repository, pull: &PullRequest
         if let Some(branch) = &pull.branch {
             body["head"]["ref"] = branch.as_str().into();
             body["head"]["repo"] = json!({ "id": pull.source_id });
-            body["base"]["ref"] = repository.default_branch.as_str().into();
+            body["base"]["ref"] = pull.base_branch.as_ref().unwrap_or(&repository.default_branch).as_str().into();
+        }
+        // Source: the reference of the REST API in github/gh-stack.
+        if pull.is_stacked {
+            body["stack"] = json!({ "size": 2, "position": 2, "base": { "ref": repository.default_branch } });
         }
     }
     body

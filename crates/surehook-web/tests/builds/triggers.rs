@@ -1,4 +1,4 @@
-//! The triggers of GitHub's workflows, read from the mirror. Core's `actions` tests have the cases.
+//! The triggers of workflows, read from the mirror. Core's `actions` tests have the cases.
 
 use jiff::SignedDuration;
 use serde_json::json;
@@ -43,19 +43,18 @@ fn run(site: &ForgeSite, sha: &str, workflow: &str, (event, branch): (&str, &str
     site.mock.add_run(APP, sha, Run { workflow, event, branch }, RunOutcome::Passed);
 }
 
-/// Watches a repository in which `Api` and `Web` have each built their own directory.
-async fn watch(receiver: &Receiver, event_type: &str) -> ForgeSite {
+/// Watches a repository whose commits and builds so far `add_history` has made.
+async fn watch_after(
+    dialect: Dialect,
+    receiver: &Receiver,
+    event_type: &str,
+    add_history: impl FnOnce(&ForgeSite),
+) -> ForgeSite {
     let options = json!({ "send": "never", "expect_builds": "usual", "format": "github", "event_types": [event_type] });
-    let (site, _) = prepare(Dialect::Github, receiver, options).await;
+    let (site, _) = prepare(dialect, receiver, options).await;
     site.test.execute("UPDATE remotes SET last_success_at = now() - interval '2 minutes'").await;
     site.test.execute("UPDATE forges SET created_at = now() - interval '1 hour'").await;
-
-    let (api, web) = (workflow("Api", "main"), workflow("Web", "main"));
-    commit(&site, "refs/heads/main", &[(API_FILE, &api), (".github/workflows/web.yml", &web)]);
-    for (name, path) in [("Api", "api/a.c"), ("Web", "web/a.js")] {
-        let sha = commit(&site, "refs/heads/main", &[(path, "")]);
-        seconds_ago(&site, 60, || run(&site, &sha, name, ("push", "main")));
-    }
+    add_history(&site);
 
     // They arrive while the endpoint has no deadline.
     let worker = site.test.start_worker();
@@ -63,6 +62,19 @@ async fn watch(receiver: &Receiver, event_type: &str) -> ForgeSite {
     worker.stop().await;
     site.test.execute("UPDATE endpoints SET updated_at = clock_timestamp()").await;
     site
+}
+
+/// Watches a repository in which `Api` and `Web` have each built their own directory.
+async fn watch(receiver: &Receiver, event_type: &str) -> ForgeSite {
+    let add_history = |site: &ForgeSite| {
+        let (api, web) = (workflow("Api", "main"), workflow("Web", "main"));
+        commit(site, "refs/heads/main", &[(API_FILE, &api), (".github/workflows/web.yml", &web)]);
+        for (name, path) in [("Api", "api/a.c"), ("Web", "web/a.js")] {
+            let sha = commit(site, "refs/heads/main", &[(path, "")]);
+            seconds_ago(site, 60, || run(site, &sha, name, ("push", "main")));
+        }
+    };
+    watch_after(Dialect::Github, receiver, event_type, add_history).await
 }
 
 /// Lets the deadline pass and the surveys run. Returns the state of the newest build.
@@ -139,6 +151,89 @@ async fn one_of_two_workflows_is_missed_at_once_unless_a_person_has_disabled_it(
     run(&site, &push(&site, &[("api/b.c", "")]).await, "Api", ("push", "main"));
     settle(&site, &mut check).await;
     assert_cleared(&site.test, "workflow_stopped").await;
+}
+
+#[tokio::test]
+async fn a_run_on_github_belongs_to_the_file_with_its_path() {
+    let receiver = Receiver::accepting().await;
+    let site = watch(&receiver, "push").await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    let renamed = workflow("Api", "main").replace("name: Api", "name: Backend");
+    push(&site, &[(API_FILE, &renamed)]).await;
+    assert_eq!(settle(&site, &mut check).await, "dismissed");
+
+    push(&site, &[(".github/workflows/stable.yml", &workflow("Api", "stable"))]).await;
+    assert_eq!(settle(&site, &mut check).await, "dismissed", "another file has taken the name");
+
+    push(&site, &[("api/b.c", "")]).await;
+    assert_eq!(settle(&site, &mut check).await, "missing");
+}
+
+#[tokio::test]
+async fn the_path_filter_of_a_workflow_without_a_name_excuses_a_push_on_gitea() {
+    let receiver = Receiver::accepting().await;
+    let add_history = |site: &ForgeSite| {
+        let api = "on: {push: {paths: ['api/**']}}\njobs: {test: {}}\n";
+        let stable = "on: {push: {branches: [stable]}}\njobs: {deploy: {}}\n";
+        let files = [(API_FILE, api), (".github/workflows/stable.yml", stable), ("api/a.c", "")];
+        let sha = commit(site, "refs/heads/main", &files);
+        seconds_ago(site, 60, || site.mock.add_status(APP, &sha, "/ test (push)", "success"));
+    };
+    let site = watch_after(Dialect::Gitea, &receiver, "push", add_history).await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    for (path, expected) in [("tools/a.sh", "dismissed"), ("api/b.c", "missing")] {
+        push(&site, &[(path, "")]).await;
+        assert_eq!(settle(&site, &mut check).await, expected, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn a_manual_run_does_not_make_a_workflow_usual() {
+    let receiver = Receiver::accepting().await;
+    let site = watch(&receiver, "push").await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    for (name, filter) in [("release", "tags: ['v*']"), ("deploy", "branches: [stable]")] {
+        let text = format!("name: {name}\non: {{push: {{{filter}}}, workflow_dispatch: }}\njobs: {{}}\n");
+        let sha = push(&site, &[(&format!(".github/workflows/{name}.yml"), &text), ("api/a.c", name)]).await;
+        run(&site, &sha, "Api", ("push", "main"));
+        run(&site, &sha, name, ("workflow_dispatch", "main"));
+        assert_eq!(settle(&site, &mut check).await, "finished");
+
+        push(&site, &[("tools/a.sh", name)]).await;
+        assert_eq!(settle(&site, &mut check).await, "dismissed", "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_lost_run_of_the_merge_queue_is_missing_whatever_the_filters_for_pushes_say() {
+    for filter in ["branches: [main]", "paths: ['api/**']"] {
+        let receiver = Receiver::accepting().await;
+        let add_history = |site: &ForgeSite| {
+            let text = format!("name: Api\non: {{push: {{{filter}}}, merge_group: }}\njobs: {{}}\n");
+            commit(site, "refs/heads/main", &[(API_FILE, &text)]);
+        };
+        let site = watch_after(Dialect::Github, &receiver, "push", add_history).await;
+        let _worker = site.test.start_worker();
+        let mut check = site.test.start_deadline_check().await;
+
+        let queue = "gh-readonly-queue/main/pr-1";
+        let sha = commit(&site, &format!("refs/heads/{queue}"), &[("tools/a.sh", "")]);
+        deliver(&site).await;
+        run(&site, &sha, "Api", ("merge_group", queue));
+        assert_eq!(settle(&site, &mut check).await, "finished");
+
+        commit(&site, "refs/heads/gh-readonly-queue/main/pr-2", &[("tools/b.sh", "")]);
+        deliver(&site).await;
+        assert_eq!(settle(&site, &mut check).await, "missing", "{filter}");
+        let alert = assert_reported(&site.test, "build_missing").await.to_string();
+        assert!(!alert.contains("trigger matches"), "{alert}");
+    }
 }
 
 /// Opens a pull request that writes these files. The head of a fork has no branch in the repository.
@@ -231,4 +326,72 @@ async fn a_late_pull_request_needs_no_workflow_whose_path_filter_excludes_it() {
         run(&site, &sha, "Api", ("pull_request", branch));
         assert_eq!(settle(&site, &mut check).await, expected, "{branch}");
     }
+}
+
+/// Opens a pull request that writes these files on top of the branch `lower`. Returns its head and its number.
+async fn open_upper_pull(
+    site: &ForgeSite,
+    branch: &str,
+    lower: &str,
+    paths: &[&str],
+    is_stacked: bool,
+) -> (String, usize) {
+    let main = site.mock.git(APP, ["rev-parse", "main"]);
+    site.mock.git(APP, ["update-ref", "refs/heads/main", lower]);
+    let sha = commit(site, &format!("refs/heads/{branch}"), &Vec::from_iter(paths.iter().map(|path| (*path, branch))));
+    site.mock.git(APP, ["update-ref", "refs/heads/main", &main]);
+    deliver(site).await;
+
+    let number = site.mock.open_pull(APP, &sha, SignedDuration::from_mins(10));
+    site.mock.update_pull(APP, number, SignedDuration::from_mins(10), |pull| {
+        (pull.branch, pull.base_branch, pull.is_stacked) = (Some(branch.into()), Some(lower.into()), is_stacked);
+    });
+    site.test.compare_pull_requests().await;
+    (sha, number)
+}
+
+#[tokio::test]
+async fn a_stacked_pull_request_that_lacks_its_runs_does_not_blame_the_trigger() {
+    for (is_opened_in_stack, is_stacked) in [(true, true), (false, true), (false, false)] {
+        let receiver = Receiver::accepting().await;
+        let site = watch_pull_requests(&receiver).await;
+        let _worker = site.test.start_worker();
+        let mut check = site.test.start_deadline_check().await;
+
+        let (_, number) = open_upper_pull(&site, "upper", "first", &["api/a.c"], is_opened_in_stack).await;
+        site.mock.update_pull(APP, number, SignedDuration::from_mins(10), |pull| pull.is_stacked = is_stacked);
+        assert_eq!(settle(&site, &mut check).await, "missing");
+        let alert = assert_reported(&site.test, "build_missing").await.to_string();
+        assert_eq!(alert.contains("trigger matches"), !is_stacked, "{is_opened_in_stack}: {alert}");
+    }
+}
+
+#[tokio::test]
+async fn a_path_filter_excuses_a_stacked_pull_request_only_if_it_excludes_the_whole_stack() {
+    let receiver = Receiver::accepting().await;
+    let site = watch_pull_requests(&receiver).await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    commit(&site, "refs/heads/tools", &[("tools/a.sh", "")]);
+    for (lower, expected) in [("tools", "dismissed"), ("first", "missing")] {
+        open_upper_pull(&site, &format!("above-{lower}"), lower, &["tools/b.sh"], true).await;
+        assert_eq!(settle(&site, &mut check).await, expected, "{lower}");
+    }
+}
+
+#[tokio::test]
+async fn a_stacked_pull_request_must_start_the_workflows_for_the_base_of_its_stack() {
+    let receiver = Receiver::accepting().await;
+    let site = watch_pull_requests(&receiver).await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    for branch in ["upper", "other"] {
+        let (sha, _) = open_upper_pull(&site, branch, "first", &["api/a.c", "web/a.js"], true).await;
+        run(&site, &sha, "Web", ("pull_request", branch));
+        assert_eq!(settle(&site, &mut check).await, "finished");
+    }
+    let alert = assert_reported(&site.test, "workflow_stopped").await.to_string();
+    assert!(alert.contains("Api"), "{alert}");
 }

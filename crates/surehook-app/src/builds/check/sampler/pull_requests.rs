@@ -148,7 +148,9 @@ impl Sampler<'_> {
             let change = ChangeSet::PullRequest(pull.number);
             head.paths = client.changed_paths(source.upstream_id, &source.name, change).await?;
             if let Some(target) = pull.facts.base_branch.clone() {
-                Box::pin(self.read_triggers(index, TriggerEvent::PullRequest { target, is_new_head: true })).await?;
+                let event =
+                    TriggerEvent::PullRequest { target, stack_base: pull.stack_base.clone(), is_new_head: true };
+                Box::pin(self.read_triggers(index, event)).await?;
             }
         }
 

@@ -27,6 +27,8 @@ pub struct PullRequestEvent {
     pub branch: String,
     /// The target branch. Empty if it is unknown.
     pub base_branch: String,
+    /// The branch that its whole stack targets, if it is in one.
+    pub stack_base: Option<String>,
     pub is_from_fork: bool,
     /// Whether its title asks to skip CI, or its head commit does and the webhook has that message.
     pub has_skip_marker: bool,

@@ -5,6 +5,7 @@
 //! without a CI server, the preview is the build. A bot's status never is. `labels/roles` applies this.
 
 use super::status::{Report, Trigger};
+use super::triggers::UNNAMED_PREFIX;
 
 const BOT_WORDS: &str = "codecov coveralls sonarcloud snyk gitguardian coderabbit mergify renovate cla dco wip";
 const PREVIEW_WORDS: &str = "preview previews vercel netlify cloudflare amplify readthedocs chromatic atlantis";
@@ -94,7 +95,8 @@ impl Reporter {
 impl CiKind {
     /// Gitea's Actions report plain statuses, such as `CI / test (push)`.
     pub fn named_in(context: &str) -> Self {
-        let is_job = context.contains(" / ") && context.ends_with(')') && Trigger::named_in(context).is_some();
+        let has_workflow = context.contains(" / ") || context.starts_with(UNNAMED_PREFIX);
+        let is_job = has_workflow && context.ends_with(')') && Trigger::named_in(context).is_some();
         if is_job { Self::Actions } else { Self::External }
     }
 }

@@ -119,6 +119,10 @@ pub struct StatusOrigin {
     /// The branch or tag that was built, without `refs/heads/` or `refs/tags/`.
     pub branch: Option<String>,
     pub trigger: Option<Trigger>,
+    /// For a run of a workflow, its event under `on:`. Several events have the same trigger.
+    pub event: Option<String>,
+    /// For a run of a workflow, the path of its file.
+    pub path: Option<String>,
     pub started_at: Option<Timestamp>,
     /// The job did not run. Its state is a success.
     pub is_skipped: bool,

@@ -12,6 +12,8 @@ use crate::model::pushes::payload::{Commit, OPTIONS_SHORTENED, PushEvent};
 
 /// The accounts of the tokens that workflows get. Their updates start no workflow.
 pub const WORKFLOW_ACCOUNTS: [&str; 3] = ["github-actions[bot]", "gitea-actions", "forgejo-actions"];
+/// The start of the names of the branches on which GitHub's merge queue builds.
+pub(crate) const MERGE_QUEUE: &str = "gh-readonly-queue/";
 /// The most commits before its head that are considered as the heads of pushes which an event combines.
 const INNER_HEADS_MAX: usize = 20;
 /// A CI server that reports a build as soon as it has the webhook does so within this time.
@@ -99,6 +101,8 @@ pub struct Update {
     pub may_be_combined: bool,
     /// The target branch of a pull request, if it is known.
     pub target_branch: Option<String>,
+    /// The branch that the whole stack of a pull request targets.
+    pub stack_base: Option<String>,
     /// See [`TriggerInput::listed_paths`].
     pub listed_paths: Option<Vec<String>>,
     /// For a pull request whose build has become missing, the ids of the usual workflows that it need not start.
@@ -188,6 +192,7 @@ impl Update {
             is_ordinary_push: false,
             may_be_combined: false,
             target_branch: None,
+            stack_base: None,
             listed_paths: None,
             excluded_workflows: Vec::new(),
             is_retargeted: false,
@@ -201,13 +206,21 @@ impl Update {
     }
 
     /// What the triggers of workflows see of it. `built_head` is the newest commit beneath the head that has a build of
-    /// its own, and so was pushed earlier. `None` if the event that the forge saw is unknown.
+    /// its own, and so was pushed earlier. `None` if the event that the forge saw is unknown, or is neither a push nor a
+    /// pull request.
     pub fn trigger_input(&self, built_head: Option<&str>) -> Option<TriggerInput> {
         let event = if self.class == UpdateClass::PullRequest {
             let target = self.target_branch.clone().filter(|_| !self.is_retargeted)?;
-            TriggerEvent::PullRequest { target, is_new_head: self.kind == UpdateKind::Advance }
+            TriggerEvent::PullRequest {
+                target,
+                stack_base: self.stack_base.clone(),
+                is_new_head: self.kind == UpdateKind::Advance,
+            }
         } else if self.class.is_tag() {
             TriggerEvent::Tag(self.branch.clone())
+        } else if self.branch.starts_with(MERGE_QUEUE) {
+            // `merge_group` starts its workflows, whatever their filters for pushes say.
+            return None;
         } else {
             TriggerEvent::Branch(self.target.ref_name.strip_prefix("refs/heads/")?.to_owned())
         };

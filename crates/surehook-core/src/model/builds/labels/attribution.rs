@@ -16,12 +16,9 @@ use crate::model::builds::facts::context_glob::ContextGlob;
 use crate::model::builds::facts::progress::Progress;
 use crate::model::builds::facts::sightings::{PUSHED_TOGETHER_WITHIN, SharedPush, Sighting, SightingKind};
 use crate::model::builds::facts::status::{StatusState, Trigger};
-use crate::model::builds::facts::update::{Update, UpdateKind, short_ref_name};
+use crate::model::builds::facts::update::{MERGE_QUEUE, Update, UpdateKind, short_ref_name};
 use crate::model::builds::policy::Policy;
 use crate::model::builds::usual::precedent::Precedents;
-
-/// The start of the names of the branches on which GitHub's merge queue builds.
-const MERGE_QUEUE: &str = "gh-readonly-queue/";
 
 /// One update, seen by one endpoint, with the other sightings of its commit.
 pub(super) struct Attribution<'u, 'a> {

@@ -16,7 +16,7 @@ use crate::model::builds::facts::update::{BuildTarget, SkipRequest, Update};
 use crate::model::builds::policy::Policy;
 use crate::model::builds::usual::memories::UsualBuilds;
 use crate::model::builds::usual::record::BuildRecord;
-use crate::model::builds::usual::recorded_update::{RecordedUpdate, recorded_name};
+use crate::model::builds::usual::recorded_update::{RecordedUpdate, RunSource, recorded_name};
 
 /// A commit that a ref or pull request had as its head before surehook recorded its class.
 #[derive(Clone, Debug)]
@@ -113,6 +113,7 @@ impl LabeledFacts {
             pushed_at: push.pushed_at,
             is_conclusive: has_started_all(&statuses) && workflows.len() < NAMES_PER_UPDATE_MAX,
             unexecuted: unexecuted.filter(|id| !workflows.contains_key(id)).collect(),
+            sources: sources_of(&statuses, &workflows),
             workflows,
             missed: BTreeMap::new(),
             others: Some(workflows_of(&self.own_statuses_of_others(&update))),
@@ -138,4 +139,17 @@ impl LabeledFacts {
         let labels = self.labels(update).into_iter().filter(|label| label.is_own && label.role == Role::Unexecuted);
         labels.map(|label| label.dated).filter(|dated| is_fault(dated.report)).collect()
     }
+}
+
+/// What the forge says about the runs of these workflows. Of several runs, that of the update itself counts.
+fn sources_of(statuses: &[Dated<'_>], workflows: &BTreeMap<String, String>) -> BTreeMap<String, RunSource> {
+    let mut sources: BTreeMap<String, RunSource> = BTreeMap::new();
+    for Dated { report, .. } in statuses {
+        let (id, source) = (recorded_name(&report.workflow().id), RunSource::of(report));
+        if sources.get(&id).is_none_or(|known| source.cause <= known.cause) {
+            sources.insert(id, source);
+        }
+    }
+    sources.retain(|id, source| workflows.contains_key(id) && *source != RunSource::default());
+    sources
 }

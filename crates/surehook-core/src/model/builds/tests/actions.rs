@@ -10,6 +10,7 @@ use crate::model::builds::keys::UpdateKeys;
 use crate::model::builds::record::BuildRecord;
 use crate::model::builds::status::StatusState::Success;
 use crate::model::builds::triggers::{Exclusion, JudgedWorkflow, TriggerVerdict};
+use crate::model::builds::usual::recorded_update::{RunCause, RunSource};
 use crate::model::builds::{
     CiFile, Lesson, Queue, RecordedUpdate, Report, RequestedFacts, Rule, StoredBuild, UpdateClass, UsualFacts, step,
 };
@@ -127,6 +128,80 @@ fn a_workflow_that_ran_for_another_event_is_not_usual_but_a_deleted_one_is() {
     let mut record = record_of(&main(), &format!("ci/test {}", "Api ".repeat(30)));
     record.retire_file(&CiFile::OtherServer, at(40));
     assert_eq!(outlook(&record, &judged("Api:paths")), OtherCi, "it may have further files, and run rarely");
+}
+
+/// A build on GitHub. Each item is the position of a workflow's file among [`files`], and the cause of its run. All runs
+/// have the name `CI`.
+fn built_on_github(runs: &[(usize, RunCause)], second: i64) -> RecordedUpdate {
+    let mut update = recorded(&[], second);
+    for &(file, cause) in runs {
+        update.workflows.insert(format!("workflow {file}"), "CI".into());
+        update.sources.insert(format!("workflow {file}"), RunSource { path: Some(file.to_string()), cause });
+    }
+    update
+}
+
+#[test]
+fn only_a_run_that_an_update_has_started_makes_its_filter_on_refs_suspect() {
+    use RunCause::{Dispatch, Other, Update};
+    for (causes, verdict, expected) in [
+        (&[Update][..], "refs", Untriggered),
+        (&[Other], "refs", Filtered),
+        (&[Other], "dispatch", Filtered),
+        (&[Dispatch], "dispatch", ActionsOutlook::Unknown),
+        // A person runs it by hand, because its trigger is broken.
+        (&[Update, Other], "refs", Untriggered),
+    ] {
+        let mut record = BuildRecord::default();
+        record.add(
+            &main(),
+            (1..).zip(causes).map(|(second, cause)| built_on_github(&[(0, Update), (1, *cause)], second)),
+        );
+        let judged = judged(&format!("CI:paths CI:{verdict}"));
+        assert_eq!(record.actions_history(&main(), &[]).unwrap().outlook(Some(&judged)), expected, "{causes:?}");
+    }
+}
+
+#[test]
+fn one_of_two_workflows_with_the_same_name_is_missed_unless_the_other_ran_by_hand() {
+    let mut record = BuildRecord::default();
+    record.add(&main(), [built_on_github(&[(0, RunCause::Update), (1, RunCause::Update)], 1)]);
+    let mut reports = reports("ci", "push");
+    reports[0].status.context = "CI".into();
+    reports[0].origin.source = "run of workflow 0 for a ref".into();
+    reports[0].origin.path = Some("0".into());
+
+    let history = record.actions_history(&main(), &reports).unwrap();
+    for (cause, expected) in [(RunCause::Update, &["workflow 1"][..]), (RunCause::Other, &[])] {
+        let recorded = built_on_github(&[(0, cause)], 2);
+        let missed = history.missed(&judged("CI:starts CI:starts"), (&row("").update, &recorded), &reports);
+        assert_eq!(Vec::from_iter(missed.keys()), expected);
+    }
+}
+
+#[test]
+fn a_run_without_a_path_belongs_to_the_file_that_had_its_name() {
+    let history = record_of(&main(), "Api").actions_history(&main(), &[]).unwrap();
+    for (then, now, expected) in [
+        ("Api:unknown", "Backend:paths", Filtered),
+        ("Api:unknown", "Backend:refs Api:paths", Untriggered),
+        ("Web:unknown Api:unknown", "Web:paths", Untriggered),
+    ] {
+        let earlier = BTreeMap::from([("1".to_owned(), files(then))]);
+        assert_eq!(history.outlook(Some(&JudgedFiles { earlier, ..judged(now) })), expected, "{now}");
+    }
+}
+
+#[test]
+fn a_job_of_a_workflow_without_a_name_belongs_to_the_file_that_has_it() {
+    for (job, expected) in [("test (1.20)", Filtered), ("Test: all", Filtered), ("unknown", Untriggered)] {
+        let mut record = BuildRecord::default();
+        record.add(&main(), [recorded(&reports(&format!("/ {job} (push)"), ""), 1)]);
+        let mut judged = judged("a.yml:paths b.yml:refs");
+        judged.files[0].names.push("/ test".into());
+        judged.files[1].names.push("/ deploy".into());
+        assert_eq!(record.actions_history(&main(), &[]).unwrap().outlook(Some(&judged)), expected, "{job}");
+    }
 }
 
 #[test]

@@ -9,7 +9,7 @@
 //! | Changes `api/` and `web/` | `Web` | `API` has [stopped](super::stops) |
 //! | Changes the branch in the trigger of `API` | None | No trigger matches, and that excuses nothing |
 //!
-//! A run is matched with its file by the workflow's name, because a status of Gitea has nothing else.
+//! A run is matched with its file by its path. A status of Gitea has none, so there the workflow's name decides.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,17 +17,21 @@ use jiff::Timestamp;
 
 use super::record::BuildRecord;
 pub use super::recorded_update::LastRun;
-use super::recorded_update::{RecordedUpdate, recorded_name};
+use super::recorded_update::{RecordedUpdate, RunCause, RunSource, recorded_name};
 use super::retirements::name_key;
 use super::usual_ci::companions;
 use crate::model::builds::facts::class::UpdateClass;
-use crate::model::builds::facts::reporter::{CiKind, is_github_workflow};
+use crate::model::builds::facts::reporter::{CiKind, Workflow, is_github_workflow};
 use crate::model::builds::facts::status::Report;
-use crate::model::builds::facts::triggers::{ActionsDialect, Exclusion, JudgedWorkflow, TriggerVerdict};
+use crate::model::builds::facts::triggers::{
+    ActionsDialect, Exclusion, JudgedWorkflow, TriggerVerdict, UNNAMED_PREFIX,
+};
 use crate::model::builds::facts::update::Update;
 
 /// A workflow has *lately* built a class if it ran for one of this many updates.
 const LATE_UPDATES: usize = 20;
+/// Each workflow is compared with each file, and whoever can push chooses both. Those that ran last are kept.
+const WORKFLOWS_MAX: usize = 300;
 
 /// The workflows that have run in a repository, by id.
 #[derive(Clone, Debug)]
@@ -107,7 +111,7 @@ impl ActionsHistory {
         }
         let Some(judged) = judged else { return ActionsOutlook::Unknown };
 
-        let started = self.all.iter().filter(|(id, run)| judged.must_start(id, &run.name));
+        let started = self.all.iter().filter(|(id, run)| judged.must_start(id, run));
         if let Some(last_run_at) = started.map(|(_, run)| run.pushed_at).max() {
             return ActionsOutlook::Starts(last_run_at);
         }
@@ -117,19 +121,26 @@ impl ActionsHistory {
 
         let mut exclusions = BTreeSet::new();
         for (id, run) in &self.lately {
-            let files = judged.possible_files(id, &run.name);
-            // Its file may have been moved or deleted by mistake.
+            let mut files = judged.files_as_named_then(id, run);
             if files.is_empty() {
+                files = judged.possible_files(id, run);
+            }
+            // Its file may have been moved or deleted by mistake.
+            if files.is_empty() && run.source.cause != RunCause::Other {
                 exclusions.insert(Exclusion::Event);
             }
             for file in files {
-                match file.verdict {
-                    TriggerVerdict::Excluded(Exclusion::Event) if file.is_dispatched => return ActionsOutlook::Unknown,
-                    TriggerVerdict::Excluded(exclusion) if !judged.ran_for_other_event(file, run) => {
-                        exclusions.insert(exclusion);
+                let TriggerVerdict::Excluded(exclusion) = file.verdict else { continue };
+                match (exclusion, run.source.cause) {
+                    (Exclusion::Paths, _) => {}
+                    (_, RunCause::Other) => continue,
+                    (Exclusion::Event, _) | (_, RunCause::Dispatch) if file.is_dispatched => {
+                        return ActionsOutlook::Unknown;
                     }
+                    _ if judged.ran_for_other_event(file, run) => continue,
                     _ => {}
                 }
+                exclusions.insert(exclusion);
             }
         }
         match exclusions.first() {
@@ -142,7 +153,7 @@ impl ActionsHistory {
     /// The ids of the workflows that the update need not start. No build waits for them.
     pub fn excluded(&self, judged: &JudgedFiles) -> Vec<String> {
         let is_optional = |(id, run): &(&String, &LastRun)| {
-            let files = judged.possible_files(id, &run.name);
+            let files = judged.possible_files(id, run);
             files.is_empty() || files.iter().any(|file| file.verdict != TriggerVerdict::Starts)
         };
         self.all.iter().filter(is_optional).map(|(id, _)| id).chain(&self.retired).cloned().collect()
@@ -157,39 +168,70 @@ impl ActionsHistory {
         reports: &[Report],
     ) -> BTreeMap<String, LastRun> {
         let possible = reports.iter().filter(|report| report.fits(&update.class) && !report.excludes(update));
-        let present =
-            Vec::from_iter(possible.filter(|report| report.ci_kind() == CiKind::Actions).map(Report::workflow));
+        let mut present = BTreeMap::new();
+        for report in possible.filter(|report| report.ci_kind() == CiKind::Actions) {
+            let Workflow { id, name, is_named_by_job } = report.workflow();
+            if !is_named_by_job || !present.contains_key(&recorded_name(&id)) {
+                let run = LastRun { name, source: RunSource::of(report), ..LastRun::default() };
+                present.insert(recorded_name(&id), run);
+            }
+        }
 
         // GitHub can list a job before its run, and the job's workflow is then unknown.
-        let is_unattributed = |id: &str| self.dialect == ActionsDialect::Github && !is_github_workflow(id);
-        let has_started_other = recorded.workflows.iter().any(|(id, name)| judged.must_start(id, name));
-        if !recorded.is_conclusive || !has_started_other || present.iter().any(|other| is_unattributed(&other.id)) {
+        let is_unattributed = |id: &String| self.dialect == ActionsDialect::Github && !is_github_workflow(id);
+        let has_started_other =
+            recorded.runs().any(|(id, run)| run.source.cause == RunCause::Update && judged.must_start(id, &run));
+        if !recorded.is_conclusive || !has_started_other || present.keys().any(is_unattributed) {
             return BTreeMap::new();
         }
 
+        // A file that is renamed gets another id, and so does each job of a workflow without a name.
+        let started = present.iter().take(WORKFLOWS_MAX).flat_map(|(id, run)| judged.own_files(id, run));
+        let started = BTreeSet::from_iter(started.map(|file| &file.path));
         let mut missed = self.all.clone();
         missed.retain(|id, run| {
-            // A file that is renamed gets another id.
             let has_run =
-                present.iter().any(|other| recorded_name(&other.id) == *id || recorded_name(&other.name) == run.name);
-            !has_run && judged.must_start(id, &run.name)
+                present.contains_key(id) || judged.own_files(id, run).iter().any(|file| started.contains(&file.path));
+            !has_run && judged.must_start(id, run)
         });
         missed
     }
 }
 
 impl JudgedFiles {
-    fn must_start(&self, id: &str, name: &str) -> bool {
-        let mut named = self.files.iter().filter(|file| has_name(file, id, name)).peekable();
-        named.peek().is_some() && named.all(|file| file.verdict == TriggerVerdict::Starts)
+    fn must_start(&self, id: &str, run: &LastRun) -> bool {
+        let files = self.own_files(id, run);
+        !files.is_empty() && files.iter().all(|file| file.verdict == TriggerVerdict::Starts)
+    }
+
+    /// The file with the path of a run. If there is none, those with its name.
+    fn own_files(&self, id: &str, run: &LastRun) -> Vec<&JudgedWorkflow> {
+        let has_path = |file: &&JudgedWorkflow| run.source.path.as_ref() == Some(&recorded_name(&file.path));
+        let at_path = Vec::from_iter(self.files.iter().filter(has_path));
+        if at_path.is_empty() { named(&self.files, id, &run.name) } else { at_path }
     }
 
     /// The files that can be those of a workflow. Empty if it has been deleted or has another name now.
-    fn possible_files(&self, id: &str, name: &str) -> Vec<&JudgedWorkflow> {
-        let named = Vec::from_iter(self.files.iter().filter(|file| has_name(file, id, name)));
-        let has_any_name =
-            |file: &&JudgedWorkflow| file.names.is_empty() || (file.has_run_name && is_github_workflow(id));
-        if named.is_empty() { self.files.iter().filter(has_any_name).collect() } else { named }
+    fn possible_files(&self, id: &str, run: &LastRun) -> Vec<&JudgedWorkflow> {
+        // The name of a run or a job can be an expression.
+        let has_any_name = |file: &&JudgedWorkflow| {
+            file.names.is_empty()
+                || (file.has_run_name && is_github_workflow(id))
+                || (id.starts_with(UNNAMED_PREFIX) && file.names.iter().any(|name| name.starts_with(UNNAMED_PREFIX)))
+        };
+        let own = self.own_files(id, run);
+        if own.is_empty() { self.files.iter().filter(has_any_name).collect() } else { own }
+    }
+
+    /// For a run without a path, the files that had its name at its commit, whatever their names are now.
+    fn files_as_named_then(&self, id: &str, run: &LastRun) -> Vec<&JudgedWorkflow> {
+        let Some(earlier) = self.earlier.get(&run.commit).filter(|_| run.source.path.is_none()) else {
+            return Vec::new();
+        };
+        let paths = BTreeSet::from_iter(named(earlier, id, &run.name).into_iter().map(|file| &file.path));
+        let files = Vec::from_iter(self.files.iter().filter(|file| paths.contains(&file.path)));
+        // The remaining files must not stand for one that was moved or deleted.
+        if files.len() == paths.len() { files } else { Vec::new() }
     }
 
     /// Whether the file already lacked such a trigger at its last run, which a person or a schedule must have started.
@@ -200,14 +242,19 @@ impl JudgedFiles {
     }
 }
 
+/// The newest run of each workflow. One that an update has started goes before any other.
 fn last_runs<'u>(updates: impl IntoIterator<Item = &'u RecordedUpdate>) -> BTreeMap<String, LastRun> {
     let mut updates = Vec::from_iter(updates);
     updates.sort_by_key(|update| update.pushed_at);
 
-    let mut runs = BTreeMap::new();
-    for RecordedUpdate { workflows, commit, pushed_at, .. } in updates {
-        for (id, name) in workflows {
-            runs.insert(id.clone(), LastRun { name: name.clone(), commit: commit.clone(), pushed_at: *pushed_at });
+    let mut runs: BTreeMap<String, LastRun> = BTreeMap::new();
+    for (id, run) in updates.into_iter().rev().flat_map(RecordedUpdate::runs) {
+        let is_kept = match runs.get(id) {
+            Some(newer) => run.source.cause < newer.source.cause,
+            None => runs.len() < WORKFLOWS_MAX,
+        };
+        if is_kept {
+            runs.insert(id.clone(), run);
         }
     }
     runs
@@ -217,9 +264,10 @@ fn is_excluded(file: &JudgedWorkflow) -> bool {
     matches!(file.verdict, TriggerVerdict::Excluded(_))
 }
 
-fn has_name(file: &JudgedWorkflow, id: &str, name: &str) -> bool {
+fn named<'f>(files: &'f [JudgedWorkflow], id: &str, name: &str) -> Vec<&'f JudgedWorkflow> {
     let key = if is_github_workflow(id) { recorded_name } else { name_key };
-    file.names.iter().any(|own| key(own) == key(name))
+    let wanted = key(name);
+    files.iter().filter(|file| file.names.iter().any(|own| key(own) == wanted)).collect()
 }
 
 /// Whether an unrecognized service is not among `reports`, although it has reported on most of the `latest` updates, or

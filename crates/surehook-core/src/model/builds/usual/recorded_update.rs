@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::model::builds::facts::status::Report;
 use crate::text::shortened;
 
 /// Whoever can report statuses or push chooses the names.
@@ -19,6 +20,9 @@ pub struct RecordedUpdate {
     pub(crate) pushed_at: Timestamp,
     /// The name of each workflow that ran, by its id. Empty if only unrecognized services have reported.
     pub(crate) workflows: BTreeMap<String, String>,
+    /// By id, what the forge says about the runs of those workflows. Releases before 0.12.0 did not record it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) sources: BTreeMap<String, RunSource>,
     /// The ids of the workflows whose runs executed nothing.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) unexecuted: BTreeSet<String>,
@@ -44,9 +48,52 @@ pub struct LastRun {
     pub name: String,
     pub(crate) commit: String,
     pub(crate) pushed_at: Timestamp,
+    #[serde(flatten)]
+    pub(crate) source: RunSource,
+}
+
+/// The file and the event of a run. It is stored, so names must not change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct RunSource {
+    pub(crate) path: Option<String>,
+    pub(crate) cause: RunCause,
+}
+
+/// What has started a run. The first says the most about the workflow's triggers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum RunCause {
+    /// `push` or `pull_request`, or the forge does not say.
+    #[default]
+    Update,
+    /// `repository_dispatch`, which another program can send for each update.
+    Dispatch,
+    /// A person, a release or a merge queue, to which the filters for updates do not apply.
+    Other,
+}
+
+impl RunSource {
+    pub(crate) fn of(report: &Report) -> Self {
+        let cause = match report.origin.event.as_deref() {
+            None if report.is_manual() => RunCause::Other,
+            None | Some("push" | "pull_request") => RunCause::Update,
+            Some("repository_dispatch") => RunCause::Dispatch,
+            Some(_) => RunCause::Other,
+        };
+        Self { path: report.origin.path.as_deref().map(recorded_name), cause }
+    }
 }
 
 impl RecordedUpdate {
+    /// The run of each of its workflows, by id.
+    pub(super) fn runs(&self) -> impl Iterator<Item = (&String, LastRun)> {
+        self.workflows.iter().map(|(id, name)| {
+            let source = self.sources.get(id).cloned().unwrap_or_default();
+            (id, LastRun { name: name.clone(), commit: self.commit.clone(), pushed_at: self.pushed_at, source })
+        })
+    }
+
     /// Whether one of them can stop while another still reports on the default branch.
     pub fn has_several_reporters(&self) -> bool {
         self.workflows.len() + self.others.as_ref().map_or(0, BTreeMap::len) > 1

@@ -9,6 +9,7 @@ use super::recorded_update::recorded_name;
 use crate::model::builds::facts::ci_files::CiFile;
 use crate::model::builds::facts::reporter::{CiKind, is_github_workflow};
 use crate::model::builds::facts::status::Report;
+use crate::model::builds::facts::triggers::UNNAMED_PREFIX;
 
 /// The most deleted workflows that are remembered by name, and the most ids of Gitea's workflows.
 const NAMES_MAX: usize = 100;
@@ -41,7 +42,7 @@ impl Retirements {
     }
 
     pub(super) fn is_of_actions(&self, id: &str) -> bool {
-        is_github_workflow(id) || self.actions.contains(id)
+        is_github_workflow(id) || id.starts_with(UNNAMED_PREFIX) || self.actions.contains(id)
     }
 
     pub(super) fn note_reporter(&mut self, report: &Report) {
@@ -81,5 +82,10 @@ impl Retirements {
 
 /// Gitea joins the names of the workflow and the job with a slash, so only the part before one is known.
 pub(super) fn name_key(name: &str) -> String {
-    recorded_name(&name.split(" / ").next().unwrap_or(name).to_lowercase())
+    let mut known = name.split(" / ").next().unwrap_or(name);
+    // The name of a job ends with the values of its matrix, and is recorded only up to a colon.
+    if known.starts_with(UNNAMED_PREFIX) {
+        known = known.split(['(', ':']).next().unwrap_or(known).trim_end();
+    }
+    recorded_name(&known.to_lowercase())
 }

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use super::filter::PatternList;
 use super::yaml::{self, Node, Value};
-use super::{ActionsDialect, ChangedFiles, Exclusion, MatchBudget, TriggerEvent, TriggerVerdict};
+use super::{ActionsDialect, ChangedFiles, Exclusion, MatchBudget, TriggerEvent, TriggerVerdict, UNNAMED_PREFIX};
 
 /// A larger file is not read.
 pub const WORKFLOW_BYTES_MAX: usize = 512 * 1024;
 /// No more of a name is kept. It is more than the record of builds keeps.
 const NAME_CHARS_MAX: usize = 200;
+/// The most jobs by which a workflow without a name is recognized.
+const JOBS_MAX: usize = 20;
 
 /// What surehook reads of a workflow.
 #[derive(Clone, Debug)]
@@ -59,15 +61,12 @@ impl WorkflowFile {
         };
         let Some(root) = text.filter(|text| text.len() <= WORKFLOW_BYTES_MAX).and_then(yaml::read) else { return file };
         let Value::Map(keys) = &*root.value else { return file };
-        if !keys.contains_key("jobs") {
-            return file;
-        }
+        let Some(jobs) = keys.get("jobs") else { return file };
 
         file.has_run_name = keys.contains_key("run-name");
         file.names = match keys.get("name").and_then(Node::text) {
             Some(name) => vec![format!("{:.NAME_CHARS_MAX$}", name.trim())],
-            // GitHub then uses the path, and Gitea the name of the file.
-            None => vec![path.to_owned(), path.rsplit('/').next().unwrap_or(path).to_owned()],
+            None => default_names(path, jobs),
         };
         if let Some(on) = keys.get("on") {
             file.is_doubtful_on_gitea = on.has_anchor || has_event_that_gitea_rejects(on);
@@ -160,15 +159,16 @@ impl Filters {
     ) -> Option<TriggerVerdict> {
         let (name, own_filter, other_filter) = match event {
             TriggerEvent::Tag(name) => (name, &self.tags, &self.branches),
-            TriggerEvent::Branch(name) | TriggerEvent::PullRequest { target: name, .. } => {
-                (name, &self.branches, &self.tags)
+            TriggerEvent::Branch(name) => (name, &self.branches, &self.tags),
+            TriggerEvent::PullRequest { target, stack_base, .. } => {
+                (stack_base.as_ref().unwrap_or(target), &self.branches, &self.tags)
             }
         };
-        // A filter for only branches excludes all tags, and the reverse.
-        let passes_refs =
-            own_filter.as_ref().map_or(Some(other_filter.is_none()), |list| list.passes_any([name], budget))?;
-        if !passes_refs {
-            return Some(TriggerVerdict::Excluded(Exclusion::Refs));
+        match own_filter {
+            // A filter for only branches excludes all tags, and the reverse.
+            None if other_filter.is_some() => return Some(TriggerVerdict::Excluded(Exclusion::Event)),
+            Some(refs) if !refs.passes_any([name], budget)? => return Some(TriggerVerdict::Excluded(Exclusion::Refs)),
+            _ => {}
         }
 
         let mut is_certain = true;
@@ -188,6 +188,17 @@ impl Filters {
             _ => Some(TriggerVerdict::Excluded(Exclusion::Types)),
         }
     }
+}
+
+/// For a workflow without a name, GitHub uses the path, and Gitea the name of the file or only that of each job.
+fn default_names(path: &str, jobs: &Node) -> Vec<String> {
+    let mut names = vec![path.to_owned(), path.rsplit('/').next().unwrap_or(path).to_owned()];
+    let Value::Map(jobs) = &*jobs.value else { return names };
+    for (id, job) in jobs.iter().take(JOBS_MAX) {
+        let name = if let Value::Map(keys) = &*job.value { keys.get("name").and_then(Node::text) } else { None };
+        names.push(format!("{UNNAMED_PREFIX}{:.NAME_CHARS_MAX$}", name.unwrap_or(id)));
+    }
+    names
 }
 
 /// Gitea rejects a map among the settings of any event but `workflow_dispatch`, such as the `inputs` of

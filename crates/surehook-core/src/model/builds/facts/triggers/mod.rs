@@ -24,6 +24,8 @@ pub use self::file::{WORKFLOW_BYTES_MAX, WorkflowFile};
 pub const CHANGED_FILES_MAX: usize = 300;
 /// Of these, Forgejo reads the first that exists, Gitea the first of the last two, and GitHub only the last.
 pub const WORKFLOW_DIRECTORIES: [&str; 3] = [".forgejo/workflows/", ".gitea/workflows/", ".github/workflows/"];
+/// Starts the context of a job whose workflow has no `name`, on Forgejo and Gitea 1.25: `/ test (push)`.
+pub const UNNAMED_PREFIX: &str = "/ ";
 
 /// Whose rules apply to a workflow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -40,6 +42,8 @@ pub enum TriggerEvent {
     Tag(String),
     PullRequest {
         target: String,
+        /// The branch that its whole stack targets, which then takes the place of `target` in a filter.
+        stack_base: Option<String>,
         /// It was opened or synchronized, and not reopened or made ready.
         is_new_head: bool,
     },
@@ -76,6 +80,7 @@ pub enum TriggerVerdict {
 /// The part of a trigger that excludes an update. Only the last shows that the workflow is meant for such updates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Exclusion {
+    /// It has no trigger for this kind of update, such as a branch's.
     Event,
     Types,
     Refs,

@@ -31,7 +31,9 @@ fn verdict(on: &str, update: &str, paths: &str) -> TriggerVerdict {
     let event = match update.split_once(' ') {
         None => TriggerEvent::Branch(update.into()),
         Some(("tag", name)) => TriggerEvent::Tag(name.into()),
-        Some((action, target)) => TriggerEvent::PullRequest { target: target.into(), is_new_head: action == "pull" },
+        Some((action, target)) => {
+            TriggerEvent::PullRequest { target: target.into(), stack_base: None, is_new_head: action == "pull" }
+        }
     };
     judge(&parse(on), Github, &event, ChangedFiles::of_diff(Vec::new(), Vec::new(), names(paths)).as_ref())
 }
@@ -45,8 +47,8 @@ fn the_verdict_names_the_filter_that_excludes_an_update() {
         ("pull_request_target", "pull main", "a", Excluded(Event)),
         ("{push: {branches: 1.10}}", "1.10", "", Starts),
         ("{push: {branches: [main]}}", "topic", "a", Excluded(Refs)),
-        ("{push: {branches: ['**']}}", "tag v1", "", Excluded(Refs)),
-        ("{push: {tags-ignore: [v0]}}", "main", "a", Excluded(Refs)),
+        ("{push: {branches: ['**']}}", "tag v1", "", Excluded(Event)),
+        ("{push: {tags-ignore: [v0]}}", "main", "a", Excluded(Event)),
         ("{push: {branches-ignore: ['wip/**']}}", "main", "a", Starts),
         ("{push: {branches: [other], paths: ['src/**']}}", "main", "a", Excluded(Refs)),
         ("{push: {paths: ['src/**']}}", "tag v1", "", Starts),
