@@ -78,6 +78,7 @@ def test_administration_beside_the_running_service(original):
         f"key generate --add {site.key}",
         "key rotate",
         f"backup {site.data}/backup",
+        "migrate --receiver",
         "receive list",
         "doctor",
     ):

@@ -424,7 +424,7 @@ LANGUAGE plpgsql
 SET search_path FROM CURRENT
 AS $$
 BEGIN
-    -- A producer that enqueues with privileges on single tables has none on this one.
+    -- A command or worker with privileges on single tables may have none on this one.
     IF has_table_privilege('outbox_unmatched_events', 'INSERT') THEN
         INSERT INTO outbox_unmatched_events (event_type, events)
         SELECT u.type, count(*) FROM unnest(event_types, is_matched) AS u (type, has_endpoint)

@@ -50,8 +50,8 @@ BEGIN
     RETURN made;
 END $$;
 COMMENT ON FUNCTION outbox_ensure_partitions IS
-    'Creates missing weekly partitions and returns their number. It also gives all partitions the owner of their '
-    'tables, and the grants of those without row security.';
+    'Creates missing weekly partitions and returns their number. It also gives all partitions the owner, grants and '
+    'row security of their tables.';
 
 CREATE OR REPLACE FUNCTION outbox_align_partitions(parents regclass[])
 RETURNS void
@@ -66,6 +66,7 @@ BEGIN
     IF NOT (SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = 'outbox_partition_grants'::regclass) THEN
         RETURN;
     END IF;
+    PERFORM outbox_secure_views();
     DELETE FROM outbox_partition_grants WHERE partition NOT IN (SELECT p.partition FROM outbox_partitions AS p);
 
     -- A new grant on every partition comes from GRANT ON ALL TABLES, even if the table's own is revoked by now.
@@ -73,33 +74,34 @@ BEGIN
     SELECT unnest(array_agg(DISTINCT c.oid::regclass::text)), g.grantee, g.privilege, true
       FROM pg_class AS p JOIN pg_inherits AS i ON i.inhparent = p.oid JOIN pg_class AS c ON c.oid = i.inhrelid,
            outbox_list_grants(c.relacl) AS g
-     WHERE p.oid = ANY (parents::oid[]) AND NOT p.relrowsecurity
+     WHERE p.oid = ANY (parents::oid[])
        AND NOT EXISTS (SELECT FROM outbox_partition_grants AS r
                         WHERE (r.partition, r.grantee, r.privilege) = (c.oid::regclass::text, g.grantee, g.privilege))
      GROUP BY p.oid, g.grantee, g.privilege
     HAVING count(DISTINCT c.oid) = (SELECT count(*) FROM pg_inherits WHERE inhparent = p.oid)
         ON CONFLICT DO NOTHING;
 
-    -- Waiting to change an owner blocks inserts, so those partitions come last, and the first that is in use ends this
-    -- call. The random order keeps it from ending every call.
+    -- Waiting to change an owner or row security blocks inserts, so those partitions come last, and the first that is in
+    -- use ends this call. The random order keeps it from ending every call.
     FOR child, parent IN
         SELECT c.oid, p.oid FROM pg_class AS p
           JOIN pg_inherits AS i ON i.inhparent = p.oid JOIN pg_class AS c ON c.oid = i.inhrelid
          WHERE p.oid = ANY (parents::oid[]) AND pg_has_role(c.relowner, 'USAGE')
-           AND (c.relowner <> p.relowner OR p.relacl IS NOT NULL OR c.relacl IS NOT NULL)
-         ORDER BY c.relowner <> p.relowner, random()
+           AND (c.relowner <> p.relowner OR p.relacl IS NOT NULL OR c.relacl IS NOT NULL
+                OR p.relrowsecurity OR c.relrowsecurity)
+         ORDER BY c.relowner <> p.relowner OR c.relrowsecurity <> p.relrowsecurity, random()
     LOOP
         BEGIN
             PERFORM outbox_align_partition(child, parent);
         EXCEPTION WHEN OTHERS THEN
             -- No failure here may undo the caller's work. The next call tries again, and `doctor` reports a wrong owner
-            -- and a grant that bypasses row security.
+            -- and missing row security.
             EXIT;
         END;
     END LOOP;
 END $$;
 COMMENT ON FUNCTION outbox_align_partitions IS
-    'Internal. Calls outbox_align_partition for the partitions of these tables that have grants or another owner.';
+    'Internal. Secures the views, and calls outbox_align_partition for the partitions that may differ from these tables.';
 
 CREATE OR REPLACE FUNCTION outbox_align_partition(child regclass, parent regclass)
 RETURNS void
@@ -117,35 +119,26 @@ BEGIN
     IF (SELECT relowner <> owner FROM pg_class WHERE oid = child) THEN
         EXECUTE format('ALTER TABLE %s OWNER TO %s', child, owner);
     END IF;
+    PERFORM outbox_copy_row_security(child, parent);
 
     FOR item IN
         WITH wanted AS (
-            -- The table's policies do not apply to a query that names the partition. A role for backups is exempt from them.
             SELECT DISTINCT g.grantee, g.privilege, true AS is_wanted FROM pg_class AS c, outbox_list_grants(c.relacl) AS g
              WHERE c.oid = parent AND g.grantee <> owner::text
-               AND (NOT c.relrowsecurity OR g.grantee IN (SELECT r.oid::regrole::text FROM pg_roles AS r WHERE r.rolbypassrls))
         ), held AS (
             SELECT g.grantee, g.privilege, true AS is_held FROM pg_class AS c, outbox_list_grants(c.relacl) AS g
              WHERE c.oid = child AND g.grantor = owner
-        ), by_default AS (
-            -- An administrator has asked for these on every new table.
-            SELECT DISTINCT g.grantee, g.privilege, true AS is_default
-              FROM pg_class AS c, pg_default_acl AS d, outbox_list_grants(d.defaclacl) AS g
-             WHERE c.oid = child AND d.defaclrole = owner AND d.defaclobjtype = 'r'
-               AND d.defaclnamespace IN (0, c.relnamespace)
         ), recorded AS (
             SELECT grantee, privilege, is_copy FROM outbox_partition_grants WHERE partition = child::text
         )
-        SELECT grantee, privilege, is_copy, is_wanted IS TRUE AS is_wanted, is_held IS TRUE AS is_held,
-               is_default IS TRUE AS is_default
+        SELECT grantee, privilege, is_copy, is_wanted IS TRUE AS is_wanted, is_held IS TRUE AS is_held
           FROM wanted FULL JOIN held USING (grantee, privilege) FULL JOIN recorded USING (grantee, privilege)
-          LEFT JOIN by_default USING (grantee, privilege)
     LOOP
         -- A grant without a record is an administrator's, unless the table has it too, as after GRANT ON ALL TABLES.
         -- Nobody has granted anything on a new partition, which has only the default privileges of its creator.
         follows_table := is_new OR NOT item.is_held OR coalesce(item.is_copy, item.is_wanted);
 
-        IF follows_table AND NOT item.is_wanted AND NOT (item.is_held AND item.is_default) THEN
+        IF follows_table AND NOT item.is_wanted THEN
             IF item.is_held THEN
                 EXECUTE format('REVOKE %s ON %s FROM %s CASCADE', item.privilege, child, item.grantee);
             END IF;
@@ -168,8 +161,8 @@ EXCEPTION WHEN insufficient_privilege THEN
     RETURN;
 END $$;
 COMMENT ON FUNCTION outbox_align_partition IS
-    'Internal. Gives a partition the owner of its table, and its grants unless it has row security, if the caller''s '
-    'role can. Grants that were made on the partition stay.';
+    'Internal. Gives a partition the owner, row security and grants of its table, if the caller''s role can. Grants '
+    'that were made on the partition stay.';
 
 CREATE OR REPLACE FUNCTION outbox_list_grants(acl aclitem[])
 RETURNS TABLE(grantor oid, grantee text, privilege text)
@@ -330,7 +323,7 @@ BEGIN
             MESSAGE = format('outbox_reset_for_tests: refusing to delete all events, because %I is not a test database', current_database()),
             HINT = 'The name of a test database contains the word "test", as in test_shop or shop_test.';
     END IF;
-    -- Without --schema, a producer can have privileges on the tables.
+    -- The application's role can have privileges on the tables.
     IF NOT (SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = 'outbox_events'::regclass) THEN
         RAISE insufficient_privilege USING
             MESSAGE = format('outbox_reset_for_tests: role %I does not own surehook''s tables', current_user),

@@ -74,7 +74,7 @@ REVOKE EXECUTE ON FUNCTION outbox_publish(text, text, jsonb, uuid, text, text, t
 CREATE OR REPLACE FUNCTION outbox_enqueue(event_type text, aggregate_id text, payload bytea,
     event_id uuid DEFAULT NULL, ordering_key text DEFAULT NULL, idempotency_key text DEFAULT NULL)
 RETURNS uuid
-LANGUAGE sql
+LANGUAGE sql SECURITY DEFINER
 SET search_path FROM CURRENT
 AS $$
     SELECT m.event_id FROM outbox_enqueue_many(ARRAY[$1], ARRAY[$2], ARRAY[$3], ARRAY[$4], NULL, ARRAY[$5], ARRAY[$6]) AS m
@@ -82,6 +82,7 @@ $$;
 COMMENT ON FUNCTION outbox_enqueue(text, text, bytea, uuid, text, text) IS
     'Records one event in the caller''s transaction and returns its id. Endpoints of the native format receive '
     'payload byte for byte.';
+REVOKE EXECUTE ON FUNCTION outbox_enqueue(text, text, bytea, uuid, text, text) FROM PUBLIC;
 
 -- The arrays are parallel, with one element for each event. A NULL in event_ids, aggregate_names, ordering_keys or
 -- idempotency_keys, or a NULL array, takes the default. The body_* arrays hold renderings in further formats, and
@@ -93,7 +94,7 @@ CREATE OR REPLACE FUNCTION outbox_enqueue_many(event_types text[], aggregate_ids
     body_formats text[] DEFAULT NULL, body_webhook_names text[] DEFAULT NULL, body_headers text[] DEFAULT NULL,
     body_bytes bytea[] DEFAULT NULL)
 RETURNS TABLE(event_position integer, event_id uuid, already boolean)
-LANGUAGE plpgsql
+LANGUAGE plpgsql SECURITY DEFINER
 SET plan_cache_mode = force_generic_plan
 SET search_path FROM CURRENT
 AS $$
@@ -103,22 +104,8 @@ END $$;
 COMMENT ON FUNCTION outbox_enqueue_many(text[], text[], bytea[], uuid[], text[], text[], text[], text[], integer[],
     text[], text[], text[], bytea[]) IS
     'Records events and their deliveries in the caller''s transaction; returns one row per event.';
-
--- With --schema, both functions run as their owner, like outbox_publish. Otherwise a producer needs privileges on the tables.
-DO $$
-DECLARE
-    signature regprocedure;
-BEGIN
-    IF obj_description('surehook_migrations'::regclass, 'pg_class') LIKE '%--schema%' THEN
-        FOREACH signature IN ARRAY ARRAY[
-            'outbox_enqueue(text, text, bytea, uuid, text, text)',
-            'outbox_enqueue_many(text[], text[], bytea[], uuid[], text[], text[], text[], text[], integer[], text[], text[], text[], bytea[])'
-        ] LOOP
-            EXECUTE format('ALTER FUNCTION %s SECURITY DEFINER', signature);
-            EXECUTE format('REVOKE EXECUTE ON FUNCTION %s FROM PUBLIC', signature);
-        END LOOP;
-    END IF;
-END $$;
+REVOKE EXECUTE ON FUNCTION outbox_enqueue_many(text[], text[], bytea[], uuid[], text[], text[], text[], text[], integer[],
+    text[], text[], text[], bytea[]) FROM PUBLIC;
 
 -- The parameters are those of outbox_enqueue_many, and `decisions`: a JSON array with one outbox_events.routes value
 -- for each event.

@@ -131,6 +131,7 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "m0214_old_alerts",
     "m0217_result_deadlines",
     "m0234_page_recipients",
+    "m0246_secret_tables",
 ];
 
 /// The tables of a server or worker. `surehook_server` must stay last: the migrations of the other sets read it to find

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use surehook_outbox::internal::{has_worker_records, workers_before};
 use surehook_outbox::store::Schema;
 use surehook_outbox::store::installation::migrate::{self, Component, Migrated};
+use surehook_outbox::store::monitoring::diagnostics;
 use surehook_outbox::{Database, DatabaseError};
 use surehook_receiver::store::INBOX;
 use surehook_store as store;
@@ -35,6 +36,19 @@ pub struct AppliedMigrations {
 pub struct MigrationScript {
     /// A script for psql.
     pub sql: String,
+}
+
+/// What a database holds, compared with this release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Installed {
+    /// None of the role's tables.
+    Nothing,
+    /// Only the tables of a program that embeds the outbox.
+    OnlyOutbox,
+    /// The tables of an earlier release, so that migrating would upgrade them.
+    EarlierRelease,
+    /// All tables of this release.
+    Current,
 }
 
 /// Applies the pending migrations. Idempotent.
@@ -113,6 +127,17 @@ pub async fn rolling_upgrade_warnings(database: &Database, role: Role, migration
     }
 }
 
+/// Names the roles that lack access after a migration, and what a role for backups needs.
+pub async fn access_warnings(database: &Database, role: Role) -> Vec<String> {
+    if role == Role::Receive {
+        return Vec::new();
+    }
+    match diagnostics::access_notices(database).await {
+        Ok(notices) => notices.iter().map(ToString::to_string).collect(),
+        Err(error) => vec![format!("cannot check the privileges of other roles: {error}")],
+    }
+}
+
 /// Whether migrating would create an installation. Fails where that looks like a mistake.
 pub async fn is_uninstalled(database: &Database, role: Role) -> Result<bool, AppError> {
     let failed = |error| AppError::of_database(error, database.settings());
@@ -124,18 +149,35 @@ pub async fn is_uninstalled(database: &Database, role: Role) -> Result<bool, App
     Ok(true)
 }
 
-/// Whether an existing installation is that of an earlier release, so that migrating would upgrade it. Changes nothing.
-pub async fn is_of_earlier_release(database: &Database, role: Role) -> Result<bool, AppError> {
-    let applied = store::installation::applied_migrations(database).await;
-    let applied = applied.map_err(|error| AppError::of_database(error, database.settings()))?;
-    // A component without any migration is not older: a program that embeds the outbox installs only that one.
-    Ok(components(role).iter().any(|(component, migrations)| {
-        let Some(names) = applied.get(*component) else { return false };
-        migrations.iter().any(|migration| !names.contains(migration.name))
-    }))
+/// Finds out what is installed. Changes nothing, and fails if this release cannot use the database.
+pub async fn inspect(database: &Database, role: Role) -> Result<Installed, AppError> {
+    if is_uninstalled(database, role).await? {
+        return Ok(Installed::Nothing);
+    }
+    let failed = |error| AppError::of_database(error, database.settings());
+    // In this order, a migration that commits in between does not make a new installation look older.
+    let applied = store::installation::applied_migrations(database).await.map_err(failed)?;
+    let pending = migrate::pending_components(database, components(role)).await.map_err(failed)?;
+
+    Ok(if pending.is_empty() {
+        Installed::Current
+    } else if pending.iter().any(|component| applied.contains_key(*component)) {
+        Installed::EarlierRelease
+    } else if pending.len() == components(role).len() {
+        Installed::Nothing
+    } else {
+        Installed::OnlyOutbox
+    })
 }
 
-/// The error of a command that finds such an installation. An upgrade locks its release out, so it is never a side effect.
+/// The error of a command that finds [`Installed::OnlyOutbox`].
+pub fn server_tables_required(database: &Database) -> AppError {
+    let message = format!("There are only the tables of the outbox library in {}.", database.settings());
+    AppError::conflict(message).hint("Commands need further tables. Add them with: surehook migrate")
+}
+
+/// The error of a command that finds [`Installed::EarlierRelease`]. An upgrade locks its release out, so it is never a
+/// side effect.
 pub fn upgrade_required(database: &Database, role: Role) -> AppError {
     let command = match role {
         Role::Surehook => "surehook migrate",

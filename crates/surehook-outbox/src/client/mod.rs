@@ -16,7 +16,7 @@ pub use self::worker::{WorkerBuilder, WorkerHandle};
 use crate::model::endpoint::SUBSCRIBER_SCHEME;
 use crate::store::Database;
 use crate::store::installation::migrate;
-use crate::store::monitoring::gauges;
+use crate::store::monitoring::{diagnostics, gauges};
 
 /// An outbox in a PostgreSQL database. Clones share its connection pool.
 ///
@@ -41,7 +41,11 @@ impl Outbox {
 
     /// Creates or upgrades the outbox's tables in one transaction. Every process may call it at every start.
     pub async fn migrate(&self) -> Result<(), Error> {
-        migrate::migrate(&self.database, "outbox", migrate::OUTBOX).await?;
+        if migrate::migrate(&self.database, "outbox", migrate::OUTBOX).await? != migrate::Migrated::UpToDate {
+            for notice in diagnostics::access_notices(&self.database).await? {
+                tracing::warn!("{notice}");
+            }
+        }
         Ok(())
     }
 

@@ -11,13 +11,6 @@ pub async fn exposed_roles(database: &Database) -> Result<Vec<(String, String)>,
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
-/// Each role that can bypass a table's row security through its partitions, with the statement that revokes those grants.
-pub async fn roles_bypassing_row_security(database: &Database) -> Result<Vec<(String, String)>, DatabaseError> {
-    statement!(LIST_BYPASSING_ROLES = include_str!("sql/database_roles_bypassing.sql"));
-    let rows = database.session().await?.fetch_all(&LIST_BYPASSING_ROLES, &[&crate::table_names()]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
-}
-
 /// The login that owns the whole installation, if it may be a rotated one: it is a member of the role that owns the schema
 /// or database. Also returns the statements that give everything to `NEW_OWNER`. They name no real role, because that of
 /// the database can be the application's.

@@ -35,7 +35,8 @@ mod server;
 mod startup;
 mod supervision;
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::path::{Path, PathBuf};
+use std::{sync::Arc, time::Duration};
 
 use database::Readiness;
 pub use error::EmbeddedError;
@@ -85,28 +86,74 @@ pub struct Embedded {
 /// The server accepts connections at [`Embedded::url`] until [`Embedded::stop`]. After an error, a server that no other
 /// handle uses is stopped. Safe to call concurrently, within and across processes.
 pub async fn open(data: &Path, role: Role) -> Result<Embedded, EmbeddedError> {
+    let (embedded, socket) = open_cluster(data, role).await?;
+    let prepared = async {
+        if !has_database(data, &socket, role).await? {
+            database::create(&socket, role.database()).await?;
+        }
+        Ok::<_, EmbeddedError>(())
+    };
+    match prepared.await {
+        Ok(()) => Ok(embedded),
+        Err(error) => {
+            log_failure_to_stop(embedded.stop().await);
+            Err(error)
+        }
+    }
+}
+
+/// Like [`open`], but returns `None` instead of creating the directory, the cluster or the database.
+pub async fn open_existing(data: &Path, role: Role) -> Result<Option<Embedded>, EmbeddedError> {
+    if is_absent(data, role) {
+        return Ok(None);
+    }
+    let (embedded, socket) = open_cluster(data, role).await?;
+    match has_database(data, &socket, role).await {
+        Ok(true) => Ok(Some(embedded)),
+        found => {
+            log_failure_to_stop(embedded.stop().await);
+            found.map(|_| None)
+        }
+    }
+}
+
+/// Also returns the directory of the server's socket. The database of `role` may not exist yet.
+async fn open_cluster(data: &Path, role: Role) -> Result<(Embedded, PathBuf), EmbeddedError> {
     existing_data::check_cluster(data, role)?;
     let layout = Layout::prepare(data)?;
     let locks = Locks::open(&layout)?;
     let mut supervision = Supervision::new(layout, locks, role);
-    let opened = bring_up_or_join(&mut supervision, role).await;
-    let url = match opened {
-        Ok(url) => url,
+    let socket = match bring_up_or_join(&mut supervision).await {
+        Ok(socket) => socket,
         Err(error) => {
-            if let Err(left) = supervision.leave().await {
-                tracing::warn!(error = &left as &dyn std::error::Error, "cannot stop PostgreSQL");
-            }
+            log_failure_to_stop(supervision.leave().await);
             return Err(error);
         }
     };
+    let url = database::url(&socket, role.database());
     let supervision = Arc::new(Mutex::new(supervision));
     let stop = CancellationToken::new();
     let task = supervision::start(Arc::clone(&supervision), stop.clone());
-    Ok(Embedded { url, supervision, stop, task: Mutex::new(Some(task)) })
+    Ok((Embedded { url, supervision, stop, task: Mutex::new(Some(task)) }, socket))
+}
+
+/// Fails if the database of `role` is missing although `data` has files that belong to it.
+async fn has_database(data: &Path, socket: &Path, role: Role) -> Result<bool, EmbeddedError> {
+    let existing = ExistingData::of_database(data, role);
+    if database::exists(socket, role.database()).await? {
+        return Ok(true);
+    }
+    existing.map_or(Ok(false), |existing| Err(existing.into_error()))
+}
+
+fn log_failure_to_stop(stopped: Result<(), EmbeddedError>) {
+    if let Err(error) = stopped {
+        tracing::warn!(error = &error as &dyn std::error::Error, "cannot stop PostgreSQL");
+    }
 }
 
 /// Whether `data` certainly has no installation. If it cannot be inspected or has lost its cluster, [`open`] reports that.
-pub fn is_absent(data: &Path, role: Role) -> bool {
+fn is_absent(data: &Path, role: Role) -> bool {
     matches!(data.join("postgres").try_exists(), Ok(false)) && existing_data::check_cluster(data, role).is_ok()
 }
 
@@ -120,17 +167,17 @@ pub fn awaits_restart(cluster: &Path) -> bool {
     }
 }
 
-async fn bring_up_or_join(supervision: &mut Supervision, role: Role) -> Result<String, EmbeddedError> {
+async fn bring_up_or_join(supervision: &mut Supervision) -> Result<PathBuf, EmbeddedError> {
     let startup = Startup::begin(supervision.layout());
-    let socket = loop {
+    loop {
         if supervision.try_supervise()? == SupervisionState::Supervisor {
-            break supervision.bring_up().await?;
+            return supervision.bring_up().await;
         }
         // Only the user lock guarantees that the server stays up.
         if supervision.locks().register_user()? == LockAttempt::Taken {
             if let Some(socket) = supervision.layout().recorded_socket() {
                 match database::probe(&socket).await {
-                    Readiness::Ready => break socket,
+                    Readiness::Ready => return Ok(socket),
                     Readiness::Unresponsive => {
                         let layout = supervision.layout();
                         let waited = Duration::from_secs(startup.elapsed().as_secs());
@@ -145,15 +192,7 @@ async fn bring_up_or_join(supervision: &mut Supervision, role: Role) -> Result<S
             return Err(EmbeddedError::Silent { data: supervision.layout().data().to_owned(), waited: OPEN_WITHIN });
         }
         poll_delay().await;
-    };
-    let existing = ExistingData::of_database(supervision.layout().data(), role);
-    if !database::exists(&socket, role.database()).await? {
-        if let Some(existing) = existing {
-            return Err(existing.into_error());
-        }
-        database::create(&socket, role.database()).await?;
     }
-    Ok(database::url(&socket, role.database()))
 }
 
 impl Embedded {
@@ -186,7 +225,7 @@ async fn poll_delay() {
     tokio::time::sleep(Duration::from_millis(25)).await;
 }
 
-/// Marks `data` as in use by a service until the file is dropped. After a failure, [`open`] reports the cause.
+/// Shows that a service is preparing its database in `data`, until the file is dropped. After a failure, [`open`] reports the cause.
 pub fn lock_for_service(data: &Path, role: Role) -> Option<std::fs::File> {
     existing_data::check_cluster(data, role).ok()?;
     let directory = std::fs::File::open(Layout::prepare(data).ok()?.data()).ok()?;
@@ -194,8 +233,16 @@ pub fn lock_for_service(data: &Path, role: Role) -> Option<std::fs::File> {
     Some(directory)
 }
 
-/// Whether a service is starting or running in `data`.
-pub fn has_service(data: &Path) -> bool {
+/// Whether a service is preparing its database in `data`.
+pub fn has_starting_service(data: &Path) -> bool {
     std::fs::File::open(data)
         .is_ok_and(|directory| matches!(directory.try_lock(), Err(std::fs::TryLockError::WouldBlock)))
+}
+
+/// Returns when no service is preparing its database in `data`, or when that has taken too long.
+pub async fn wait_for_starting_service(data: &Path) {
+    let deadline = tokio::time::Instant::now() + OPEN_WITHIN;
+    while has_starting_service(data) && tokio::time::Instant::now() < deadline {
+        poll_delay().await;
+    }
 }

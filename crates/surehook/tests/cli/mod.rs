@@ -178,6 +178,7 @@ async fn repositories_can_be_created_listed_and_deleted() {
 #[tokio::test]
 async fn receive_subcommands_handle_an_empty_inbox() {
     let world = world().await;
+    world.text(&["migrate", "--receiver"]);
     assert_eq!(world.json(&["receive", "list"]), serde_json::json!([]));
     assert!(world.text(&["receive", "list", "--limit", "3"]).contains("no builds yet"));
     assert!(world.fails(&["receive", "log", "17"]).0.contains("no build 17"));

@@ -1,7 +1,9 @@
 //! A mistyped or mismatched location never looks like success.
 
 use std::os::unix::fs::PermissionsExt as _;
+use std::process::Stdio;
 
+use surehook_outbox::Outbox;
 use surehook_testkit::postgres;
 
 use super::{assert_mentions, exits};
@@ -38,17 +40,62 @@ async fn a_command_beside_a_starting_server_does_not_report_a_missing_installati
     std::fs::set_permissions(world.data(), std::fs::Permissions::from_mode(0o755)).unwrap();
     let data = world.data().join("new");
     std::fs::create_dir(&data).unwrap();
-    let list = |code| {
-        exits(
-            code,
-            world.command("", &["repo", "list"]).env_remove("SUREHOOK_DATABASE_URL").env("SUREHOOK_DATA", &data),
-        )
+    let command = |arguments: &[&str]| {
+        let mut command = world.command("", arguments);
+        command.env_remove("SUREHOOK_DATABASE_URL").env("SUREHOOK_DATA", &data);
+        command
     };
-    assert_mentions(&list(1), &["no surehook installation"]);
-    // A server takes this lock before it creates the cluster.
+    assert_mentions(&exits(1, &mut command(&["repo", "list"])), &["no surehook installation"]);
+
+    // A server holds this lock while it creates the cluster and the tables.
     let server = std::fs::File::open(&data).unwrap();
     server.lock_shared().unwrap();
-    assert!(!list(0).contains("warning"));
+    let list = command(&["repo", "list"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    exits(0, &mut command(&["migrate"]));
+    server.unlock().unwrap();
+    let output = list.wait_with_output().unwrap();
+    assert_eq!((output.status.code(), String::from_utf8(output.stderr).unwrap().as_str()), (Some(0), ""));
+}
+
+#[tokio::test]
+async fn a_command_that_reads_adds_nothing_to_an_embedded_cluster() {
+    let world = World::new().await;
+    std::fs::set_permissions(world.data(), std::fs::Permissions::from_mode(0o755)).unwrap();
+    let data = world.data().join("data");
+    let command = |arguments: &[&str]| {
+        let mut command = world.command("", arguments);
+        command.env_remove("SUREHOOK_DATABASE_URL").env("SUREHOOK_DATA", &data);
+        command
+    };
+    let count_databases = || std::fs::read_dir(data.join("postgres/base")).unwrap().count();
+    let mut server = world.start_command(&mut command(&["serve", "--listen", "127.0.0.1:0"]));
+    let before = count_databases();
+
+    for arguments in [&["receive", "list"][..], &["repo", "list", "--schema", "typo"]] {
+        assert_mentions(&exits(1, &mut command(arguments)), &["no surehook installation"]);
+    }
+    assert_eq!(count_databases(), before);
+    server.signal("TERM");
+    server.ended().await;
+}
+
+#[tokio::test]
+async fn a_command_that_reads_adds_no_tables_to_another_programs_database() {
+    let (world, library) = (World::new().await, postgres::empty_database().await);
+    Outbox::connect(library.url()).await.unwrap().migrate().await.unwrap();
+    let run = |code, arguments: &[&str]| exits(code, &mut world.command(library.url(), arguments));
+    let sql = library.client().await;
+    let count_tables = async || sql.query("SELECT FROM pg_tables", &[]).await.unwrap().len();
+    let before = count_tables().await;
+
+    for arguments in [&["endpoint", "list"][..], &["doctor"]] {
+        assert_mentions(&run(1, arguments), &["outbox library", "surehook migrate"]);
+    }
+    assert_mentions(&run(1, &["receive", "list"]), &["no surehook installation"]);
+    assert_eq!(count_tables().await, before);
+
+    run(0, &["migrate"]);
+    run(0, &["endpoint", "list"]);
 }
 
 #[tokio::test]

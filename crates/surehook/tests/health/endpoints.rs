@@ -61,11 +61,12 @@ async fn default_privileges_are_reported_with_the_statements_that_revoke_them() 
          CREATE TABLE orders (id integer)"
     );
     world.sql.batch_execute(&grant).await.unwrap();
-    assert!(!doctor(&world).contains(&role), "the application's tables are its own concern");
+    let problem = format!("privileges on surehook's tables: {role}");
+    assert!(!doctor(&world).contains(&problem), "the application's tables are its own concern");
     let partition = "CREATE TABLE far PARTITION OF outbox_bodies FOR VALUES FROM ('2100-01-04Z') TO ('2100-01-11Z')";
     world.sql.batch_execute(partition).await.unwrap();
     let text = doctor(&world);
-    assert!(text.contains(&format!("privileges on surehook's tables: {role}")), "{text}");
+    assert!(text.contains(&problem), "{text}");
     let statements = text.lines().find_map(|line| line.split_once("Run: ")).unwrap().1;
     world.sql.batch_execute(statements).await.unwrap();
     world.sql.batch_execute(&format!("DROP TABLE far; {partition}")).await.unwrap();

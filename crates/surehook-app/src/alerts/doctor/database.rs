@@ -48,7 +48,7 @@ pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose
     findings.extend(check_privileges(database).await?);
     if purpose == Purpose::Report {
         findings.extend(check_owning_login(database).await?);
-        findings.extend(check_row_security(database).await?);
+        findings.extend(check_access(database).await?);
         findings.extend(check_hidden_transactions(database).await?);
         findings.extend(check_pending_update(database).await?);
     }
@@ -91,17 +91,13 @@ async fn check_owning_login(database: &Database) -> Result<Option<Finding>, AppE
     Ok(Some(Finding::warn("database", found, advice)))
 }
 
-/// An administrator can grant a partition on purpose, so this opens no alert.
-async fn check_row_security(database: &Database) -> Result<Option<Finding>, AppError> {
-    let (roles, statements): (Vec<_>, Vec<_>) =
-        database_roles::roles_bypassing_row_security(database).await?.into_iter().unzip();
-    if roles.is_empty() {
-        return Ok(None);
-    }
-
-    let found = format!("grants on partitions let these roles bypass their table's row security: {}", roles.join(", "));
-    let advice = format!("Unless that is intended, run: {}", statements.join(" "));
-    Ok(Some(Finding::warn("database", found, advice)))
+/// A role is usually locked out on purpose, and a worker soon applies row security, so this opens no alert.
+async fn check_access(database: &Database) -> Result<Vec<Finding>, AppError> {
+    let finding = |notice: diagnostics::AccessNotice| {
+        let level = if notice.is_exposure { Level::Warn } else { Level::Ok };
+        Finding::new("database", level, notice.problem, Some(notice.remedy))
+    };
+    Ok(diagnostics::access_notices(database).await?.into_iter().map(finding).collect())
 }
 
 async fn check_privileges(database: &Database) -> Result<Option<Finding>, AppError> {

@@ -62,7 +62,7 @@ impl Restore {
         let file = self.source.join(DUMP);
         dump::restore(database.settings(), version, &file, owner.as_deref()).await.map_err(program_error)?;
         std::fs::rename(&staged, &self.storage_root).map_err(|error| file_error(&self.storage_root, &error))?;
-        migrate::secure_functions(database).await?;
+        migrate::secure_restored(database).await?;
         // pg_restore commits asynchronously if that is the default.
         diagnostics::flush_commits(database).await?;
         surehook_store::prepare(database).await?;
@@ -82,6 +82,8 @@ impl Restore {
             )
             .hint("Stop the servers and workers of this database."));
         }
+        let notices = diagnostics::access_notices(database).await?;
+        self.manifest.warnings.extend(notices.iter().map(|notice| Warning::from(notice.to_string())));
         if let Err(error) = encryption::require_key(database).await {
             self.manifest.warnings.push(error.with_hint().into());
         }

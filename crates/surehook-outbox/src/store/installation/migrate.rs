@@ -9,6 +9,8 @@ mod quoting;
 mod script;
 mod statements;
 
+use std::collections::BTreeSet;
+
 use sha2::{Digest as _, Sha256};
 use tokio_postgres::error::SqlState;
 
@@ -18,7 +20,7 @@ use self::plan::Plan;
 pub use self::script::{pending_script, script};
 use crate::error::error_chain;
 use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError};
+use crate::store::{Database, DatabaseError, Sql};
 
 /// One schema change. Its text must not change once it is applied, because its hash is checked.
 ///
@@ -33,7 +35,7 @@ pub struct Migration {
 
 /// The outbox's migrations, in application order. The repository's `schema.sql` shows the result.
 pub const OUTBOX: &[Migration] = migrations![
-    functions: ["publish", "batches", "fan_out", "match", "lanes", "failures", "events", "maintenance"];
+    functions: ["publish", "batches", "fan_out", "match", "lanes", "failures", "events", "maintenance", "access"];
     "20261202_outbox",
     "20261202_windows",
     "20261202_retention",
@@ -124,6 +126,8 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0223_one_timeout",
     "m0228_higher_tags",
     "m0229_parked_lanes",
+    "m0244_enqueue_as_owner",
+    "m0245_secret_tables",
 ];
 
 /// An application's own migrations, and the creation of a partition, do not lock their tables in advance.
@@ -159,16 +163,7 @@ pub async fn migrate(
 pub async fn migrate_all(database: &Database, components: &[Component<'_>]) -> Result<Migrated, DatabaseError> {
     database.refuse_unknown_pooler().await?;
     let session = database.session().await?;
-    // Otherwise a command could report a lagging standby's data as current.
-    statement!(
-        REFUSE_READ_ONLY = "
-        DO $$ BEGIN
-            IF current_setting('transaction_read_only')::boolean THEN
-                RAISE read_only_sql_transaction USING MESSAGE = 'the database is read-only';
-            END IF;
-        END $$"
-    );
-    session.run_batch(&REFUSE_READ_ONLY).await?;
+    refuse_read_only(&session).await?;
     let plan = Plan::read(&session, components).await?;
     if plan.may_have_strays
         && let Some(objects) = OwnedObjects::of(components, &plan.migrations)
@@ -188,6 +183,31 @@ pub async fn migrate_all(database: &Database, components: &[Component<'_>]) -> R
         }
         result => result,
     }
+}
+
+/// The components that have pending migrations. Changes nothing, and fails if this version cannot use the database.
+pub async fn pending_components<'a>(
+    database: &Database,
+    components: &[Component<'a>],
+) -> Result<BTreeSet<&'a str>, DatabaseError> {
+    database.refuse_unknown_pooler().await?;
+    let session = database.session().await?;
+    refuse_read_only(&session).await?;
+    let plan = Plan::read(&session, components).await?;
+    Ok(plan.migrations.iter().map(|(component, _)| *component).collect())
+}
+
+/// Otherwise a command could report a lagging standby's data as current.
+async fn refuse_read_only(sql: &impl Sql) -> Result<(), DatabaseError> {
+    statement!(
+        REFUSE_READ_ONLY = "
+        DO $$ BEGIN
+            IF current_setting('transaction_read_only')::boolean THEN
+                RAISE read_only_sql_transaction USING MESSAGE = 'the database is read-only';
+            END IF;
+        END $$"
+    );
+    sql.run_batch(&REFUSE_READ_ONLY).await
 }
 
 /// Adds the repair of stray objects to an error. `doctor` cannot print it, because it needs the migration.
@@ -229,13 +249,25 @@ pub async fn named_schemas(database: &Database, table: &str) -> Result<Vec<Strin
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
-/// Revokes the producer functions from PUBLIC after a restore without privileges. Applies no migration. May be repeated.
+/// Revokes the producer functions from PUBLIC after a restore without privileges, and the default privileges from the
+/// tables with secrets. Applies no migration.
 #[expect(clippy::disallowed_methods, reason = "it runs migration scripts")]
-pub async fn secure_functions(database: &Database) -> Result<(), DatabaseError> {
+pub async fn secure_restored(database: &Database) -> Result<(), DatabaseError> {
+    // A backup of an earlier release lacks the function, and its migration does the same.
+    statement!(
+        REVOKE_DEFAULT_PRIVILEGES = "
+        DO $$ BEGIN
+            IF to_regproc('outbox_list_secret_tables') IS NOT NULL THEN
+                PERFORM outbox_revoke_default_privileges(outbox_list_secret_tables());
+            END IF;
+        END $$"
+    );
+
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     transaction.batch_execute(&statements::enter(database.settings().schema(), &[])).await?;
     transaction.batch_execute(&functions::revocations(&transaction, OUTBOX).await?).await?;
+    transaction.run_batch(&REVOKE_DEFAULT_PRIVILEGES).await?;
     transaction.commit().await
 }
 

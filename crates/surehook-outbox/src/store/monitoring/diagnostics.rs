@@ -74,6 +74,30 @@ pub async fn flush_commits(database: &Database) -> Result<(), DatabaseError> {
     database.session().await?.run_batch(&FLUSH_COMMITS).await
 }
 
+/// Something that an administrator should know about the access of other roles.
+#[derive(Clone, Debug)]
+pub struct AccessNotice {
+    /// What was found.
+    pub problem: String,
+    /// What an administrator can do.
+    pub remedy: String,
+    /// Whether roles can read too much. Otherwise they lack access that they might expect.
+    pub is_exposure: bool,
+}
+
+impl std::fmt::Display for AccessNotice {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{}. {}", self.problem, self.remedy)
+    }
+}
+
+/// Names the roles that default privileges or row security lock out, and the objects that still lack row security.
+pub async fn access_notices(database: &Database) -> Result<Vec<AccessNotice>, DatabaseError> {
+    statement!(LIST_ACCESS_NOTICES = "SELECT problem, remedy, is_exposure FROM outbox_list_access_notices()");
+    let rows = database.session().await?.fetch_all(&LIST_ACCESS_NOTICES, &[]).await?;
+    rows.iter().map(|row| Ok(read_row!(row => AccessNotice { problem, remedy, is_exposure }))).collect()
+}
+
 /// REVOKE statements for the privileges that let every role act as the owner of the outbox.
 pub async fn unsafe_public_grants(database: &Database) -> Result<Vec<String>, DatabaseError> {
     statement!(

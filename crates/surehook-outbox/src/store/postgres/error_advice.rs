@@ -23,6 +23,9 @@ pub(super) fn remedy(error: &DbError) -> Option<String> {
         "42P07" | "42710" | "42723" => {
             "Another application uses that name. Give surehook its own schema with --schema surehook, or its own database."
         }
+        "23514" if error.routine() == Some("ExecFindPartition") => {
+            "No worker has created this week's partitions. Start one, or run: surehook migrate"
+        }
         "53100" => "Free disk space on the database server.",
         "53300" => "Raise max_connections or the CONNECTION LIMIT of the role or database, or use fewer connections.",
         "55P03" => "Another transaction holds a lock. Find it in pg_stat_activity, or try again.",

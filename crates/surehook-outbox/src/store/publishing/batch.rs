@@ -6,7 +6,7 @@ use std::collections::btree_map::Entry;
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
 
-use super::enqueue::{Enqueued, NewEvent, Rendering, fan_out};
+use super::enqueue::{Caller, Enqueued, NewEvent, Rendering, fan_out};
 use super::routing::{COLUMNS, Router, read_subscription};
 use crate::model::routing::{Decision, Event, Subscription, storable};
 use crate::model::target::NATIVE;
@@ -59,7 +59,7 @@ impl RoutedBatch {
         &self.sizes
     }
 
-    /// Records `events`, which must be exactly the routed ones.
+    /// Records `events`, which must be exactly the routed ones, if any were routed.
     pub async fn record(
         &self,
         transaction: &Transaction<'_>,
@@ -72,7 +72,7 @@ impl RoutedBatch {
             renderings.push(Rendering { event: *event, format, webhook_name, headers, body });
         }
         let routes = self.routes.iter().any(|routes| !routes.is_empty()).then(|| json!(self.routes).to_string());
-        fan_out(transaction, events, None, &renderings, routes.as_deref()).await
+        fan_out(transaction, events, None, &renderings, Caller::Router { decisions: routes.as_deref() }).await
     }
 
     /// Adds the bodies of the next event that no other endpoint has supplied. Returns their size.

@@ -91,7 +91,7 @@ pub async fn enqueue_many(
     rendered_formats: Option<&[&str]>,
     renderings: &[Rendering<'_>],
 ) -> Result<Vec<Enqueued>, DatabaseError> {
-    fan_out(transaction, events, rendered_formats, renderings, None).await
+    fan_out(transaction, events, rendered_formats, renderings, Caller::Producer).await
 }
 
 /// The payloads of a statement. Large ones leave room for the following parameters, which would otherwise double the
@@ -116,14 +116,27 @@ impl ToSql for Payloads<'_> {
     to_sql_checked!();
 }
 
-/// `decisions` is a JSON array with one value of `outbox_events.routes` per event.
+/// Who records events, which decides the privileges that it needs.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Caller<'a> {
+    /// An application, which needs only `EXECUTE` on `outbox_enqueue_many`.
+    Producer,
+    /// surehook, which needs only privileges on the tables. `decisions` is a JSON array with one value of
+    /// `outbox_events.routes` per event.
+    Router { decisions: Option<&'a str> },
+}
+
 pub(super) async fn fan_out(
     transaction: &impl Sql,
     events: &[NewEvent<'_>],
     rendered_formats: Option<&[&str]>,
     renderings: &[Rendering<'_>],
-    decisions: Option<&str>,
+    caller: Caller<'_>,
 ) -> Result<Vec<Enqueued>, DatabaseError> {
+    let decisions = match caller {
+        Caller::Producer => None,
+        Caller::Router { decisions } => decisions,
+    };
     let is_large = events.iter().any(|event| event.payload.len() > LARGE_MESSAGE_BYTES);
     if is_large {
         expect_large_message(transaction);
@@ -171,11 +184,10 @@ pub(super) async fn fan_out(
          ORDER BY event_position"
     );
 
-    // An application's role may call only outbox_enqueue_many.
-    let (statement, params) = match decisions {
-        Some(_) if omits_copies => (&FAN_OUT_LARGE, params),
-        Some(_) => (&FAN_OUT, params),
-        None => (&ENQUEUE_MANY, &params[..13]),
+    let (statement, params) = match caller {
+        Caller::Producer => (&ENQUEUE_MANY, &params[..13]),
+        Caller::Router { .. } if omits_copies => (&FAN_OUT_LARGE, params),
+        Caller::Router { .. } => (&FAN_OUT, params),
     };
 
     let rows = transaction.fetch_all(statement, params).await?;

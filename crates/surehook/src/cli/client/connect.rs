@@ -1,10 +1,9 @@
 //! Connects to the database that the global options select. Only services and `migrate` upgrade it.
 
-use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use surehook_app::installation::migrations::{self, AppliedMigrations};
+use surehook_app::installation::migrations::{self, AppliedMigrations, Installed};
 use surehook_app::installation::{self, encryption};
 use surehook_app::{App, AppError};
 use surehook_core::config::file::DatabaseConfig;
@@ -14,9 +13,9 @@ use surehook_core::model::alerts::problem::Cause;
 use surehook_outbox::error_chain;
 use surehook_outbox::store::{ConnectionSettings, MasterKeys};
 use surehook_outbox::{Database, Pooler, Sessions};
-use surehook_store::postgres::{Embedded, Role};
+use surehook_store::postgres::{self, Embedded, EmbeddedError, Role};
 
-use super::installation::IfMissing;
+use super::installation::{IfMissing, not_installed};
 use crate::cli::globals::Globals;
 use crate::cli::output::{CliError, warn};
 
@@ -26,10 +25,9 @@ pub(crate) struct Connected {
     /// The pool.
     pub database: Database,
     pub(crate) migrated: AppliedMigrations,
-    /// About the old processes that were running while this one migrated the database.
+    /// About the roles that this process's migration has locked out, and the old processes that were running.
     upgrade_warnings: Vec<String>,
     embedded: Option<Embedded>,
-    _service_lock: Option<std::fs::File>,
 }
 
 /// The pool size of a short command.
@@ -100,6 +98,9 @@ pub(crate) async fn connection_failure(globals: &Globals, config: &DatabaseConfi
 
 /// Connects a short command, which prints its warnings instead of logging them.
 async fn open_command(globals: &Globals, role: Role, if_missing: IfMissing) -> Result<Connected, CliError> {
+    if if_missing.fails() {
+        return open_existing(globals, role, if_missing).await;
+    }
     let connected = open(globals, role, &DatabaseConfig::default(), SESSIONS_MAX.into(), if_missing).await?;
     for warning in &connected.upgrade_warnings {
         warn(warning);
@@ -132,6 +133,69 @@ pub(crate) async fn connect_unmigrated(globals: &Globals, role: Role) -> Result<
     open_pool(globals, role, &DatabaseConfig::default(), SESSIONS_MAX.into()).await
 }
 
+/// The result of looking for an installation.
+enum Search {
+    Found(Box<Connected>),
+    /// With the place that has none.
+    Missing(String),
+}
+
+/// Connects to an installation without creating or changing anything.
+async fn open_existing(globals: &Globals, role: Role, if_missing: IfMissing) -> Result<Connected, CliError> {
+    super::require_local(globals)?;
+    let was_starting = has_starting_service(globals);
+    let mut search = find_installation(globals, role, if_missing).await?;
+    // A service may be creating the installation right now.
+    if matches!(search, Search::Missing(_)) && (was_starting || has_starting_service(globals)) {
+        postgres::wait_for_starting_service(&data_dir(globals)).await;
+        search = find_installation(globals, role, if_missing).await?;
+    }
+    match search {
+        Search::Found(connected) => Ok(*connected),
+        Search::Missing(location) => Err(not_installed(&location)),
+    }
+}
+
+async fn find_installation(globals: &Globals, role: Role, if_missing: IfMissing) -> Result<Search, CliError> {
+    let keys = master_keys(globals, role)?;
+    let mut embedded = None;
+    if globals.database_url.is_none() {
+        embedded = postgres::open_existing(&data_dir(globals), role).await.map_err(|error| embedded_error(&error))?;
+        if embedded.is_none() {
+            return Ok(Search::Missing(absolute_data_dir(globals).display().to_string()));
+        }
+    }
+    let connected = create_pool(globals, &DatabaseConfig::default(), SESSIONS_MAX.into(), keys, embedded)?;
+
+    let database = &connected.database;
+    let refusal = match migrations::inspect(database, role).await {
+        Ok(Installed::Current) => return Ok(Search::Found(Box::new(connected))),
+        Ok(Installed::EarlierRelease) if if_missing == IfMissing::FailUnlessOlder => {
+            return Ok(Search::Found(Box::new(connected)));
+        }
+        Ok(Installed::EarlierRelease) => Err(migrations::upgrade_required(database, role)),
+        Ok(Installed::OnlyOutbox) => Err(migrations::server_tables_required(database)),
+        Ok(Installed::Nothing) => Ok(Search::Missing(location(globals, database))),
+        Err(error) => Err(error),
+    };
+    connected.close().await;
+    Ok(refusal?)
+}
+
+fn has_starting_service(globals: &Globals) -> bool {
+    globals.database_url.is_none() && postgres::has_starting_service(&data_dir(globals))
+}
+
+/// The place of the installation, in the terms of the options that have selected it.
+fn location(globals: &Globals, database: &Database) -> String {
+    if globals.database_url.is_none() && globals.schema.is_none() {
+        absolute_data_dir(globals).display().to_string()
+    } else {
+        database.settings().to_string()
+    }
+}
+
+/// Connects, and creates the installation if it is missing.
 async fn open(
     globals: &Globals,
     role: Role,
@@ -140,22 +204,11 @@ async fn open(
     if_missing: IfMissing,
 ) -> Result<Connected, CliError> {
     super::require_local(globals)?;
-    let data = data_dir(globals);
-    let data = std::path::absolute(&data).unwrap_or(data);
-    let is_embedded = globals.database_url.is_none();
-    let report_absence = |location: &dyn Display| {
-        // A service may be creating the installation right now.
-        if is_embedded && !if_missing.upgrades() && surehook_store::postgres::has_service(&data) {
-            return Ok(());
-        }
-        if_missing.report(location)
-    };
-    if if_missing.fails() && is_embedded && surehook_store::postgres::is_absent(&data, role) {
-        report_absence(&data.display())?;
-    }
+    let data = absolute_data_dir(globals);
     let is_server = if_missing == IfMissing::CreateForDataDirectory;
-    let is_service = is_embedded && (is_server || if_missing == IfMissing::Create);
-    let service_lock = is_service.then(|| surehook_store::postgres::lock_for_service(&data, role)).flatten();
+    let is_embedded_service = globals.database_url.is_none() && if_missing.upgrades();
+    let _service_lock = is_embedded_service.then(|| postgres::lock_for_service(&data, role)).flatten();
+    let was_starting = !if_missing.upgrades() && has_starting_service(globals);
     let connected = open_pool(globals, role, config, sessions).await?;
     let database = &connected.database;
     let migrate = async {
@@ -164,15 +217,12 @@ async fn open(
         if is_server && is_new {
             installation::require_unused_directory(database, &data).await?;
         }
-        if is_new && is_embedded && globals.schema.is_none() {
-            report_absence(&data.display())?;
-        } else if is_new {
-            report_absence(database.settings())?;
+        // A set-up command need not warn if a service is creating the same installation.
+        if is_new && (if_missing.upgrades() || !(was_starting || has_starting_service(globals))) {
+            if_missing.report_creation(&location(globals, database));
         }
-        if !is_new && !if_missing.upgrades() && migrations::is_of_earlier_release(database, role).await? {
-            if if_missing == IfMissing::FailUnlessOlder {
-                return Ok((AppliedMigrations::default(), Vec::new()));
-            }
+        if !is_new && !if_missing.upgrades() && migrations::inspect(database, role).await? == Installed::EarlierRelease
+        {
             return Err(migrations::upgrade_required(database, role).into());
         }
 
@@ -181,6 +231,9 @@ async fn open(
         let mut upgrade_warnings = Vec::new();
         if migrated.applied > 0 && !is_new {
             upgrade_warnings = migrations::rolling_upgrade_warnings(database, role, started.elapsed()).await;
+        }
+        if migrated.applied > 0 {
+            upgrade_warnings.extend(migrations::access_warnings(database, role).await);
         }
         if is_server {
             installation::require_own_database(database, &data).await?;
@@ -191,9 +244,7 @@ async fn open(
         Ok::<_, CliError>((migrated, upgrade_warnings))
     };
     match migrate.await {
-        Ok((migrated, upgrade_warnings)) => {
-            Ok(Connected { migrated, upgrade_warnings, _service_lock: service_lock, ..connected })
-        }
+        Ok((migrated, upgrade_warnings)) => Ok(Connected { migrated, upgrade_warnings, ..connected }),
         Err(error) => {
             connected.close().await;
             Err(error)
@@ -217,19 +268,40 @@ async fn open_pool(
     config: &DatabaseConfig,
     sessions: Sessions,
 ) -> Result<Connected, CliError> {
+    let keys = master_keys(globals, role)?;
+    let embedded = match globals.database_url {
+        Some(_) => None,
+        None => Some(postgres::open(&data_dir(globals), role).await.map_err(|error| embedded_error(&error))?),
+    };
+    create_pool(globals, config, sessions, keys, embedded)
+}
+
+fn embedded_error(error: &EmbeddedError) -> CliError {
+    CliError::new(
+        format!("Cannot use the embedded PostgreSQL server: {}.", error_chain(error)),
+        "Fix that, or use an external server with --database-url.",
+    )
+}
+
+fn master_keys(globals: &Globals, role: Role) -> Result<Option<MasterKeys>, CliError> {
     let key_file = globals.master_key_file.as_deref().filter(|_| role == Role::Surehook);
-    let keys = key_file.map(read_master_keys).transpose()?;
-    let (mut settings, pooler, embedded) = match &globals.database_url {
-        Some(url) => (ConnectionSettings::with_environment(url)?, pooler(globals, config), None),
+    key_file.map(read_master_keys).transpose()
+}
+
+/// Creates the pool for the embedded server, or else for the `--database-url`.
+fn create_pool(
+    globals: &Globals,
+    config: &DatabaseConfig,
+    sessions: Sessions,
+    keys: Option<MasterKeys>,
+    embedded: Option<Embedded>,
+) -> Result<Connected, CliError> {
+    let (mut settings, pooler) = match &embedded {
+        // PG* variables are meant for other servers, and `parse` ignores them.
+        Some(embedded) => (ConnectionSettings::parse(embedded.url())?, Pooler::None),
         None => {
-            let embedded = surehook_store::postgres::open(&data_dir(globals), role).await.map_err(|error| {
-                CliError::new(
-                    format!("Cannot use the embedded PostgreSQL server: {}.", error_chain(&error)),
-                    "Fix that, or use an external server with --database-url.",
-                )
-            })?;
-            // PG* variables are meant for other servers, and `parse` ignores them.
-            (ConnectionSettings::parse(embedded.url())?, Pooler::None, Some(embedded))
+            let url = globals.database_url.as_deref().unwrap_or_default();
+            (ConnectionSettings::with_environment(url)?, pooler(globals, config))
         }
     };
     if let Some(schema) = &globals.schema {
@@ -242,13 +314,7 @@ async fn open_pool(
     if embedded.is_some() {
         surehook_outbox::internal::skip_pooler_check(&database);
     }
-    Ok(Connected {
-        database,
-        migrated: AppliedMigrations::default(),
-        upgrade_warnings: Vec::new(),
-        embedded,
-        _service_lock: None,
-    })
+    Ok(Connected { database, migrated: AppliedMigrations::default(), upgrade_warnings: Vec::new(), embedded })
 }
 
 pub(crate) fn read_master_keys(path: &Path) -> Result<MasterKeys, CliError> {
@@ -276,6 +342,11 @@ async fn stop(embedded: &Embedded) {
 /// The data directory.
 pub(crate) fn data_dir(globals: &Globals) -> PathBuf {
     globals.data.clone().unwrap_or_else(surehook_core::config::default_data_dir)
+}
+
+fn absolute_data_dir(globals: &Globals) -> PathBuf {
+    let data = data_dir(globals);
+    std::path::absolute(&data).unwrap_or(data)
 }
 
 impl Connected {

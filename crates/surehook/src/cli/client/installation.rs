@@ -11,7 +11,7 @@ pub(crate) enum IfMissing {
     CreateForDataDirectory,
     /// Set-up commands do too, because scripts run them before the first `serve`, but with a warning.
     Warn,
-    /// All other commands fail.
+    /// All other commands fail. They never change a table's definition or owner.
     Fail,
     /// So does a backup, which alone accepts the installation of an earlier release as it is.
     FailUnlessOlder,
@@ -27,21 +27,24 @@ impl IfMissing {
         matches!(self, Self::Create | Self::CreateForDataDirectory)
     }
 
-    pub(crate) fn report(self, location: &dyn std::fmt::Display) -> Result<(), CliError> {
-        match self {
-            Self::Create | Self::CreateForDataDirectory => tracing::info!(%location, "creating a new installation"),
-            Self::Warn => eprintln!(
+    /// Says that the command creates an installation.
+    pub(crate) fn report_creation(self, location: &str) {
+        if self.upgrades() {
+            tracing::info!(%location, "creating a new installation");
+        } else {
+            eprintln!(
                 "warning: there is no surehook installation in {location}; using a new, empty one. If you expected \
                  existing data, check --data, --database-url and --schema."
-            ),
-            Self::Fail | Self::FailUnlessOlder => {
-                return Err(CliError::new(
-                    format!("There is no surehook installation in {location}."),
-                    "Check --data, --database-url and --schema, and their SUREHOOK_* variables. `surehook serve` \
-                     creates a new installation, and `surehook receive` that of a receiver.",
-                ));
-            }
+            );
         }
-        Ok(())
     }
+}
+
+/// The error of a command that needs an installation.
+pub(crate) fn not_installed(location: &str) -> CliError {
+    CliError::new(
+        format!("There is no surehook installation in {location}."),
+        "Check --data, --database-url and --schema, and their SUREHOOK_* variables. `surehook serve` creates a new \
+         installation, and `surehook receive` that of a receiver.",
+    )
 }

@@ -16,10 +16,10 @@ use surehook_core::model::alerts::problem::{Cause, LocalProblems};
 use surehook_core::model::installation::self_check::Step;
 use surehook_git::command::Git;
 use surehook_git::{pktline, ref_lock};
-use surehook_outbox::internal::generate_secret;
 use surehook_outbox::internal::rehearsal::{EVENT_TYPE, RehearsedDelivery, TemporaryEndpoint};
+use surehook_outbox::internal::{RoutedBatch, generate_secret};
 use surehook_outbox::store::installation::encryption::require_key;
-use surehook_outbox::store::publishing::enqueue::{NewEvent, enqueue};
+use surehook_outbox::store::publishing::enqueue::NewEvent;
 use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::alerts::blockers::{self, Blocker};
 use surehook_store::installation::leases::Lease;
@@ -190,7 +190,7 @@ impl Round<'_> {
         } else {
             let aggregate_id = &id.to_string();
             let event = NewEvent { event_type: EVENT_TYPE, aggregate_id, payload: b"{}", ..NewEvent::default() };
-            enqueue(&transaction, &event).await?;
+            RoutedBatch::default().record(&transaction, &[event], &[]).await?;
         }
         self.log.begin(Step::Claim);
         let delivery = endpoint.claim(&transaction).await?;

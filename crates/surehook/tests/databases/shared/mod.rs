@@ -1,10 +1,12 @@
 //! surehook inside an application's database: schemas, privileges, migrations and copies.
 
 mod copies;
+mod default_privileges;
 mod migrations;
 mod ownership;
 mod partition_grants;
 mod privileges;
+mod row_security;
 mod schemas;
 
 use surehook_outbox::Database;
@@ -33,6 +35,34 @@ async fn install_release(url: &str) {
     let released = OUTBOX.iter().take_while(|migration| migration.name < "20261224").count();
     migrate(&database, "outbox", &OUTBOX[..released]).await.unwrap();
     database.close().await;
+}
+
+/// Installs an outbox with the migrations before this one.
+async fn world_before(world: World, migration: &str) -> World {
+    let database = Database::connect(&world.database_url, "test", 1).unwrap();
+    let count = OUTBOX.iter().position(|other| other.name == migration).unwrap();
+    migrate(&database, "outbox", &OUTBOX[..count]).await.unwrap();
+    database.close().await;
+    world
+}
+
+/// Stores one event for each of two customers, and returns their partition.
+async fn add_events(world: &World) -> String {
+    let add =
+        "INSERT INTO endpoints (name, url, secret, state) VALUES ('ci', 'http://127.0.0.1:9/', 's3cret', 'paused');
+               SELECT outbox_enqueue('T', 'acme', '1'), outbox_enqueue('T', 'other', '2')";
+    execute(world, add).await;
+    world.sql.query_one("SELECT DISTINCT tableoid::regclass::text FROM outbox_events", &[]).await.unwrap().get(0)
+}
+
+/// The findings of `doctor` that mention a text, the worst first.
+fn findings(world: &World, text: &str) -> Vec<serde_json::Value> {
+    let report = world.command(&world.database_url, &["doctor", "--json"]).output().unwrap().stdout;
+    let report: serde_json::Value = serde_json::from_slice(&report).unwrap();
+    let mut findings = report["findings"].as_array().unwrap().clone();
+    findings.retain(|finding| finding["found"].as_str().unwrap().contains(text));
+    findings.sort_by_key(|finding| finding["result"] == "ok");
+    findings
 }
 
 #[track_caller]

@@ -269,7 +269,11 @@ async fn a_login_hands_over_surehooks_objects_and_no_others() {
     login.batch_execute("SELECT hooks.outbox_ensure_partitions(0)").await.unwrap();
     assert_eq!(site.owned_by(old_login).await, 4);
 
+    // Whoever gets a table can read it, so that is no side effect of a command that reads.
     site.run_as(old_login, 0, &["token", "list"]);
+    assert_eq!(site.doctor_as(old_login).expect("doctor reports the owner").0, "fail");
+    assert_eq!(site.owned_by(old_login).await, 4);
+    site.run_as(old_login, 0, &["migrate"]);
     assert_eq!(site.owned_by(old_login).await, 2);
 }
 
@@ -292,13 +296,16 @@ async fn an_upgrade_by_either_login_leaves_it_nothing() {
     }
 }
 
-/// Leaves out the migration that creates `outbox_kept_events`, and the outbox's later ones.
+/// Leaves out the migration that creates `outbox_kept_events`, the outbox's later ones, and the one that needs those.
 async fn install_earlier_schema(url: &str) {
     let settings = ConnectionSettings::parse(url).unwrap().in_schema("hooks".parse().unwrap());
     let database = Database::connect_with(Pooler::None, settings, "test", 1).unwrap();
     let mut components: Vec<Component<'_>> = surehook_store::COMPONENTS.to_vec();
     let outbox: &[Migration] = components[0].1;
     components[0].1 = &outbox[..outbox.iter().position(|migration| migration.name == "m0177_kept_events").unwrap()];
+    let mut server = components[2].1.to_vec();
+    server.retain(|migration| migration.name != "m0246_secret_tables");
+    components[2].1 = &server;
     migrate_all(&database, &components).await.unwrap();
     // The migrator of that release did this for all of its functions.
     let pin = "ALTER FUNCTION hooks.outbox_lane_subject SET search_path = hooks, pg_temp";

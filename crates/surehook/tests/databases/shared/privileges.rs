@@ -10,10 +10,20 @@ const ENQUEUE: &str = "SELECT outbox_enqueue('T', 'a', '1'); SELECT outbox_enque
 
 #[tokio::test]
 async fn a_producer_needs_only_usage_and_execute() {
-    let world = empty_world(Some("hooks")).await;
+    assert_producer_needs_only_usage_and_execute(Some("hooks")).await;
+}
+
+#[tokio::test]
+async fn a_producer_needs_no_more_without_a_schema() {
+    assert_producer_needs_only_usage_and_execute(None).await;
+}
+
+async fn assert_producer_needs_only_usage_and_execute(schema: Option<&str>) {
+    let world = empty_world(schema).await;
+    let schema = schema.unwrap_or("public");
     let receiver = subscribe(&world).await;
     let _server = world.serve();
-    let role = create_role(&world, "app", "GRANT USAGE ON SCHEMA hooks TO ROLE").await;
+    let role = create_role(&world, "app", &format!("GRANT USAGE ON SCHEMA {schema} TO ROLE")).await;
     let app = connect_as(&world, &role).await;
     // The caller's tables of the same names are not used.
     let decoys = "CREATE TEMP TABLE endpoints (); CREATE TEMP TABLE outbox_staged_events ()";
@@ -24,20 +34,20 @@ async fn a_producer_needs_only_usage_and_execute() {
         ("outbox_publish", "'T', 'a', '3'"),
     ];
     for (function, arguments) in calls {
-        let call = format!("SELECT hooks.{function}({arguments})");
+        let call = format!("SELECT {schema}.{function}({arguments})");
         assert_denied(&app, &call).await;
-        execute(&world, &format!("GRANT EXECUTE ON FUNCTION hooks.{function} TO {role}")).await;
+        execute(&world, &format!("GRANT EXECUTE ON FUNCTION {schema}.{function} TO {role}")).await;
         app.batch_execute(&call).await.unwrap();
     }
     assert_eq!(payloads(&receiver.wait_for(calls.len()).await), [1, 2, 3]);
 
-    execute(&world, &format!("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA hooks TO {role}")).await;
-    let relations = "SELECT oid::regclass::text FROM pg_class
-                      WHERE relnamespace = 'hooks'::regnamespace AND relkind IN ('r', 'p', 'v')";
-    for row in world.sql.query(relations, &[]).await.unwrap() {
+    execute(&world, &format!("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA {schema} TO {role}")).await;
+    let relations = "SELECT format('%I.%I', $1::text, relname) FROM pg_class
+                      WHERE relnamespace = $1::text::regnamespace AND relkind IN ('r', 'p', 'v')";
+    for row in world.sql.query(relations, &[&schema]).await.unwrap() {
         assert_denied(&app, &format!("TABLE {}", row.get::<_, &str>(0))).await;
     }
-    assert_denied(&app, "SELECT hooks.outbox_ensure_partitions(20)").await;
+    assert_denied(&app, &format!("SELECT {schema}.outbox_ensure_partitions(20)")).await;
 }
 
 #[tokio::test]
@@ -148,9 +158,50 @@ async fn an_upgrade_keeps_exactly_the_roles_that_could_enqueue() {
     execute(&world, &format!("REVOKE {group} FROM {member}")).await;
     assert_denied(&client, ENQUEUE).await;
 
-    // A provisioning script that was written for the release still works.
+    // The producers no longer need the tables, and the tables no longer make a producer.
+    execute(&world, &format!("REVOKE ALL ON ALL TABLES IN SCHEMA public FROM {group}")).await;
+    connect_as(&world, &group).await.batch_execute(ENQUEUE).await.unwrap();
     let later = create_role(&world, "later", writes).await;
-    connect_as(&world, &later).await.batch_execute(ENQUEUE).await.unwrap();
+    assert_denied(&connect_as(&world, &later).await, ENQUEUE).await;
+}
+
+#[tokio::test]
+async fn an_upgrade_gives_no_role_a_function_that_row_security_or_an_administrator_has_denied() {
+    let world = empty_world(None).await;
+    install_release(&world.database_url).await;
+    let writes =
+        "GRANT ALL ON ALL TABLES IN SCHEMA public TO ROLE; GRANT EXECUTE ON FUNCTION outbox_enqueue_many TO ROLE";
+    let admitted = create_role(&world, "admitted", writes).await;
+    let excluded = create_role(&world, "excluded", writes).await;
+    let limits = format!(
+        "REVOKE EXECUTE ON FUNCTION outbox_enqueue FROM PUBLIC; ALTER TABLE outbox_events ENABLE ROW LEVEL SECURITY;
+         CREATE POLICY producer ON outbox_events TO {admitted} USING (true)"
+    );
+    execute(&world, &limits).await;
+    let check = async || {
+        let enqueue_many = "SELECT outbox_enqueue_many('{T}', '{a}', '{2}')";
+        let admitted = connect_as(&world, &admitted).await;
+        admitted.batch_execute(enqueue_many).await.unwrap();
+        assert_denied(&admitted, "SELECT outbox_enqueue('T', 'a', '1')").await;
+        assert_denied(&connect_as(&world, &excluded).await, enqueue_many).await;
+    };
+    check().await;
+    world.run(&["migrate"]);
+    check().await;
+}
+
+#[tokio::test]
+async fn capturing_a_push_needs_only_privileges_on_the_tables() {
+    let mut world = World::new().await;
+    let receiver = subscribe(&world).await;
+    let role = create_role(&world, "operator", "GRANT pg_read_all_data, pg_write_all_data TO ROLE").await;
+    world.database_url = url_as(&world, &role);
+    let server = world.serve();
+
+    let work = world.checkout(&world.repository(&server, "app")).await;
+    let commit = work.commit("file", "text").await;
+    work.ok(["push", "-q", "origin", "HEAD:main"]).await;
+    assert!(receiver.wait_for(1).await[0].text().contains(&commit));
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 //!
 //! An object that belongs to a login cannot be read by the next login or by a dump, and `DROP OWNED` removes it. So a
 //! migration acts as the owner. An object that has another owner nevertheless is a *stray*, and is handed over by the
-//! first process whose role can do that. The SQL function `outbox_align_partition` does the same for new partitions.
+//! first service or migration whose role can do that. The SQL function `outbox_align_partition` does the same for new partitions.
 //!
 //! The owner can read the endpoints' secrets, so a new installation belongs to the login. The one exception is an empty
 //! schema that an administrator has created, and that `--schema` names. The database's owner is never chosen for being

@@ -18,6 +18,16 @@ END $$;
 "
 );
 
+const SHOW_ACCESS_NOTICES: &str = "DO $$
+DECLARE
+    notice record;
+BEGIN
+    FOR notice IN SELECT problem, remedy FROM outbox_list_access_notices() LOOP
+        RAISE WARNING USING MESSAGE = notice.problem, HINT = notice.remedy;
+    END LOOP;
+END $$;
+";
+
 /// A script that installs the components or upgrades them from any earlier version. Needs no database.
 pub fn script(schema: Option<&Schema>, components: &[Component<'_>]) -> String {
     let all =
@@ -41,7 +51,11 @@ fn render(schema: Option<&Schema>, components: &[Component<'_>], included: &[(&s
     parts.extend(checked.map(|component| check_history(*component, included)));
     parts.push(locks::statement(components, included));
     parts.extend(included.iter().map(|(component, migration)| apply_once(component, migration)));
-    parts.extend([statements::finish(components), "COMMIT;\n".into()]);
+    parts.push(statements::finish(components));
+    if statements::has_outbox(components) {
+        parts.push(SHOW_ACCESS_NOTICES.into());
+    }
+    parts.push("COMMIT;\n".into());
     parts.join("\n")
 }
 

@@ -16,7 +16,7 @@ const COPY_HISTORY: Fragment = fragment!(include_str!("sql/statements_copy_histo
 pub(super) const PARTITION_IS_MISSING: Fragment =
     fragment!("(SELECT count(*) < 4 FROM {PARTITION_RANGES} AS p WHERE p.range @> now())", PARTITION_RANGES);
 
-/// The comment on `surehook_migrations` if its schema was chosen explicitly. `sql/publish.sql` reads it too.
+/// The comment on `surehook_migrations` if its schema was chosen explicitly. A migration reads it too.
 pub(super) const IN_NAMED_SCHEMA: &str = "Applied migrations. Run surehook with --schema to use this installation.";
 
 const LOCK: &str = "SET LOCAL client_min_messages = warning;
@@ -28,6 +28,15 @@ DO $$ BEGIN
     PERFORM set_config('search_path', coalesce(
         (SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('surehook_migrations')),
         quote_ident(current_schema()), ''), true);
+END $$;
+";
+
+const APPLY_ROW_SECURITY: &str = "-- Row security must not wait for a worker.
+DO $$ BEGIN
+    IF EXISTS (SELECT FROM pg_class AS main JOIN pg_class AS c USING (relnamespace)
+                WHERE main.oid = 'outbox_lanes'::regclass AND c.relrowsecurity) THEN
+        PERFORM outbox_align_partitions('{outbox_events, outbox_bodies, outbox_deliveries, outbox_attempts}');
+    END IF;
 END $$;
 ";
 
@@ -73,6 +82,7 @@ pub(super) fn finish(components: &[Component<'_>]) -> String {
         sql.push_str(&format!(
             "DO $$ BEGIN\n    PERFORM outbox_ensure_partitions() WHERE {PARTITION_IS_MISSING};\nEND $$;\n"
         ));
+        sql.push_str(APPLY_ROW_SECURITY);
     }
     if let Some(objects) = OwnedObjects::of(components, &[]) {
         sql.push_str(&format!("{}\n", objects.hand_over().text()));
