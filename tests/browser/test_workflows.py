@@ -116,7 +116,7 @@ def test_an_endpoint_is_managed_without_showing_or_losing_credentials(page, proj
     see(page, "until you resume")
     press(page, "Rotate secret")
     see(page, "whsec_")
-    stored = surehook("endpoint", "show", project.name)
+    stored = surehook("endpoint", "show", project.name, "--reveal")
     expected = {"url": url, "basic_auth": True, "max_attempts": 7, "state": "paused", "rotating_secret": True}
     assert {name: stored[name] for name in expected} == expected
     assert sorted(stored["headers"].values()) == ["a:b", "hidden-header"]
@@ -159,7 +159,7 @@ def test_the_form_sets_and_clears_every_delivery_option(page, project, surehook,
     def save(expected):
         press(page, "Save changes")
         see(page, "Saved endpoint")
-        stored = surehook("endpoint", "show", project.name)
+        stored = surehook("endpoint", "show", project.name, "--reveal")
         assert {name: stored[name] for name in expected} == expected
 
     fields = [

@@ -16,7 +16,7 @@ import rows
 import scenario_1
 from comparison import differences
 from conversions import CONVERSIONS
-from corrections import corrected, corrected_listings
+from corrections import corrected, corrected_listings, unmasked
 from fixture import Fixture
 from installation import Installation, concurrently, http, wait_for
 from scenario_1 import git_url
@@ -165,9 +165,12 @@ class SinceFormat1:
         self.assert_rows_survive(self.assert_listings_are_the_same)
 
     def assert_listings_are_the_same(self) -> None:
-        for line, expected in self.listings.items():
+        for line in self.listings:
             with self.subTest(line):
-                self.assert_contains(self.site.cli(line), expected, line)
+                self.assert_listing_is_the_same(line)
+
+    def assert_listing_is_the_same(self, line: str) -> None:
+        self.assert_contains(self.site.cli(unmasked(line)), self.listings[line], line)
 
     def assert_only_migrate_upgrades(self, before: rows.Tables) -> None:
         site = self.site
@@ -260,4 +263,4 @@ class SinceFormat1:
             for row in expected:
                 if "next_attempt_at" in row and row["delivery_id"] in waiting:
                     row["next_attempt_at"] = None
-            self.assert_contains(self.site.cli(line), expected, line)
+            self.assert_contains(self.site.cli(unmasked(line)), expected, line)

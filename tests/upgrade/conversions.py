@@ -24,6 +24,7 @@ a column that no release had. If a conversion also changes what commands print o
 
 from corrections import default_result_within_s
 from rows import ChangedColumns, Conversion, DeletedRows, DroppedColumn, DroppedTable, Row, Tables  # noqa: F401
+from scenario_2 import TRASHED
 
 DELETIONS_MARKER = "!refs/..deletions"
 SELECTION_MARKER = ["*", "../needs surehook 0.7"]
@@ -78,7 +79,19 @@ def has_page_if_sent(old: Row, new: Row, tables: Tables) -> bool:
     return new["told"] == "muted" and has_page == (old["told"] == "open")
 
 
+def is_ended_grant(old: Row, tables: Tables) -> bool:
+    access = old.get("access") or "status"
+    deleted = [row for row in tables["repositories"] if (row["name"], row["state"]) == (old["repository"], "deleted")]
+    return any(
+        tables.has("token_ended_grants", repository_id=row["repository_id"], token_id=old["token_id"], access=access)
+        for row in deleted
+    )
+
+
 CONVERSIONS: list[Conversion] = [
+    # No fixture has such a grant yet. The test `installation::upgrades` of `surehook-app` has.
+    DeletedRows("token_grants", where=lambda old: old["repository"] == TRASHED, check=is_ended_grant),
+    DeletedRows("token_status_grants", where=lambda old: old["repository"] == TRASHED, check=is_ended_grant),
     DroppedTable("build_alerts", reason="Nothing has read it since 0.5.0. The alerts themselves stay."),
     DroppedTable("missing_builds", reason="Nothing has read it since 0.5.0, which derives it from expected_builds."),
     DroppedTable("forge_pushers", reason="Rows lasted a day. 0.6.0 copies the uncaptured ones to forge_reports."),

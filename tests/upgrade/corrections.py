@@ -157,3 +157,8 @@ def corrected_listings(number: int, released: dict[str, Any]) -> dict[str, Any]:
         if number in numbers:
             correction(listings)
     return listings
+
+
+def unmasked(line: str) -> str:
+    """The command that prints what `line` printed up to 0.11.0, whose JSON showed the credentials of endpoints."""
+    return f"{line} --reveal" if line.startswith(("endpoint ", "delivery ", "dlq ")) else line

@@ -67,7 +67,8 @@ class Scenario:
     def operate(self, server, address):
         """Runs the remaining commands on a drained installation. Returns the metrics page."""
         self.each("operate", address)
-        metrics = http(f"http://{address}/metrics")[1]
+        admin = {"Authorization": f"Bearer {self.site.credentials['admin']}"}
+        metrics = http(f"http://{address}/metrics", headers=admin)[1]
         self.site.stop(server)
         self.each("operate_offline")
         return metrics

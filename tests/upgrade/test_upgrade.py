@@ -90,7 +90,7 @@ class SinceFormat2(SinceFormat1):
     def test_encrypted_backup_restores(self):
         self.fixture.restore("encrypted-backup")
         for line in ("key status", "endpoint show template", f"repo remotes {scenario_2.FOLLOWED}"):
-            self.assert_contains(self.site.cli(line), self.listings[line], line)
+            self.assert_listing_is_the_same(line)
 
 
 class SinceFormat3(SinceFormat2):
@@ -284,6 +284,9 @@ class SinceFormat4(SinceFormat3):
 
 
 class SinceFormat5(SinceFormat4):
+    # The fixture's endpoints have one secret, whatever their owners.
+    known_problems = SinceFormat4.known_problems | {"shared secret"}
+
     def repository_checks(self):
         return [*super().repository_checks(), self.assert_app_is_followed, self.assert_owners_continue]
 

@@ -111,6 +111,8 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0212_selection_marker",
     "m0216_forge_push_bodies",
     "m0230_recapture",
+    "m0241_view_grants",
+    "m0242_ended_grants",
     "m0250_run_files",
     "m0251_stack_bases",
     "m0252_recent_refs",
@@ -118,7 +120,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.
 const SUREHOOK_SERVER: &[Migration] = migrations![
-    functions: ["repositories", "builds", "alerts"];
+    functions: ["repositories", "grants", "builds", "alerts"];
     "20261226_search",
     "20261226_remote_encryption",
     "20261230_forge_encryption",

@@ -1,6 +1,6 @@
 //! `/healthz`, `/readyz`, `/readyz/git` and `/metrics`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
+use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use surehook_alerting::loops::LoopHealth;
+use surehook_app::{App, access};
 use surehook_capture::capture::storage::read_id;
 use surehook_core::files::Space;
 use surehook_core::model::alerts::problem::{Kind, LocalProblems};
@@ -27,6 +29,8 @@ use surehook_store::forges::remotes;
 use surehook_store::installation::leases::Lease;
 use surehook_store::repositories::watches;
 use uuid::Uuid;
+
+use crate::api::{Problem, bearer_token};
 
 /// Probes and scrapes must not hang when the database does. The limit applies to getting a connection and to each
 /// query, because their sum is no sign of a hang.
@@ -66,9 +70,18 @@ pub fn probe_router(mut state: Health) -> Router {
         .with_state(state)
 }
 
-pub fn metrics_router(mut state: Health) -> Router {
+/// Which series a scrape gets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Series {
+    /// No label names an endpoint or an event type, because those often name a customer or a repository.
+    Totals,
+    All,
+}
+
+/// Serves `/metrics`. A scrape gets the series `without_token`, or all of them with an admin token.
+pub fn metrics_router(mut state: Health, without_token: Series) -> Router {
     state.database = state.database.with_quota(SCRAPE_CONNECTIONS_MAX);
-    Router::new().route("/metrics", get(metrics)).with_state(state)
+    Router::new().route("/metrics", get(metrics)).with_state((state, without_token))
 }
 
 /// Succeeds only on the active server of a storage, and only if that is ready.
@@ -147,26 +160,52 @@ async fn check_storage(storage: Option<(Uuid, PathBuf)>) -> Option<Kind> {
     }
 }
 
-async fn metrics(State(health): State<Health>) -> Response {
-    match scrape(&health).await {
+async fn metrics(State((health, without_token)): State<(Health, Series)>, request: Parts) -> Response {
+    // A scraper may also send a token that is meant for a proxy.
+    let token = bearer_token(&request).ok().filter(|token| access::is_meant_for_surehook(token));
+    let series = match token {
+        Some(token) if without_token == Series::Totals => match require_admin(&health.database, token).await {
+            Ok(()) => Series::All,
+            // With the totals instead, the alerts about single endpoints would stop unnoticed.
+            Err(problem) => return problem.into_response(),
+        },
+        _ => without_token,
+    };
+    match scrape(&health, series).await {
         Ok(text) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response(),
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     }
 }
 
-async fn scrape(health: &Health) -> Result<Vec<u8>, String> {
+async fn require_admin(database: &Database, token: &str) -> Result<(), Problem> {
+    let system = App::new(database.clone());
+    let caller = tokio::time::timeout(QUERY_TIMEOUT, access::authenticate(&system, token)).await;
+    let caller =
+        caller.map_err(|_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "The database is unavailable."))??;
+    caller.admin()?;
+    Ok(())
+}
+
+async fn scrape(health: &Health, series: Series) -> Result<Vec<u8>, String> {
+    let endpoints_max = if series == Series::All { health.endpoints_max } else { 0 };
     let session = with_timeout(health.database.session()).await?;
-    let held = with_timeout(retention::count_pinned(&session)).await?;
+    let mut held = with_timeout(retention::count_pinned(&session)).await?;
     let lag_s = with_timeout(retention::read_status(&session)).await?.lag_s;
     let gauges = with_timeout(gauges::gauges(&session)).await?;
     let bloat = with_timeout(gauges::bloat(&session, &BUSY_TABLES)).await?;
     let starts = with_timeout(start_times::read(&session, builds::PERIOD_S, None)).await?;
     let watches = with_timeout(watches::gauges(&session)).await?;
     let remotes = with_timeout(remotes::polls::gauges(&session)).await?;
-    let per_endpoint = with_timeout(endpoint_gauges::read(&session, health.endpoints_max)).await?;
+    let per_endpoint = with_timeout(endpoint_gauges::read(&session, endpoints_max)).await?;
     let alerts = with_timeout(alerts::count_open(&session)).await?;
-    let unmatched_counts = with_timeout(unmatched_events(&session)).await?;
+    let mut unmatched_counts = with_timeout(unmatched_events(&session)).await?;
     drop(session);
+
+    // Prometheus treats an empty label as an absent one.
+    if series == Series::Totals {
+        held = sum_by_reason(held);
+        unmatched_counts = vec![(String::new(), unmatched_counts.iter().map(|(_, events)| events).sum())];
+    }
 
     let page = health.metrics.render(&gauges, &bloat, &alerts, &Retention { lag_s, held });
     let page = page.and_then(|page| endpoints::append_to(page, per_endpoint));
@@ -176,6 +215,15 @@ async fn scrape(health: &Health) -> Result<Vec<u8>, String> {
     let is_active = health.lease.as_ref().is_some_and(Lease::is_active);
     let page = page.and_then(|page| storage::append_to(page, is_active));
     page.and_then(|page| remotes.append_to(watches.append_to(page)?)).map_err(|error| error.to_string())
+}
+
+/// Adds up the held weeks of all endpoints, and leaves the endpoint's name empty.
+fn sum_by_reason(held: Vec<(String, String, i64)>) -> Vec<(String, String, i64)> {
+    let mut sums = BTreeMap::<String, i64>::new();
+    for (reason, _, weeks) in held {
+        *sums.entry(reason).or_default() += weeks;
+    }
+    sums.into_iter().map(|(reason, weeks)| (reason, String::new(), weeks)).collect()
 }
 
 /// Runs a query with a timeout. The error is safe to show to unauthenticated clients.

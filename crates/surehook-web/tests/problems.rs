@@ -12,7 +12,7 @@ use surehook_core::telemetry::metrics::Metrics;
 use surehook_outbox::{Liveness, Loops};
 use surehook_test_app::{TestApp, view};
 use surehook_web::WebState;
-use surehook_web::health::{Health, metrics_router};
+use surehook_web::health::{Health, Series, metrics_router};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -35,7 +35,7 @@ pub(crate) async fn observed_app() -> TestApp {
     };
     test.with_router(|app| {
         let state = WebState::new(app, String::new(), TaskTracker::new(), CancellationToken::new());
-        surehook_web::router(state).merge(metrics_router(health))
+        surehook_web::router(state).merge(metrics_router(health, Series::All))
     })
 }
 

@@ -58,6 +58,11 @@ pub async fn authenticate(system: &App, token: &str) -> Result<Caller, AppError>
     find_caller(system, TokenKey::Value(token)).await
 }
 
+/// Whether a credential begins like a token of surehook. It may still be invalid.
+pub fn is_meant_for_surehook(credential: &str) -> bool {
+    credential.starts_with(access::tokens::PREFIX)
+}
+
 /// Like [`authenticate`], but also accepts a token that can only report statuses.
 pub(super) async fn authenticate_any(system: &App, token: &str) -> Result<Actor, AppError> {
     let (actor, _) = find_token(system, TokenKey::Value(token)).await?;
@@ -142,8 +147,8 @@ pub(crate) fn into_caller(system: &App, actor: Actor, token: TokenAccess) -> Res
     reject_owner(&actor)?;
     if is_status_only {
         return Err(AppError::forbidden("This token can only report commit statuses.").hint(Message::either(
-            "Use a token that was created with --read, --push or --admin.",
-            "Use a token that can read or push, or an administrator's.",
+            "Use a token that was created with --view, --read, --push or --admin.",
+            "Use a token that can view, read or push, or an administrator's.",
         )));
     }
     Ok(Caller { app: App { actor, readable: readable.map(Arc::new), ..system.clone() } })

@@ -27,6 +27,9 @@ pub struct CreateToken {
     pub push: Vec<String>,
     /// The repositories that it can only read.
     pub read: Vec<String>,
+    /// The repositories whose results it can view, without their code or the payloads of their events.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub view: Vec<String>,
     /// The repositories whose commit statuses it can report.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub status: Vec<String>,
@@ -50,6 +53,9 @@ row_view! {
         pub push: Vec<String>,
         /// The repositories that it can only read.
         pub read: Vec<String>,
+        /// The repositories whose results it can view, without their code or the payloads of their events.
+        #[serde(default)]
+        pub view: Vec<String>,
         /// The repositories whose commit statuses it can report.
         #[serde(default)]
         pub status: Vec<String>,
@@ -74,6 +80,9 @@ impl TokenView {
         }
         if self.is_admin || !self.push.is_empty() || !self.read.is_empty() {
             return "Use it as the Git password, with any user name.";
+        }
+        if !self.view.is_empty() {
+            return "Use it for surehook status, in SUREHOOK_TOKEN_FILE, or to sign in to the dashboard.";
         }
         "Enter it in the CI server as a GitHub token, with this server's /api/v3 as the API URL."
     }
@@ -106,7 +115,7 @@ pub struct RevokedToken {
 pub async fn create(app: &App, request: CreateToken) -> Result<CreatedToken, AppError> {
     let details = json!(request);
     check_owner(&request)?;
-    let CreateToken { note, is_admin, push, read, status, owner, expires_at } = request;
+    let CreateToken { note, is_admin, push, read, view, status, owner, expires_at } = request;
     if note.as_ref().is_some_and(|note| note.len() > NOTE_BYTES_MAX) {
         let error = AppError::invalid(format!("The note is longer than {NOTE_BYTES_MAX} bytes."));
         return Err(error.hint("Shorten it.").at("note"));
@@ -118,13 +127,13 @@ pub async fn create(app: &App, request: CreateToken) -> Result<CreatedToken, App
             .hint("Choose a later time.")
             .at("expires"));
     }
-    let grants = [("push", push.clone()), ("read", read.clone()), ("status", status.clone())];
+    let grants = [("push", push.clone()), ("read", read.clone()), ("view", view.clone()), ("status", status.clone())];
     let locate = |error: TokenError| {
         let has_pattern = |list: &[String]| matches!(&error, TokenError::Pattern(pattern) if list.contains(pattern));
         let field = grants.iter().find(|(_, list)| has_pattern(list)).map_or("push", |(field, _)| *field);
         AppError::from(error).at(field)
     };
-    let new = NewToken { note, is_admin, push, read, status, owner, expires_at };
+    let new = NewToken { note, is_admin, push, read, view, status, owner, expires_at };
     let change = async { tokens::create(&app.database, new).await.map_err(locate) };
     let (stored, token) = app.audited_creation("token.create", details, change, |(stored, ..)| stored.token_id).await?;
     // The token exists by now, so a failed check must not keep it from being returned.
@@ -137,7 +146,7 @@ pub async fn create(app: &App, request: CreateToken) -> Result<CreatedToken, App
 /// The owner need not have an endpoint yet, because an application can create the token when a customer signs up.
 fn check_owner(request: &CreateToken) -> Result<(), AppError> {
     access::check_owner(request.owner.as_deref())?;
-    let has_grants = !request.push.is_empty() || !request.read.is_empty() || !request.status.is_empty();
+    let has_grants = [&request.push, &request.read, &request.view, &request.status].iter().any(|list| !list.is_empty());
     if request.owner.is_some() && (request.is_admin || has_grants) {
         return Err(AppError::invalid("An owner token cannot have other permissions.")
             .hint("Create a separate token for them.")

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use surehook_capture::routing::Routing;
-use surehook_core::model::message::Warning;
+use surehook_core::model::message::{Message, Warning};
 use surehook_outbox::internal::endpoints::{StoredEndpoint, check_owner};
 use url::Url;
 
@@ -43,8 +43,12 @@ impl EndpointPatch {
         let header_values = self.headers.iter().flatten().map(|(_, value)| value);
         let mut values = header_values.chain(&self.secret).chain(&self.secret_next);
         if values.any(|value| value == HIDDEN) || self.url.as_ref().is_some_and(|url| url.contains(HIDDEN)) {
-            return Err(AppError::invalid(format!("The URL, a header or a secret contains the mask {HIDDEN}."))
-                .hint("Enter the real value, or omit the setting to keep it."));
+            return Err(AppError::invalid(format!("The URL, a header or a secret contains the mask {HIDDEN}.")).hint(
+                Message::either(
+                    "Enter the real value, which --reveal shows, or omit the setting to keep it.",
+                    "Enter the real value, or omit the setting to keep it.",
+                ),
+            ));
         }
         Ok(())
     }

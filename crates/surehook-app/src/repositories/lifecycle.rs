@@ -75,7 +75,8 @@ pub async fn preview_deletion(app: &App, name: &str, purge: bool) -> Result<Dele
     Ok(deletion_target(app, name, purge).await?.0)
 }
 
-/// Moves a repository to the trash, or purges it. Its recorded events are still delivered.
+/// Moves a repository to the trash, or purges it. Its recorded events are still delivered. Unless it is a mirror, the
+/// token grants for its exact name end.
 pub async fn delete(
     app: &App,
     name: &str,
@@ -142,7 +143,7 @@ pub async fn list_trash(app: &App) -> Result<Vec<TrashedRepository>, AppError> {
     Ok(lifecycle::list_deleted(&app.database).await?.into_iter().map(TrashedRepository::from).collect())
 }
 
-/// Restores a deleted repository. A name selects its most recent deletion.
+/// Restores a deleted repository with its token grants. A name selects its most recent deletion.
 pub async fn undelete(
     app: &App,
     name_or_id: &str,
@@ -154,6 +155,7 @@ pub async fn undelete(
         ));
     };
     let new_name = parse_name(new_name.unwrap_or(&deleted.name))?;
+    let gained = gained_by_rename(app, &deleted.name, new_name.as_str()).await?;
     let change = async {
         app.open_storage().await?.undelete(&deleted, &new_name).await.map_err(|error| match error {
             LifecycleError::Hosting(HostingError::NameTaken(taken)) => {
@@ -165,7 +167,7 @@ pub async fn undelete(
     };
     app.audited("repository.undelete", &deleted.name, json!({ "new_name": new_name.as_str() }), change).await?;
     let mut warnings = lost_by_rename(app, &deleted.name, new_name.as_str()).await?;
-    warnings.extend(gained_by_rename(app, &deleted.name, new_name.as_str()).await?);
+    warnings.extend(gained);
     Ok(WithWarnings { value: show(app, new_name.as_str()).await?, warnings })
 }
 

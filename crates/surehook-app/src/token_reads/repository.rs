@@ -1,8 +1,10 @@
 //! The use cases that are open to repository tokens: reading their repositories' events, builds and delivery states.
 //!
 //! Records of other repositories appear not to exist. URLs, errors and responses describe the receivers, so only
-//! administrators see them. The list queries restrict themselves to `App::visible_aggregates`.
+//! administrators see them. The list queries restrict themselves to `App::visible_aggregates`. A view grant
+//! gives the same access, except to payloads.
 
+use surehook_core::model::json::Document;
 use uuid::Uuid;
 
 use crate::access::Caller;
@@ -60,8 +62,18 @@ impl Caller {
 
     pub async fn event(&self, id: Uuid) -> Result<EventDetail, AppError> {
         let mut detail = events::show(&self.app, id).await?;
+        if self.can_only_view(&detail.event.aggregate_id) {
+            return Err(payloads_forbidden());
+        }
         detail.endpoints.retain(|outcome| self.actor().is_admin || !outcome.deliveries.is_empty());
         Ok(detail)
+    }
+
+    /// An event, with its payload if the caller may read that.
+    pub async fn event_with_optional_payload(&self, id: Uuid) -> Result<(EventView, Option<Document>), AppError> {
+        let EventDetail { event, payload, .. } = events::show(&self.app, id).await?;
+        let payload = if self.can_only_view(&event.aggregate_id) { None } else { Some(payload) };
+        Ok((event, payload))
     }
 
     pub async fn commit_progress(&self, commit: &str, query: CommitQuery) -> Result<CommitProgress, AppError> {
@@ -96,7 +108,9 @@ impl Caller {
     }
 
     pub async fn pull(&self, repository: &str, query: PullQuery) -> Result<PulledEvents, AppError> {
-        self.check_repository(Some(repository))?;
+        if self.check_repository(Some(repository))?.is_some_and(|id| self.can_only_view(id)) {
+            return Err(payloads_forbidden());
+        }
         catch_up::events(&self.app, repository, query).await
     }
 
@@ -107,13 +121,18 @@ impl Caller {
         Ok(feed)
     }
 
-    fn check_repository(&self, name: Option<&str>) -> Result<(), AppError> {
-        let (Some(name), Some(readable)) = (name, self.repositories()) else { return Ok(()) };
+    /// Fails unless the caller can see the repository. For a repository token, returns its id.
+    fn check_repository(&self, name: Option<&str>) -> Result<Option<&str>, AppError> {
+        let (Some(name), Some(readable)) = (name, &self.app.readable) else { return Ok(None) };
         let name = name.strip_suffix(".git").unwrap_or(name);
-        if readable.iter().any(|known| known == name) {
-            return Ok(());
+        if let Some((_, id)) = readable.names.iter().zip(&readable.ids).find(|(known, _)| *known == name) {
+            return Ok(Some(id));
         }
         Err(AppError::not_found(format!("Repository {name} does not exist, or this token cannot read it.")))
+    }
+
+    fn can_only_view(&self, aggregate_id: &str) -> bool {
+        self.app.readable.iter().flat_map(|readable| &readable.view_only_ids).any(|id| id == aggregate_id)
     }
 
     fn redact_attempt(&self, attempt: &mut AttemptView) {
@@ -130,4 +149,9 @@ impl Caller {
         }
         DeliveryView { webhook_url: HIDDEN.to_owned(), last_error: None, ..delivery }
     }
+}
+
+fn payloads_forbidden() -> AppError {
+    AppError::forbidden("This token can only view the results of this repository.")
+        .hint("To read payloads, use a token that can read the repository.")
 }

@@ -94,7 +94,7 @@ async fn a_forge_is_followed_with_one_token_and_its_own_ids() {
 }
 
 #[tokio::test]
-async fn renames_swaps_transfers_and_replacements_keep_their_endpoints() {
+async fn renames_swaps_transfers_and_replacements_keep_their_endpoints_and_grants() {
     let site = new_site(Dialect::Gitea).await;
     site.create("acme/a", &["a1"]);
     site.create("acme/b", &["b1"]);
@@ -125,6 +125,7 @@ async fn renames_swaps_transfers_and_replacements_keep_their_endpoints() {
         assert_eq!(site.events().await, [format!("{to} updated main")]);
     }
 
+    let token = site.test.token(json!({ "read": ["acme/a"] })).await;
     site.mock.delete("acme/a");
     site.create("acme/a", &[]);
     assert_fails(site.test.fetch_remote("acme/a").await, "renamed or replaced");
@@ -132,6 +133,8 @@ async fn renames_swaps_transfers_and_replacements_keep_their_endpoints() {
     assert_eq!(site.events().await, ["acme/a created main"]);
     assert_eq!([deliveries(&site, "first").await, deliveries(&site, "second").await], [3, 1]);
     assert_eq!(lifecycle::list_trash(&site.test.app).await.unwrap()[0].repository_id, ids[1]);
+    let caller = surehook_app::access::authenticate(&site.test.app, &token).await.unwrap();
+    assert_eq!(caller.repositories().unwrap(), ["acme/a"], "the grant applies to the recreated repository");
 }
 
 #[tokio::test]

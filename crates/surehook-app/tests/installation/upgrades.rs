@@ -1,5 +1,6 @@
 //! The settings and history that data keeps from its release, and processes of earlier releases that still run.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -175,6 +176,36 @@ async fn markers_become_settings_and_leave_the_other_patterns() {
     assert_eq!(row.get::<_, Vec<&str>>(0), ["old"]);
     let filter = json!({ "refs": ["refs/notes/*"], "skip_ci": true, "skip_deletions": true });
     assert_eq!(serde_json::from_str::<Value>(row.get(1)).unwrap(), filter);
+}
+
+#[tokio::test]
+async fn the_grants_of_repositories_that_are_already_deleted_end() {
+    let installation = Installation::of("m0230").await;
+    let history = "
+        INSERT INTO storages (storage_id, node, root) VALUES (gen_random_uuid(), 'here', '/r');
+        INSERT INTO repositories (repository_id, name, storage_id, path, origin, state, updated_at)
+        SELECT gen_random_uuid(), name, storage_id, gen_random_uuid()::text::bytea, origin, state, at::timestamptz
+          FROM storages, (VALUES ('deleted', 'hosted', 'deleted', '2026-03-01'),
+                                 ('reused', 'hosted', 'deleted', '2026-03-01'),
+                                 ('reused', 'hosted', 'active', '2026-02-01'),
+                                 ('awaited', 'hosted', 'deleted', '2026-01-01'),
+                                 ('detached', 'imported', 'detached', '2026-03-01')) AS given (name, origin, state, at);
+        INSERT INTO tokens (token_hash, created_at) VALUES (sha256(''), '2026-02-01');
+        INSERT INTO token_grants (token_id, access, repository)
+        SELECT token_id, 'push', unnest('{deleted,reused,awaited,detached,*}'::text[]) FROM tokens;
+        INSERT INTO token_status_grants (token_id, repository) SELECT token_id, 'deleted' FROM tokens";
+    installation.execute(history).await;
+    installation.migrate(THIS_RELEASE, ALL_SETS).await;
+
+    let grants = async || {
+        let token = surehook_store::access::tokens::list(&installation.database, false).await.unwrap().remove(0);
+        (BTreeSet::from_iter(token.push), token.status)
+    };
+    let mut push = BTreeSet::from(["*", "awaited", "detached", "reused"].map(String::from));
+    assert_eq!(grants().await, (push.clone(), Vec::new()));
+    installation.execute("UPDATE repositories SET state = 'active' WHERE name = 'deleted'").await;
+    push.insert("deleted".into());
+    assert_eq!(grants().await, (push, vec!["deleted".to_owned()]));
 }
 
 #[tokio::test]

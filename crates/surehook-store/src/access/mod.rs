@@ -10,11 +10,12 @@ pub mod sessions;
 pub mod token_expiry;
 pub mod tokens;
 
+use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
-use self::tokens::{GRANT_COVERS_REPOSITORY, IS_USE_OUTDATED, IS_VALID, RECORD_USE, hash, is_well_formed};
+use self::tokens::{ALL_GRANTS, GRANT_COVERS_REPOSITORY, IS_USE_OUTDATED, IS_VALID, RECORD_USE, hash, is_well_formed};
 
 /// Identifies a token.
 #[derive(Clone, Copy)]
@@ -38,6 +39,8 @@ pub struct TokenAccess {
 pub struct Readable {
     pub ids: Vec<String>,
     pub names: Vec<String>,
+    /// Those for which the token has only a view grant.
+    pub view_only_ids: Vec<String>,
 }
 
 /// Returns `None` for an unknown, expired or revoked token. Updates `last_used_at` at most once a minute.
@@ -47,7 +50,13 @@ pub async fn find(database: &Database, key: TokenKey<'_>) -> Result<Option<Token
         TokenKey::Value(text) => (Some(hash(text)), None),
         TokenKey::Id(id) => (None, Some(id)),
     };
-    statement!(FIND_TOKEN = include_str!("sql/find_token.sql"), IS_USE_OUTDATED, GRANT_COVERS_REPOSITORY, IS_VALID);
+    statement!(
+        FIND_TOKEN = include_str!("sql/find_token.sql"),
+        IS_USE_OUTDATED,
+        GRANT_COVERS_REPOSITORY,
+        ALL_GRANTS,
+        IS_VALID
+    );
     let session = database.session().await?;
     let Some(row) = session.fetch_optional(&FIND_TOKEN, &[&token_hash, &token_id]).await? else { return Ok(None) };
     let token_id: Uuid = row.try_get("token_id")?;
@@ -55,7 +64,7 @@ pub async fn find(database: &Database, key: TokenKey<'_>) -> Result<Option<Token
     if row.try_get("is_use_outdated")? {
         session.run(&RECORD_USE, &[&token_id]).await?;
     }
-    let readable = Readable { ids: row.try_get("ids")?, names: row.try_get("names")? };
+    let readable = read_row!(row => Readable { ids, names, view_only_ids });
     let note = row.try_get("note")?;
     let is_status_only = row.try_get("is_status_only")?;
     let owner = row.try_get("owner")?;

@@ -1,4 +1,4 @@
-//! The `tokens`, `token_grants` and `token_status_grants` tables: access tokens and their permissions.
+//! Access tokens and their permissions: the table `tokens`, and those that `ALL_GRANTS` lists.
 
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
@@ -56,6 +56,8 @@ pub struct Token {
     pub push: Vec<String>,
     /// Repositories (or patterns) that it may read.
     pub read: Vec<String>,
+    /// Repositories (or patterns) whose results it may view.
+    pub view: Vec<String>,
     /// Repositories (or patterns) whose commit statuses it may report.
     pub status: Vec<String>,
     pub owner: Option<String>,
@@ -76,6 +78,8 @@ pub struct NewToken {
     pub push: Vec<String>,
     /// Like `push`, but read-only.
     pub read: Vec<String>,
+    /// Like `push`, but for viewing results.
+    pub view: Vec<String>,
     /// Like `push`, but for reporting commit statuses.
     pub status: Vec<String>,
     /// The owner whose endpoints and deliveries it may read. Such a token has no other permission.
@@ -91,7 +95,7 @@ pub enum TokenError {
     #[error("{0:?} is not a repository name, GROUP/* or *")]
     Pattern(String),
     /// The token would have no permissions.
-    #[error("a token needs at least one of --push, --read, --status, --owner and --admin")]
+    #[error("a token needs at least one of --push, --read, --view, --status, --owner and --admin")]
     NoGrant,
     /// The system's random number generator failed.
     #[error("cannot generate random bytes: {0}")]
@@ -120,12 +124,13 @@ pub enum Revoked {
 
 /// Creates a token and returns its value, which cannot be retrieved later. On error nothing is stored.
 pub async fn create(database: &Database, new: NewToken) -> Result<(Token, String), TokenError> {
-    let NewToken { note, is_admin, push, read, status, owner, expires_at } = new;
-    if !is_admin && push.is_empty() && read.is_empty() && status.is_empty() && owner.is_none() {
+    let NewToken { note, is_admin, push, read, view, status, owner, expires_at } = new;
+    if !is_admin && push.is_empty() && read.is_empty() && view.is_empty() && status.is_empty() && owner.is_none() {
         return Err(TokenError::NoGrant);
     }
     let push = normal_patterns(&push)?;
     let read = normal_patterns(&read)?;
+    let view = normal_patterns(&view)?;
     let status = normal_patterns(&status)?;
     let text = new_text(if owner.is_some() { OWNER_PREFIX } else { PREFIX })?;
     let mut session = database.session().await?;
@@ -146,9 +151,10 @@ pub async fn create(database: &Database, new: NewToken) -> Result<(Token, String
         );
         transaction.run(&INSERT_GRANTS, &[&token_id, &access, patterns]).await?;
     }
-    statement!(
-        INSERT_STATUS_GRANTS = "INSERT INTO token_status_grants (token_id, repository) SELECT $1, unnest($2::text[])"
-    );
+    const INSERT: &str = "INSERT INTO {TABLE} (token_id, repository) SELECT $1, unnest($2::text[])";
+    statement!(INSERT_VIEW_GRANTS = INSERT, TABLE = "token_view_grants");
+    statement!(INSERT_STATUS_GRANTS = INSERT, TABLE = "token_status_grants");
+    transaction.run(&INSERT_VIEW_GRANTS, &[&token_id, &view]).await?;
     transaction.run(&INSERT_STATUS_GRANTS, &[&token_id, &status]).await?;
     transaction.commit().await?;
     let token = Token {
@@ -157,6 +163,7 @@ pub async fn create(database: &Database, new: NewToken) -> Result<(Token, String
         is_admin,
         push,
         read,
+        view,
         status,
         owner,
         created_at,
@@ -177,6 +184,8 @@ pub async fn list(database: &Database, with_revoked: bool) -> Result<Vec<Token>,
                       WHERE g.token_id = t.token_id AND g.access = 'push' ORDER BY 1) AS push,
                ARRAY(SELECT g.repository FROM token_grants AS g
                       WHERE g.token_id = t.token_id AND g.access = 'read' ORDER BY 1) AS read,
+               ARRAY(SELECT g.repository FROM token_view_grants AS g
+                      WHERE g.token_id = t.token_id ORDER BY 1) AS view,
                ARRAY(SELECT g.repository FROM token_status_grants AS g
                       WHERE g.token_id = t.token_id ORDER BY 1) AS status
           FROM tokens AS t WHERE $1 OR t.revoked_at IS NULL ORDER BY t.created_at DESC, t.token_id LIMIT 10000"
@@ -185,7 +194,8 @@ pub async fn list(database: &Database, with_revoked: bool) -> Result<Vec<Token>,
     rows.iter()
         .map(|row| {
             Ok(read_row!(row => Token {
-                token_id, note, is_admin, push, read, status, owner, created_at, last_used_at, expires_at, revoked_at,
+                token_id, note, is_admin, push, read, view, status, owner,
+                created_at, last_used_at, expires_at, revoked_at,
             }))
         })
         .collect()
@@ -201,11 +211,10 @@ pub async fn grants_for_name(
     statement!(
         DESCRIBE_GRANTS = "
         SELECT 'the ' || g.access || ' grant of token ' || token_id
-          FROM (SELECT token_id, access, repository, inherited_by FROM token_grants
-                UNION ALL SELECT token_id, 'status', repository, inherited_by FROM token_status_grants) AS g
-          JOIN tokens AS t USING (token_id)
+          FROM {ALL_GRANTS} AS g JOIN tokens AS t USING (token_id)
          WHERE g.repository = $1 AND ($2::uuid IS NULL OR g.inherited_by = $2) AND NOT t.is_admin AND {IS_VALID}
          ORDER BY 1",
+        ALL_GRANTS,
         IS_VALID
     );
     client.fetch_all(&DESCRIBE_GRANTS, &[&name, &inherited_by]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
@@ -293,6 +302,10 @@ pub(crate) async fn judge_and_record_use(session: &impl Sql, row: &Row) -> Resul
     Ok(Verdict::Granted { token_id, note: row.try_get("note")?, is_admin: row.try_get("is_admin")? })
 }
 
+/// The grants of every kind. A kind that earlier releases would mistake for `read` has a table of its own.
+pub(crate) const ALL_GRANTS: &str = "(SELECT token_id, access, repository, inherited_by FROM token_grants
+    UNION ALL SELECT token_id, 'view', repository, inherited_by FROM token_view_grants
+    UNION ALL SELECT token_id, 'status', repository, inherited_by FROM token_status_grants)";
 /// A condition on a grant `g` and a repository `r`.
 pub(crate) const GRANT_COVERS_REPOSITORY: &str = "(g.repository IN ('*', r.name)
     OR (right(g.repository, 2) = '/*' AND starts_with(r.name, left(g.repository, -1))))";
@@ -309,7 +322,7 @@ const IS_PUSH_OUTDATED: &str = "(t.expires_at IS NOT NULL AND (t.last_push_at IS
 statement!(pub(crate) RECORD_USE = "UPDATE tokens SET last_used_at = clock_timestamp() WHERE token_id = $1");
 
 /// Lets secret scanners recognize a leaked token.
-const PREFIX: &str = "sh_";
+pub const PREFIX: &str = "sh_";
 /// Releases without owners reject a token of this length, instead of taking it for a repository token.
 const OWNER_PREFIX: &str = "sh_owner_";
 /// 32 bytes in base64 without padding.

@@ -13,6 +13,8 @@ use surehook_outbox::store::{Database, DatabaseError};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use crate::access::tokens::ALL_GRANTS;
+
 /// The event types that select ref updates, in all formats. No other glob does.
 pub(crate) const PUSH_EVENT_TYPES: [&str; 6] = ["RepositoryPushed", "push", "tag_push", "create", "delete", "*"];
 
@@ -314,14 +316,13 @@ pub async fn unmatched_grants(database: &Database, token_id: Uuid) -> Result<Vec
     let session = database.session().await?;
     statement!(
         LIST_UNMATCHED_GRANTS = "
-        SELECT g.repository
-          FROM (SELECT token_id, repository FROM token_grants
-                UNION SELECT token_id, repository FROM token_status_grants) AS g
+        SELECT DISTINCT g.repository FROM {ALL_GRANTS} AS g
          WHERE g.token_id = $1 AND g.repository <> '*' AND NOT EXISTS (
                SELECT FROM repositories AS r WHERE r.state NOT IN ('deleted', 'detached')
                   AND (r.name = g.repository
                        OR (right(g.repository, 2) = '/*' AND starts_with(r.name, left(g.repository, -1)))))
-         ORDER BY 1"
+         ORDER BY 1",
+        ALL_GRANTS
     );
     let rows = session.fetch_all(&LIST_UNMATCHED_GRANTS, &[&token_id]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
@@ -340,7 +341,7 @@ pub async fn lost_by_rename(database: &Database, old: &str, new: &str) -> Result
     let kept = BTreeSet::from_iter(endpoints::in_scope(&session, &id, new).await?);
     let mut lost = endpoints::in_scope(&session, &id, old).await?;
     lost.retain(|endpoint| !kept.contains(endpoint));
-    statement!(LIST_LOST_GRANTS = include_str!("sql/scopes_lost_grants.sql"));
+    statement!(LIST_LOST_GRANTS = include_str!("sql/scopes_lost_grants.sql"), ALL_GRANTS);
     let rows = session.fetch_all(&LIST_LOST_GRANTS, &[&old, &new]).await?;
     let endpoints = lost.iter().map(|(_, name)| Ok(format!("endpoint {name}")));
     endpoints.chain(rows.iter().map(|row| Ok(row.try_get(0)?))).collect()

@@ -58,6 +58,10 @@ pub async fn relocate(
     repository: &Repository,
     to: &Location<'_>,
 ) -> Result<Relocated, DatabaseError> {
+    // An undeletion restores grants in a trigger. They must come afterwards, or they would count as inherited.
+    if repository.name != to.name {
+        update_grants(transaction, repository, to.name).await?;
+    }
     statement!(
         RELOCATE_REPOSITORY = "
         UPDATE repositories SET name = $2, storage_id = $3, path = $4, purge_after = NULL, updated_at = now(),
@@ -75,7 +79,6 @@ pub async fn relocate(
     }
     super::former_names::record(transaction, repository).await?;
     super::departures::record(transaction, repository, to.name).await?;
-    update_grants(transaction, repository, to.name).await?;
     // The renames of a watch or a forge connection have no command that could warn.
     for grant in crate::access::tokens::grants_for_name(transaction, to.name, Some(repository.repository_id)).await? {
         tracing::warn!(repository = to.name, former_name = %repository.name, "{grant} now applies to a renamed repository");
@@ -92,14 +95,20 @@ async fn update_grants(
 ) -> Result<(), DatabaseError> {
     const INHERIT: &str = "UPDATE {TABLE} SET inherited_by = $1 WHERE repository = $2";
     statement!(INHERIT_GRANTS = INHERIT, TABLE = "token_grants");
+    statement!(INHERIT_VIEW_GRANTS = INHERIT, TABLE = "token_view_grants");
     statement!(INHERIT_STATUS_GRANTS = INHERIT, TABLE = "token_status_grants");
     const MOVE: &str = "
         WITH moved AS (DELETE FROM {TABLE} WHERE repository = $2 AND inherited_by IS DISTINCT FROM $1 RETURNING {KEY})
         INSERT INTO {TABLE} ({KEY}, repository) SELECT {KEY}, $3 FROM moved
         ON CONFLICT ({KEY}, repository) DO UPDATE SET inherited_by = NULL";
     statement!(MOVE_GRANTS = MOVE, TABLE = "token_grants", KEY = "token_id, access");
+    statement!(MOVE_VIEW_GRANTS = MOVE, TABLE = "token_view_grants", KEY = "token_id");
     statement!(MOVE_STATUS_GRANTS = MOVE, TABLE = "token_status_grants", KEY = "token_id");
-    for (inherit, follow) in [(&INHERIT_GRANTS, &MOVE_GRANTS), (&INHERIT_STATUS_GRANTS, &MOVE_STATUS_GRANTS)] {
+    for (inherit, follow) in [
+        (&INHERIT_GRANTS, &MOVE_GRANTS),
+        (&INHERIT_VIEW_GRANTS, &MOVE_VIEW_GRANTS),
+        (&INHERIT_STATUS_GRANTS, &MOVE_STATUS_GRANTS),
+    ] {
         transaction.run(inherit, &[&repository.repository_id, &new_name]).await?;
         // A deleted or detached repository gave up its name, so grants for that name may be meant for a successor.
         if repository.state.is_followed() {

@@ -140,7 +140,7 @@ impl<T: DeserializeOwned, const BYTES_MAX: usize> FromRequest<WebState> for Body
     }
 }
 
-fn bearer_token(parts: &Parts) -> Result<&str, AppError> {
+pub(crate) fn bearer_token(parts: &Parts) -> Result<&str, AppError> {
     let credentials = parts.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
     let (_, token) = credentials.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).ok_or_else(|| {
         AppError::unauthenticated("The request has no bearer token.")

@@ -43,6 +43,7 @@ use axum::{Router, middleware};
 use bytes::Bytes;
 use utoipa_axum::router::OpenApiRouter;
 
+pub(crate) use self::extract::bearer_token;
 use self::reply::{Created, Reply, created, ok};
 pub use self::slashes::accept_unescaped_slashes;
 use super::WebState;

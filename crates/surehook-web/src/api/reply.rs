@@ -1,33 +1,13 @@
-//! Successful responses. Credentials are masked here, by field name, so that no handler can forget it.
+//! Successful responses. Credentials are masked here, so that no handler can forget it.
 
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
-use serde_json::{Map, Value};
 use surehook_app::views::mask::Mask;
-use surehook_core::model::outline::Outline;
 
 use super::{Problem, REVEAL_HEADER};
-
-/// Event contents, manifests, secrets that are shown once, and URLs that cannot hold credentials.
-const UNMASKED_FIELDS: [&str; 14] = [
-    "manifest",
-    "payload",
-    "body",
-    "aggregate_id",
-    "aggregate_name",
-    "ordering_key",
-    "secret",
-    "token",
-    "web_url",
-    "clone_url",
-    "ssh_url",
-    "remote_url",
-    "hook_url",
-    "runbook",
-];
 
 tokio::task_local! {
     static MASK: Mask;
@@ -60,7 +40,7 @@ pub(super) fn mask() -> Mask {
 
 impl<T: Serialize> IntoResponse for View<T> {
     fn into_response(self) -> Response {
-        respond(encode(self.0))
+        respond(mask().json(self.0))
     }
 }
 
@@ -74,44 +54,5 @@ fn respond(body: serde_json::Result<Vec<u8>>) -> Response {
         Ok(body) => (headers, body).into_response(),
         Err(error) => Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("Cannot encode the response: {error}."))
             .into_response(),
-    }
-}
-
-/// Holds at most two copies of the view at a time.
-fn encode(view: impl Serialize) -> serde_json::Result<Vec<u8>> {
-    let mut outline = Outline::of(&view)?;
-    drop(view);
-    if mask() == Mask::Hide {
-        hide(&mut outline.tree);
-    }
-    outline.to_bytes()
-}
-
-fn hide(value: &mut Value) {
-    match value {
-        Value::String(text) if text.contains("://") => *text = Mask::Hide.text(text),
-        Value::Array(items) => items.iter_mut().for_each(hide),
-        Value::Object(fields) => hide_fields(fields),
-        _ => {}
-    }
-}
-
-fn hide_fields(fields: &mut Map<String, Value>) {
-    let url = fields.get("url").and_then(Value::as_str).unwrap_or_default().to_owned();
-    for (name, value) in fields.iter_mut().filter(|(name, _)| !UNMASKED_FIELDS.contains(&name.as_str())) {
-        match (name.as_str(), value) {
-            ("url" | "webhook_url" | "location", Value::String(text)) => *text = Mask::Hide.url(text),
-            ("headers", Value::Object(headers)) => {
-                for (name, value) in headers {
-                    *value = Mask::Hide.header(name, value.as_str().unwrap_or_default()).into();
-                }
-            }
-            ("template", Value::Object(template)) => {
-                if let Some(Value::String(path)) = template.get_mut("path") {
-                    *path = Mask::Hide.path_at(&url, path);
-                }
-            }
-            (_, other) => hide(other),
-        }
     }
 }

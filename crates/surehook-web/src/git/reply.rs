@@ -93,9 +93,11 @@ impl From<Refusal> for Refused {
                 Self::new(StatusCode::UNAUTHORIZED, "authentication required; use a valid token as the password")
                     .with(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"surehook\""))
             }
-            Refusal::Forbidden => {
-                Self::new(StatusCode::FORBIDDEN, "this token does not have the required access to this repository")
-            }
+            Refusal::Forbidden => Self::new(
+                StatusCode::FORBIDDEN,
+                "this token does not have the required access to this repository; \
+                 an administrator can create one with: surehook token create",
+            ),
             Refusal::NotFound => Self::not_found(),
             Refusal::Unavailable(text) => Self::busy(text),
         }

@@ -1,3 +1,4 @@
 //! Tests of access.
 
 mod owner_tokens;
+mod view_grants;

@@ -11,7 +11,7 @@ use surehook_core::listener::{self, LoopbackClient, Options, Tls};
 use surehook_outbox::Loops;
 use surehook_web::api::accept_unescaped_slashes;
 use surehook_web::auth_failures::FailureLimiter;
-use surehook_web::health::{self, Health};
+use surehook_web::health::{self, Health, Series};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -68,7 +68,9 @@ impl Listeners {
         let loops = health.loops.loops.clone();
         let metrics = health.metrics.clone();
         let probes = health::probe_router(health.clone());
-        let monitoring = probes.clone().merge(health::metrics_router(health));
+        // Forges must reach the main listener, so it may be public.
+        let without_token = if self.metrics.is_some() { Series::All } else { Series::Totals };
+        let monitoring = probes.clone().merge(health::metrics_router(health, without_token));
         let routes = routes.merge(if self.metrics.is_some() { probes } else { monitoring.clone() });
         let routes = accept_unescaped_slashes(routes);
         if let Some(socket) = &self.metrics {

@@ -54,7 +54,8 @@ async fn endpoints_can_be_added_listed_changed_paused_and_removed() {
         "--header",
         "X-Team: blue",
     ]);
-    assert_eq!((&changed["url"], &changed["headers"]["X-Team"]), (&"http://127.0.0.1:9000/".into(), &"blue".into()));
+    assert_eq!((&changed["url"], &changed["headers"]["X-Team"]), (&"http://127.0.0.1:9000/".into(), &"***".into()));
+    assert_eq!(world.json(&["endpoint", "show", "ci", "--reveal"])["headers"]["X-Team"], "blue");
     assert_eq!(changed["max_attempts"], 7, "what is not named stays");
     assert_eq!(world.json(&["endpoint", "pause", "ci", "--reason", "moving"])["state_reason"], "moving");
     assert!(world.text(&["endpoint", "show", "ci"]).contains("moving"));

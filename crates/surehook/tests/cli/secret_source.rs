@@ -1,4 +1,4 @@
-//! `surehook endpoint add` says where its secret came from.
+//! `surehook endpoint add` says where its secret came from, and owners share no secrets.
 
 use std::fs::File;
 
@@ -40,4 +40,56 @@ async fn endpoint_add_names_the_source_of_its_secret_without_printing_it() {
         assert_eq!(json["secret_source"], source);
         assert_eq!(json.get("secret").is_some(), source == "generated");
     }
+}
+
+#[tokio::test]
+async fn an_owned_endpoint_refuses_the_secret_of_the_environment() {
+    let world = world().await;
+    let add = |options: &[&str]| {
+        let mut command = program();
+        command.env("SUREHOOK_DATABASE_URL", world.database.url()).env("SUREHOOK_SECRET", SUPPLIED);
+        command.args(["endpoint", "add", "hook", "--owner", "acme", "--url", "https://acme.invalid/"]);
+        command.args(options).output().unwrap()
+    };
+    let refused = add(&[]);
+    assert_eq!(refused.status.code(), Some(1), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("Unset the variable"), "{refused:?}");
+
+    assert!(add(&["--secret", "its-own"]).status.success());
+    let secret: String = world.client.query_one("SELECT secret FROM endpoints", &[]).await.unwrap().get(0);
+    assert_eq!(secret, "its-own");
+}
+
+#[tokio::test]
+async fn doctor_fails_for_a_secret_that_an_owner_shares_with_somebody_else() {
+    let world = world().await;
+    let add = |name: &str, scope: &str, secret: &str| {
+        let output = world.run(&["endpoint", "add", name, scope, "--secret", secret, "--url", "https://a.invalid/"]);
+        assert!(output.status.success(), "{output:?}");
+    };
+    let failures = || {
+        let report: Value = serde_json::from_slice(&world.run(&["doctor", "--json"]).stdout).unwrap();
+        assert!(!report.to_string().contains("hush"), "{report}");
+        let findings = report["findings"].as_array().unwrap().iter();
+        let shared = findings.filter(|finding| finding["check"] == "shared secret" && finding["result"] == "fail");
+        Vec::from_iter(
+            shared.map(|finding| finding["found"].as_str().unwrap().split(" share").next().unwrap().to_owned()),
+        )
+    };
+    add("acme-1", "--owner=acme", "hush-acme");
+    add("acme-2", "--owner=acme", "hush-acme");
+    add("ci-1", "--repo=*", "hush-ci");
+    add("ci-2", "--repo=*", "hush-ci");
+    assert_eq!(failures(), [""; 0]);
+
+    add("globex", "--owner=globex", "hush-acme");
+    add("initech", "--owner=initech", "hush-ci");
+    let both = ["the endpoints acme-1, acme-2, globex", "the endpoints ci-1, ci-2, initech"];
+    assert_eq!(failures(), both);
+
+    assert!(world.run(&["endpoint", "rotate-secret", "globex"]).status.success());
+    assert_eq!(failures(), both, "the old secret still signs");
+    assert!(world.run(&["endpoint", "rotate-secret", "globex", "--finish"]).status.success());
+    assert!(world.run(&["endpoint", "remove", "initech"]).status.success());
+    assert_eq!(failures(), [""; 0]);
 }

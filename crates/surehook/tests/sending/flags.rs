@@ -22,6 +22,7 @@ async fn flags_set_the_options_of_requests_and_retries() {
         "--conflict=success",
         "--rate-max=1",
         "--json",
+        "--reveal",
     ];
     let added: serde_json::Value = serde_json::from_str(&add(&world, "ci", URL, &flags)).unwrap();
     for (field, expected) in [

@@ -15,6 +15,7 @@ async fn each_credential_gets_the_right_status_and_git_exits() {
         (made["token"].as_str().unwrap().to_owned(), made["token_id"].as_str().unwrap().to_owned())
     };
     let (reader, _) = token(&["--read", "app"]);
+    let (viewer, _) = token(&["--view", "app"]);
     let (stranger, _) = token(&["--push", "other"]);
     let (revoked, id) = token(&["--push", "app"]);
     world.run(&["token", "revoke", &id]);
@@ -27,6 +28,7 @@ async fn each_credential_gets_the_right_status_and_git_exits() {
         ("a guess", Some("guess"), 401, 401),
         ("an empty password", Some(""), 401, 401),
         ("a reader", Some(reader.as_str()), 200, 403),
+        ("a viewer", Some(viewer.as_str()), 403, 403),
         ("a stranger", Some(stranger.as_str()), 403, 403),
         ("a revoked token", Some(revoked.as_str()), 401, 401),
         ("a pusher", Some(pushes.as_str()), 200, 200),

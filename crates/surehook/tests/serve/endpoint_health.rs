@@ -5,13 +5,14 @@ use surehook_testkit::receiver::{MockResponse, Receiver};
 use crate::world::World;
 
 #[tokio::test]
-async fn text_output_hides_credentials_unless_revealed() {
+async fn text_and_json_hide_credentials_unless_revealed() {
     let (world, receiver) = (World::new().await, Receiver::accepting().await);
     world.endpoint("ci", "*", &receiver.url("/?key=hush1"), &["--header", "X-Team: hush2"]);
     for (command, credentials) in [(&["list"][..], 1), (&["show", "ci"], 2), (&["set", "ci"], 0), (&["test", "ci"], 2)]
     {
         let shown = |options: &[&str]| world.run(&[&["endpoint"], command, options].concat()).matches("hush").count();
-        assert_eq!([shown(&[]), shown(&["--reveal"]), shown(&["--json"])], [0, credentials, 2], "{command:?}");
+        assert_eq!([shown(&[]), shown(&["--reveal"])], [0, credentials], "{command:?}");
+        assert_eq!([shown(&["--json"]), shown(&["--json", "--reveal"])], [0, 2], "{command:?}");
     }
     for location in [receiver.url("/new?key=hush1"), "/new?key=hush1".into()] {
         receiver.respond_to_all(MockResponse::with_header(301, "location", &location));

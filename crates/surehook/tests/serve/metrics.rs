@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::Receiver;
 
-use crate::world::{DEADLINE, World};
+use crate::world::{DEADLINE, Running, World};
 
 const RULES: &str = include_str!("../../../../deploy/prometheus-rules.yml");
 const DASHBOARD: &str = include_str!("../../../../deploy/grafana-dashboard.json");
@@ -16,6 +16,70 @@ const DASHBOARD: &str = include_str!("../../../../deploy/grafana-dashboard.json"
 fn named(text: &str) -> BTreeSet<&str> {
     let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
     text.split(|c| !is_part(c)).filter(|word| word.starts_with("outbox_") || word.starts_with("surehook_")).collect()
+}
+
+/// The status and the body of a scrape with this bearer token.
+fn scrape_with(server: &Running, token: &str) -> (u16, String) {
+    let header = format!("Authorization: Bearer {token}");
+    let response = crate::http::request("GET", &format!("http://{}/metrics", server.address), &[header], b"");
+    (response.status, response.body)
+}
+
+fn token(world: &World, grant: &str) -> String {
+    world.json(&["token", "create", grant])["token"].as_str().unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn the_main_listener_names_nobody_without_an_admin_token() {
+    let world = World::new().await;
+    for name in ["acme-orders", "acme-refunds"] {
+        world.run(&["endpoint", "add", name, "--aggregate", name, "--url", "http://127.0.0.1:9/", "--allow-private"]);
+    }
+    let unmatched = "SELECT outbox_enqueue(t, 'other', '1') FROM unnest(ARRAY['acme.paid', 'acme.sent']) AS t";
+    world.sql.batch_execute(unmatched).await.unwrap();
+    let pins = "
+        INSERT INTO outbox_retention_pins (starts_at, ends_at, why, endpoint_id, found)
+        SELECT '2020-01-06', '2020-01-13', 'dead_letter', endpoint_id, 1 FROM endpoints";
+    world.sql.batch_execute(pins).await.unwrap();
+    // Retention would replace the pins.
+    let holder = world.database.client().await;
+    holder.batch_execute("BEGIN; LOCK TABLE outbox_retention_pins IN SHARE MODE").await.unwrap();
+    let [admin, reader] = ["--admin", "--read=*"].map(|grant| token(&world, grant));
+
+    for process in [world.serve(), world.worker()] {
+        for (status, text) in [process.get("/metrics").await, scrape_with(&process, "for-a-proxy")] {
+            assert!(status == 200 && !text.contains("acme"), "{status}: {text}");
+            for total in [
+                "outbox_pending_count 0",
+                "surehook_endpoints_omitted 2",
+                r#"surehook_unmatched_events_total{type=""} 2"#,
+                r#"surehook_retention_held_weeks{endpoint="",why="dead_letter"} 2"#,
+            ] {
+                assert!(text.lines().any(|line| line == total), "{total}: {text}");
+            }
+        }
+        let (_, text) = scrape_with(&process, &admin);
+        for series in [r#"pending{endpoint="acme-orders"}"#, r#"{type="acme.paid"}"#, r#"weeks{endpoint="acme-orders""#]
+        {
+            assert!(text.contains(series), "{series}: {text}");
+        }
+        assert_eq!([reader.as_str(), "sh_revoked"].map(|token| scrape_with(&process, token).0), [403, 401]);
+    }
+}
+
+#[tokio::test]
+async fn the_metrics_listener_serves_every_series_without_a_token() {
+    let world = World::new().await;
+    world.endpoint("acme-orders", "*", "http://127.0.0.1:9/", &[]);
+    let arguments = ["worker", "--listen", "127.0.0.1:0", "--metrics-listen", "127.0.0.1:0", "--log", "json"];
+    let worker = world.start_with(&world.database_url, &arguments);
+    let logged = async || world.log().lines().find(|line| line.contains("serving metrics")).map(str::to_owned);
+    let line = eventually(DEADLINE, logged).await;
+    let address = line.split('"').find(|part| part.starts_with("127.0.0.1:")).unwrap();
+
+    let text = crate::http::request("GET", &format!("http://{address}/metrics"), &[], b"").body;
+    assert!(text.contains(r#"surehook_endpoint_pending{endpoint="acme-orders"} 0"#), "{text}");
+    assert_eq!(worker.get("/metrics").await.0, 404);
 }
 
 #[tokio::test]
@@ -128,7 +192,7 @@ async fn documented_metrics_and_label_values_cover_a_scrape() {
     work.commit("file", "1").await;
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
     world.drained().await;
-    let (_, text) = server.get("/metrics").await;
+    let (_, text) = scrape_with(&server, &token(&world, "--admin"));
     // The generator would miss a metric that is defined outside the module `telemetry`.
     for (name, _) in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' ')) {
         assert!(named(DOCUMENT).contains(name), "docs/reference/metrics.md lacks {name}");

@@ -14,6 +14,7 @@ mod idle;
 mod jobs;
 mod log_collector;
 mod lost_storage;
+mod masked_json;
 mod metrics;
 mod pager;
 mod paging;

@@ -30,6 +30,7 @@ mod repositories;
 mod retention;
 mod secrets;
 mod self_check;
+mod shared_secrets;
 mod stopped_workflows;
 mod storage;
 mod tokens;
@@ -106,7 +107,13 @@ impl Check {
             Self::WatchTests => watch_tests::check(&app.database).await,
             Self::PublicUrls => public_urls::check(&app.database).await,
             Self::Tokens => tokens::check(&app.database).await,
-            Self::Secrets => secrets::check(app).await,
+            Self::Secrets => {
+                let mut findings = secrets::check(app).await?;
+                if purpose == Purpose::Report {
+                    findings.extend(shared_secrets::check(&app.database).await?);
+                }
+                Ok(findings)
+            }
             Self::Deliveries => deliveries::check(&app.database, health, purpose).await,
             Self::Endpoints => {
                 let mut findings = endpoints::check(&app.database, health).await?;

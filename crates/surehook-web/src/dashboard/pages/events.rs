@@ -4,7 +4,7 @@ use maud::{Markup, Render as _, html};
 use surehook_app::AppError;
 use surehook_app::deliveries::DeliveryStatus;
 use surehook_app::pushes::build_list::{self, ExpectedBuildView};
-use surehook_app::pushes::events::{EventDetail, EventQuery, EventView};
+use surehook_app::pushes::events::{EventQuery, EventView};
 use surehook_app::pushes::progress::EndpointProgress;
 use surehook_app::wording::count;
 use surehook_core::model::pushes::payload::PushEvent;
@@ -102,8 +102,8 @@ pub(super) fn query(visit: &Visit) -> Result<EventQuery, AppError> {
 
 async fn show(visit: Visit) -> PageResult {
     let lines = visit.caller().event_progress(visit.id()?).await?;
-    let EventDetail { event, payload, .. } = visit.caller().event(visit.id()?).await?;
-    let push = serde_json::from_str::<PushEvent>(payload.as_str()).ok();
+    let (event, payload) = visit.caller().event_with_optional_payload(visit.id()?).await?;
+    let push = payload.as_ref().and_then(|payload| serde_json::from_str::<PushEvent>(payload.as_str()).ok());
     let missing = match visit.admin() {
         Ok(app) if event.missing_builds > 0 => build_list::missing_of_event(app, event.event_id).await?,
         _ => Vec::new(),
@@ -129,7 +129,7 @@ async fn show(visit: Visit) -> PageResult {
             div.stack {
                 (ui::card("Webhooks and builds", progress_table(&visit, &lines, &missing)))
                 @if let Some(push) = &push { (commits(push)) }
-                (ui::collapsed("Payload", ui::body(payload.as_str())))
+                @if let Some(payload) = &payload { (ui::collapsed("Payload", ui::body(payload.as_str()))) }
             }
             (ui::card("Details", details(&event, push.as_ref())))
         }

@@ -35,7 +35,7 @@ async fn new(visit: Visit) -> PageResult {
     let fields = html! {
         (Field::new("note", "Name").hint("Shown as the pusher, and in the audit log.").required().input(""))
         div.fields { (grants("push", "Can push to")) (grants("read", "Can only read")) }
-        (grants("status", "Can report commit statuses of"))
+        div.fields { (grants("view", "Can view results of")) (grants("status", "Can report commit statuses of")) }
         (Field::new("owner", "Owner").hint("Instead of the above: can only read this owner's endpoints and deliveries.").input(""))
         (Field::new("expires", "Expires").hint("A lifetime or a date. Leave empty for never.").example("90d").input(""))
         (Field::new("admin", "Administrator").hint("Has every permission, including this page.").checkbox(false))
@@ -53,6 +53,7 @@ async fn create(visit: Visit) -> PageResult {
         is_admin: form.has("admin"),
         push: form.lines("push"),
         read: form.lines("read"),
+        view: form.lines("view"),
         status: form.lines("status"),
         owner: form.optional("owner"),
         expires_at: expires_at.transpose().map_err(ui::or_at("expires"))?,
@@ -81,6 +82,7 @@ fn row(visit: &Visit, token: &TokenView) -> Markup {
                     @if token.is_admin { (ui::badge(Tone::Busy, "Administrator")) }
                     @for grant in &token.push { code.chip { "push " (grant) } }
                     @for grant in &token.read { code.chip { "read " (grant) } }
+                    @for grant in &token.view { code.chip { "view " (grant) } }
                     @for grant in &token.status { code.chip { "status " (grant) } }
                     @if let Some(owner) = &token.owner { code.chip { "owner " (owner) } }
                 }

@@ -165,7 +165,7 @@ impl Remote {
             .uri(format!("{server}{PREFIX}/{path}?{}", query.join("&")).trim_end_matches('?'))
             .header(CONTENT_TYPE, "application/json")
             .header(USER_AGENT, concat!("surehook/", env!("CARGO_PKG_VERSION")))
-            // Commands mask their own output, according to --reveal and --json.
+            // Commands mask their own output, unless --reveal is given.
             .header(REVEAL_HEADER, "true")
             .body(Full::from(body))
             .map_err(|error| AppError::invalid(format!("Cannot build the request: {error}.")))?;

@@ -179,6 +179,7 @@ async fn execute_command(cli: Cli) -> Result<ExitCode, CliError> {
     let Cli { mut globals, command } = cli;
     globals.is_set_up_command = command.is_set_up();
     let out = Out::new(globals.json);
+    let masked = out.masked(globals.mask());
     match command {
         Command::Serve(args) => return services::serve(globals, args).await,
         Command::Worker(args) => return services::worker(globals, args).await,
@@ -199,14 +200,14 @@ async fn execute_command(cli: Cli) -> Result<ExitCode, CliError> {
         Command::Storage(command) => storage::run(&globals, command, out).await?,
         Command::Key(command) => key::run(&globals, command, out).await?,
         Command::Token(command) => token::run(&globals, command, out).await?,
-        Command::Endpoint(command) => return endpoint::run(&globals, *command, out).await,
+        Command::Endpoint(command) => return endpoint::run(&globals, *command, masked).await,
         Command::Event(command) => event::run(&globals, command, out).await?,
         Command::Alert(command) => alert::run(&globals, command, out).await?,
-        Command::Delivery(command) => delivery::run(&globals, command, out).await?,
+        Command::Delivery(command) => delivery::run(&globals, command, masked).await?,
         Command::Build(command) => build::run(&globals, command, out).await?,
-        Command::Dlq(command) => return dlq::run(&globals, command, out).await,
+        Command::Dlq(command) => return dlq::run(&globals, command, masked).await,
         Command::Job(command) => job::run(&globals, command, out).await?,
-        Command::Tail(args) => return tail::run(&globals, args, out).await,
+        Command::Tail(args) => return tail::run(&globals, args, masked).await,
         Command::Audit(command) => audit::run(&globals, command, out).await?,
         Command::ReceiveRunner(args) => return Ok(runner::main(args)),
         Command::Ring(args) => return Ok(repo::import::notify(&args)),

@@ -51,7 +51,7 @@ pub(crate) struct Globals {
     /// Print JSON: an array for a list, otherwise one object
     #[arg(long, global = true)]
     pub json: bool,
-    /// Show header values and the secret parts of URLs in text output. Only `config show` also masks JSON
+    /// Show header values and the secret parts of URLs, in text and in JSON
     #[arg(long, global = true)]
     pub reveal: bool,
     /// Format of the log on standard error

@@ -14,6 +14,7 @@ use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};
 use jiff::Timestamp;
 use serde::Serialize;
+use surehook_app::views::mask::Mask;
 pub(super) use surehook_app::wording::{count, span_words, when};
 use surehook_app::{Page, PageRequest};
 use surehook_core::model::json;
@@ -32,11 +33,17 @@ pub(super) type Row = Vec<(&'static str, String)>;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Out {
     json: bool,
+    mask: Mask,
 }
 
 impl Out {
     pub(super) fn new(json: bool) -> Self {
-        Self { json }
+        Self { json, mask: Mask::Reveal }
+    }
+
+    /// Applies a mask to JSON, for a command whose results have the URLs or headers of endpoints.
+    pub(super) fn masked(self, mask: Mask) -> Self {
+        Self { mask, ..self }
     }
 
     /// Whether `--json` was given.
@@ -103,7 +110,7 @@ impl Out {
         item: &T,
         text: impl FnOnce() -> String,
     ) -> Result<ControlFlow<()>, CliError> {
-        write_line(&if self.json { serde_json::json!(item).to_string() } else { text() })
+        write_line(&if self.json { self.encode(item)? } else { text() })
     }
 
     /// Prints a log file: byte for byte into a pipe or file, and with control characters escaped on a terminal.
@@ -118,10 +125,18 @@ impl Out {
     }
 
     fn json_value<T: Serialize>(self, value: &T) -> Result<(), CliError> {
-        let text = serde_json::to_string(value).map_err(|error| {
+        print(&json::indent(&self.encode(value)?))
+    }
+
+    fn encode<T: Serialize>(self, value: &T) -> Result<String, CliError> {
+        let encoded = match self.mask {
+            Mask::Hide => self.mask.json(value).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()),
+            // This keeps the order of the fields.
+            Mask::Reveal => serde_json::to_string(value),
+        };
+        encoded.map_err(|error| {
             CliError::new(format!("Cannot encode the result as JSON: {error}."), "Please report this.")
-        })?;
-        print(&json::indent(&text))
+        })
     }
 }
 

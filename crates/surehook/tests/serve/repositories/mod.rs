@@ -3,6 +3,7 @@
 mod default_branch;
 mod delete;
 mod git_use;
+mod grants;
 mod reimport;
 mod rename;
 mod settings;

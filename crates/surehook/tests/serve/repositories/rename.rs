@@ -95,14 +95,11 @@ async fn a_move_killed_before_its_commit_is_rolled_back() {
 }
 
 #[tokio::test]
-async fn a_grant_for_a_reused_name_is_reported_and_does_not_follow_the_next_rename() {
+async fn an_earlier_grant_for_the_new_name_is_reported_and_does_not_follow_the_next_rename() {
     let test = Fixture::new().await;
-    for name in ["old", "app"] {
-        test.world.run(&["repo", "create", name]);
-    }
+    test.world.run(&["repo", "create", "app"]);
     let [stale, own, both] = [&["--push", "old"][..], &["--push", "app"], &["--push", "old", "--push", "app"]]
         .map(|grants| test.world.json(&[&["token", "create"], grants].concat()));
-    test.world.run(&["repo", "delete", "old", "--purge"]);
 
     let warnings = test.stderr(0, &["repo", "rename", "app", "old"]);
     let stale_id = stale["token_id"].as_str().unwrap();

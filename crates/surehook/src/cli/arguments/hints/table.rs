@@ -180,9 +180,13 @@ pub(super) const ROWS: &[Row] = &[
     (
         &["token create"],
         Stray,
-        "say what the token allows: --push REPO, --read REPO or --status REPO. To describe it, use --note TEXT",
+        "say what the token allows: --push REPO, --read REPO, --view REPO or --status REPO. To describe it, use --note TEXT",
     ),
-    (&["token create"], Flag(&["--repo", "--scope", "--write"]), "use --push REPO, --read REPO or --status REPO"),
+    (
+        &["token create"],
+        Flag(&["--repo", "--scope", "--write"]),
+        "use --push REPO, --read REPO, --view REPO or --status REPO",
+    ),
     (&["token create"], Flag(&["--name", "--description"]), "use --note TEXT"),
     (&["token list"], Flag(&["--all", "-a"]), "to include revoked tokens, use --revoked"),
     // Deliveries.

@@ -16,6 +16,7 @@ pub(crate) enum TokenCommand {
     #[command(after_help = "Examples:\n  \
         surehook token create --push team/app --note laptop\n  \
         surehook token create --read 'team/*' --push team/docs\n  \
+        surehook token create --view 'team/*' --note developers\n  \
         surehook token create --status 'team/*' --note jenkins\n  \
         surehook token create --owner acme\n  \
         surehook token create --admin --expires 90d\n\n\
@@ -27,11 +28,14 @@ pub(crate) enum TokenCommand {
         /// Allow reading a repository, GROUP/* or *. May be repeated
         #[arg(long, value_name = "REPO")]
         read: Vec<String>,
+        /// Allow viewing the results of a repository, GROUP/* or *, but not its code. May be repeated
+        #[arg(long, value_name = "REPO")]
+        view: Vec<String>,
         /// Allow reporting the commit statuses of a repository, GROUP/* or *. May be repeated
         #[arg(long, value_name = "REPO")]
         status: Vec<String>,
         /// Allow only reading this owner's endpoints and deliveries, through the API
-        #[arg(long, value_name = "OWNER", conflicts_with_all = ["push", "read", "status", "admin"])]
+        #[arg(long, value_name = "OWNER", conflicts_with_all = ["push", "read", "view", "status", "admin"])]
         owner: Option<String>,
         /// Grant every permission
         #[arg(long)]
@@ -61,12 +65,12 @@ pub(crate) enum TokenCommand {
 
 pub(crate) async fn run(globals: &Globals, command: TokenCommand, out: Out) -> Result<(), CliError> {
     with_client(globals, async |client| match command {
-        TokenCommand::Create { push, read, status, owner, admin, note, expires } => {
+        TokenCommand::Create { push, read, view, status, owner, admin, note, expires } => {
             let expires_at = match expires {
                 Some(text) => Some(parse_expiry(&text, client.now().await?)?),
                 None => None,
             };
-            let request = CreateToken { note, is_admin: admin, push, read, status, owner, expires_at };
+            let request = CreateToken { note, is_admin: admin, push, read, view, status, owner, expires_at };
             print_created(&client.create_token(request).await?, out)
         }
         TokenCommand::List { revoked } => print_list(&client.list_tokens(revoked).await?, out),
@@ -126,7 +130,10 @@ fn permissions(token: &TokenView) -> String {
         .iter()
         .map(|name| format!("push {name}"))
         .chain(token.read.iter().map(|name| format!("read {name}")))
+        .chain(token.view.iter().map(|name| format!("view {name}")))
         .chain(token.status.iter().map(|name| format!("status {name}")))
         .chain(token.owner.iter().map(|name| format!("owner {name}")));
-    grants.collect::<Vec<_>>().join(", ")
+    let listed = grants.collect::<Vec<_>>().join(", ");
+    // Grants end with their repositories.
+    if listed.is_empty() { "none".into() } else { listed }
 }

@@ -15,7 +15,7 @@ pub(crate) struct NetworkArgs {
     /// The PEM private key for --tls-cert
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     tls_key: Option<String>,
-    /// Serve /metrics only on this address, over plain HTTP
+    /// Serve /metrics only on this address, over plain HTTP, with all series and without a token
     #[arg(long, value_name = "ADDRESS", value_parser = surehook_core::config::input::listen_address)]
     metrics_listen: Option<SocketAddr>,
 }

@@ -45,7 +45,7 @@ pub(crate) enum EndpointCommand {
         surehook endpoint add services --repo 'team/svc-*' --repo tools/ci --url https://ci.example.com/hook\n  \
         surehook endpoint add ci2 --repo team/app --url https://ci2.example.com/hook --backfill 7d\n\n\
         The secret comes from --secret-file, --secret or SUREHOOK_SECRET, in that order. Without them, one is \
-        generated and printed once. The format cannot be changed later.")]
+        generated and printed once. With --owner, SUREHOOK_SECRET is refused. The format cannot be changed later.")]
     Add(Box<AddArgs>),
     /// Deliver past events that an endpoint has not received, in order
     #[command(after_help = "Examples:\n  \
@@ -166,6 +166,7 @@ async fn execute(client: Client<'_>, command: EndpointCommand, globals: &Globals
         EndpointCommand::Add(args) => {
             let secret_source = args.secret_source(globals);
             let request = args.into_request().await?;
+            secret_source.check_for_owner(request.settings.owner.as_deref())?;
             let supplied_secret = request.settings.secret.clone();
             let saved = client.create_endpoint(request.clone()).await?;
             ineffective::warn_about_options(&request.settings, &saved.detail.endpoint.record);

@@ -41,13 +41,12 @@ pub(super) async fn run(client: Client<'_>, args: TestArgs, mask: Mask, out: Out
         let text = format!("Endpoint {} has no URL, so nothing was sent.", args.name);
         return print_with_required_check(client, &args.name, &serde_json::Map::new(), &text, out).await;
     }
-    let report = client.test_endpoint(&args.name, subject, args.force).await?;
-    let masked = report.clone().masked(mask);
-    let mut parts = Vec::from_iter(masked.attempts.iter().map(transcript));
+    let report = client.test_endpoint(&args.name, subject, args.force).await?.masked(mask);
+    let mut parts = Vec::from_iter(report.attempts.iter().map(transcript));
     parts.extend(report.caveat.clone());
     print_with_complete_check(client, checked, &report, &parts.join("\n\n"), out).await?;
     report.paused_notice.as_deref().into_iter().for_each(warn);
-    let Some(failed) = masked.attempts.iter().find(|attempt| !attempt.accepted) else { return Ok(()) };
+    let Some(failed) = report.attempts.iter().find(|attempt| !attempt.accepted) else { return Ok(()) };
     let reason = failed.error.as_deref().unwrap_or("not accepted");
     Err(CliError::new(format!("The test of endpoint {} failed: {reason}.", args.name), report.hint.unwrap_or_default()))
 }

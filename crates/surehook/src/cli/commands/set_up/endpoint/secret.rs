@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use crate::cli::arguments::values::SecretArgs;
+use crate::cli::output::CliError;
 
 /// Where a secret came from. `--json` prints these names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -25,6 +26,18 @@ impl SecretSource {
             (None, Some(_)) => Self::Flag,
             (None, None) => Self::Generated,
         }
+    }
+
+    /// Refuses the variable for an owned endpoint. Ignoring it would change the secret of a script that relies on it.
+    pub(super) fn check_for_owner(self, owner: Option<&str>) -> Result<(), CliError> {
+        if self == Self::Environment && owner.is_some() {
+            return Err(CliError::new(
+                "An endpoint with an owner cannot take its secret from SUREHOOK_SECRET, because owners who share a \
+                 secret can forge each other's webhooks.",
+                "Unset the variable to generate a secret, or pass this owner's own with --secret-file.",
+            ));
+        }
+        Ok(())
     }
 
     pub(super) fn sentence(self) -> &'static str {

@@ -1,0 +1,66 @@
+//! Checks that no owner knows a secret that signs the webhooks of another owner, or of an endpoint without one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use secrecy::ExposeSecret as _;
+use sha2::{Digest as _, Sha256};
+use surehook_outbox::internal::admission;
+use surehook_outbox::internal::endpoints::{self, EndpointColumns};
+use surehook_outbox::{Database, DatabaseError};
+
+use super::Finding;
+use crate::AppError;
+
+const SECRETS_LISTED_MAX: usize = 10;
+const ENDPOINTS_NAMED_MAX: usize = 10;
+
+/// The endpoints that sign with one secret.
+#[derive(Default)]
+struct Signers {
+    /// `None` stands for all endpoints without an owner.
+    owners: BTreeSet<Option<String>>,
+    endpoints: BTreeSet<String>,
+}
+
+pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
+    let names = endpoints::names(database, None, false).await?;
+    if !names.iter().any(|endpoint| endpoint.has_owner) {
+        return Ok(Vec::new());
+    }
+    let ids = Vec::from_iter(names.iter().map(|endpoint| endpoint.endpoint_id));
+
+    let mut by_secret = BTreeMap::<[u8; 32], Signers>::new();
+    for batch in endpoints::batches(database, &ids, false).await? {
+        let all = match admission::transient(batch.read(database, EndpointColumns::WithoutAuthorities)).await {
+            // The check of secrets reports those that cannot be decrypted.
+            Err(DatabaseError::Unsuitable(_)) => continue,
+            read => read?,
+        };
+        for endpoint in &all {
+            let settings = &endpoint.settings;
+            // During a rotation, both secrets sign.
+            for secret in settings.secret_next.iter().chain([&settings.secret]) {
+                let signers = by_secret.entry(Sha256::digest(secret.expose_secret()).into()).or_default();
+                signers.owners.insert(settings.owner.clone());
+                signers.endpoints.insert(endpoint.name.clone());
+            }
+        }
+    }
+
+    let mut shared = Vec::from_iter(by_secret.into_values().filter(|signers| signers.owners.len() > 1));
+    // The order of the digests would tell something about the secrets.
+    shared.sort_by(|first, second| first.endpoints.cmp(&second.endpoints));
+    Ok(shared.iter().take(SECRETS_LISTED_MAX).map(finding).collect())
+}
+
+fn finding(Signers { endpoints, .. }: &Signers) -> Finding {
+    let mut names = Vec::from_iter(endpoints.iter().take(ENDPOINTS_NAMED_MAX).map(String::as_str)).join(", ");
+    if endpoints.len() > ENDPOINTS_NAMED_MAX {
+        names += &format!(" and {} more", endpoints.len() - ENDPOINTS_NAMED_MAX);
+    }
+    Finding::fail(
+        "shared secret",
+        format!("the endpoints {names} share a secret but not an owner, so an owner can forge the others' webhooks"),
+        "Give each of them a new secret: surehook endpoint rotate-secret NAME",
+    )
+}
