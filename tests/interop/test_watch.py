@@ -301,6 +301,7 @@ def test_unwatch_restores_the_repositories_and_a_new_watch_resumes_them(watcher,
 
     unwatched = push(clone)
     watcher.surehook("repo", "watch", root, "--all-refs")
+    watcher.surehook("endpoint", "set", "all", "--ref=refs/*")
     clone.git("push", "origin", "main:refs/pull/2/head")
     [event] = watcher.expect("undo", replace(unwatched, ref="refs/pull/2/head", before=ZERO))
     assert event["repository"]["id"] == original

@@ -11,6 +11,9 @@ from typing import Any
 
 from scenario_4 import PUSHER
 
+# Every fixture has endpoints with the scope * and no event types. They keep both kinds of events, which doctor reports.
+NEW_DOCTOR_FAILURE = r"\Aevery repository's pushes and every event of your application go to .*\bhealthy\b.*\Z"
+
 
 def requests_of(results, cause_pattern):
     return [request for cause in results if re.fullmatch(cause_pattern, cause) for request in results[cause]]

@@ -49,6 +49,19 @@ EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
 END $$;
 COMMENT ON FUNCTION outbox_push_ref IS 'The ref of a push payload, or NULL if the payload is not valid. Internal.';
 
+-- The prefixes are those of REVIEW_PREFIXES in surehook-core.
+CREATE OR REPLACE FUNCTION outbox_is_review_push(event_type text, payload bytea)
+RETURNS boolean
+LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT CASE WHEN $1 = 'RepositoryPushed'
+                THEN (outbox_push_ref($2) ~ '^refs/(pull|merge-requests|pull-requests|changes)/') IS TRUE
+                ELSE false END
+$$;
+COMMENT ON FUNCTION outbox_is_review_push IS
+    'Internal. Whether the event updates the ref of a pull request or another review. Outsiders control such refs, so '
+    'an endpoint receives them only if its filter includes them.';
+
 CREATE OR REPLACE FUNCTION outbox_ref_class(event_type text, payload bytea)
 RETURNS text
 LANGUAGE sql IMMUTABLE

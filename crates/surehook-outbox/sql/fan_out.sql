@@ -388,6 +388,8 @@ BEGIN
              CROSS JOIN LATERAL jsonb_array_elements_text(CASE
                        WHEN e.routed OR (decisions -> (i - 1)) ? e.endpoint_id::text
                        THEN coalesce(decisions #> ARRAY[(i - 1)::text, e.endpoint_id::text, 'webhooks'], '[null]')
+                       -- Without a filter, an endpoint has not asked for the ref of a review.
+                       WHEN body_names ? i::text THEN '[]'
                        WHEN e.format = 'native' THEN jsonb_build_array(alike.type)
                        WHEN e.format <> ALL (rendered_formats) THEN '[null]'
                        ELSE body_names -> concat(i, ' ', e.format) END) WITH ORDINALITY AS w (webhook_name, nth)

@@ -182,6 +182,12 @@ BEGIN
                   FROM unnest(body_positions, body_formats, body_webhook_names) WITH ORDINALITY AS b (pos, format, webhook_name, nth)
                  GROUP BY pos, format) AS g;
     END IF;
+    -- A key without a format marks an event that only a router may send.
+    IF 'RepositoryPushed' = ANY (event_types) THEN
+        SELECT coalesce(body_names, '{}') || coalesce(jsonb_object_agg(pos, '[]'::jsonb), '{}') INTO body_names
+          FROM unnest(event_types, payloads) WITH ORDINALITY AS u (type, payload, pos)
+         WHERE outbox_is_review_push(u.type, u.payload);
+    END IF;
     matched := outbox_match_events(ids, event_types, aggregate_ids, aggregate_names, ordering_keys, done, rendered_formats, body_names, decisions);
     lanes := outbox_extend_lanes(matched.endpoints, matched.keys, matched.sizes, ids, NULL, NULL, NULL);
     at := lanes.at;

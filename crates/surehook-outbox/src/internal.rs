@@ -209,7 +209,7 @@ pub mod endpoints {
     pub use crate::model::scope::{MULTIPLE, SCOPES_MAX, Selector};
     pub use crate::model::send_mode::SendMode;
     pub use crate::model::settings::{
-        Settings, SettingsChange, StoredEndpoint, default_result_within_s, endpoint_options,
+        APPLICATION_TYPES, Settings, SettingsChange, StoredEndpoint, default_result_within_s, endpoint_options,
     };
     pub use crate::model::shared_failure::SharedFailure;
     pub use crate::store::endpoints::endpoint_failures::{shared_failure, with_owner};
@@ -229,6 +229,7 @@ pub mod endpoints {
         has_application_events, named_event_types, recent_aggregates, retained_settings, url_receives_any,
         with_deliveries_of, with_filters,
     };
+    pub use crate::store::monitoring::selections::{EventKinds, event_kinds, with_former_review_refs};
 }
 
 /// Jobs that erase the history of a removed endpoint or of an owner.

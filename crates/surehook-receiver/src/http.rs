@@ -11,7 +11,6 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use serde_json::json;
 use surehook_core::listener::{self, BodyLimit};
-use surehook_core::model::endpoints::filter::is_review_ref;
 use surehook_core::model::pushes::payload::PING_EVENT;
 use surehook_outbox::crash::point;
 use surehook_outbox::store::DatabaseError;
@@ -133,14 +132,6 @@ async fn record(shared: &Shared, webhook_id: &str, push: &Push, body: &[u8]) -> 
             point("receive.recorded");
             shared.queued.notify_one();
             tracing::info!(webhook_id, build_id, ref_name = build.ref_name, "delivery accepted");
-            if is_review_ref(&push.ref_name) && !shared.filter.has_inclusions() {
-                tracing::warn!(
-                    build_id,
-                    ref_name = build.ref_name,
-                    "building a pull or merge request, which may contain code from people without write access; \
-                     use --branch '*' --tag '*' to build only branches and tags"
-                );
-            }
             point("receive.answering");
             let body = json!({ "status": "accepted", "build": build_id });
             respond(StatusCode::ACCEPTED, with_warning(shared, &build, body))

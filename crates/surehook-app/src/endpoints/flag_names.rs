@@ -20,7 +20,7 @@ use super::EndpointPatch;
 /// The flags that are no setting of their own: name, field, and the field's JSON for true and for false.
 const SWITCHES: [(&str, &str, &str, &str); 6] = [
     ("unordered", "ordered", "false", "true"),
-    ("all_event_types", "event_types", "[]", "null"),
+    ("all_event_types", "event_types", r#"["*"]"#, "null"),
     ("no_headers", "headers", "{}", "null"),
     ("no_filters", "clear_filters", "true", "false"),
     ("no_ca_file", "clear_ca_certificates", "true", "false"),
@@ -277,7 +277,7 @@ mod tests {
             ),
             (json!({ "header": { "A": "b" }, "no_headers": false }), json!({ "headers": { "A": "b" } })),
             (json!({ "unordered": false, "no_filters": true }), json!({ "ordered": true, "clear_filters": true })),
-            (json!({ "all_event_types": true }), json!({ "event_types": [] })),
+            (json!({ "all_event_types": true }), json!({ "event_types": ["*"] })),
         ] {
             assert_eq!(parse(&flags).unwrap(), parse(&fields).unwrap(), "{flags}");
         }

@@ -3,6 +3,7 @@
 //! - A request becomes a `patch`, with `flag_names`, `scopes` and `credentials`, and `save` stores it. `preview` only
 //!   validates it. `errors`, `sending`, `owned`, `pagers`, `mismatches` and `verification` have the errors and advice.
 //! - `alert_only` has the advised settings of an endpoint that only alerts.
+//! - `kinds` keeps pushes and an application's events apart.
 //! - `read` lists endpoints, with their settings from `record` and their backlog from `status`.
 //! - This file pauses and retries one. `resume` ends a pause, `backfill` sends past events, and `probe` sends a test.
 //! - `removal` removes and erases an endpoint, and `owners` erases everything of one owner.
@@ -23,6 +24,7 @@ pub(crate) mod context_glob;
 mod credentials;
 mod errors;
 mod flag_names;
+pub mod kinds;
 pub(crate) mod mismatches;
 mod owned;
 pub mod owners;

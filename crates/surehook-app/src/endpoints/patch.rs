@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::SignedDuration;
 use serde::{Deserialize, Serialize};
-use surehook_capture::payload::formats::template;
+use surehook_capture::payload::formats::{Format, template};
 use surehook_capture::routing::Routing;
 use surehook_capture::routing::configure::{self, ConfigureError};
 use surehook_core::message;
@@ -47,8 +47,11 @@ macro_rules! define_patch {
             pub use_default_scope: bool,
             /// An application's aggregate to subscribe to instead of a repository.
             pub aggregate_id: Option<String>,
-            /// An empty list selects every type.
+            /// Names or globs, at least one. `push` selects pushes, `?*` every event of an application, and `*` both.
             pub event_types: Option<Vec<String>>,
+            /// Returns to the default event types of the endpoint's format.
+            #[serde(skip)]
+            pub use_default_event_types: bool,
             /// Custom request headers.
             pub headers: Option<BTreeMap<String, String>>,
             /// Replaces the signing secret and cancels a rotation.
@@ -133,14 +136,20 @@ impl EndpointPatch {
                 .about(Setting::ExpectStatus)
                 .hint("For example: ci/* or {lint,test}"));
         }
-        let event_types = self.event_types.clone().map(|types| (!types.is_empty()).then_some(types));
+        let event_types = match &self.event_types {
+            Some(types) => Some(configure::event_types(format, Some(types.clone()))?),
+            None if self.use_default_event_types => {
+                Some(Format::parse(format).and_then(configure::default_event_types))
+            }
+            None => None,
+        };
         let sets_secret = self.secret.is_some() || self.secret_next.is_some();
         Ok(SettingsChange {
             url: self.split_url()?.map(|(url, _)| url.to_owned()),
             scopes: self.scopes(app).await?,
             use_default_scope: self.use_default_scope,
             client_identity: self.client_identity(app).await?,
-            event_types: event_types.map(|types| configure::event_types(format, types)).transpose()?,
+            event_types,
             headers: self.headers.clone(),
             secret: self.secret.clone().map(Into::into),
             secret_next: sets_secret.then(|| self.secret_next.clone().map(Into::into)),

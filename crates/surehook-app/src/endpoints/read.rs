@@ -286,7 +286,6 @@ pub(crate) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<Endpoi
     let backlog = endpoint_backlog(session, id).await?;
     let routing = Routing::load(session, id).await?;
     let windows = concurrency::of_endpoint(session, id).await?;
-    let review_refs = warnings::review_ref_warning(session, &endpoint, &routing).await?;
     let invalid = warnings::invalid_routing_warning(&endpoint.name, &routing);
     let unrouted = warnings::unrouted_warning(session, &endpoint).await?;
     let event_types = warnings::event_type_warning(session, &endpoint).await?;
@@ -299,7 +298,7 @@ pub(crate) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<Endpoi
     let excused_updates = excused_updates(session, &endpoint).await?;
     let endpoint = reader.view(endpoint, routing, &backlog).await?;
     let unmatched = reader.problems.unmatched(id).iter().map(unmatched_scope);
-    let others = [event_types, review_refs, unrouted].into_iter().flatten().map(Warning::from);
+    let others = [event_types, unrouted].into_iter().flatten().map(Warning::from);
     Ok(EndpointDetail {
         endpoint,
         windows: windows.into_iter().map(Into::into).collect(),

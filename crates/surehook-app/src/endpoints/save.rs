@@ -21,7 +21,7 @@ use utoipa::ToSchema;
 
 use super::patch::EndpointPatch;
 use super::read::{EndpointDetail, detail};
-use super::{context_glob, find, owned, pagers, sending};
+use super::{context_glob, find, kinds, owned, pagers, sending};
 use crate::jobs::{self, DEFAULT_RATE, StartedJob};
 use crate::time::TimeSpec;
 use crate::wording::count;
@@ -61,7 +61,10 @@ pub struct SavedEndpoint {
 }
 
 /// Creates an endpoint, which receives every matching event from then on.
-pub async fn create(app: &App, request: CreateEndpoint) -> Result<SavedEndpoint, AppError> {
+pub async fn create(app: &App, mut request: CreateEndpoint) -> Result<SavedEndpoint, AppError> {
+    if request.implies_pushes() {
+        request.default_to_pushes();
+    }
     app.audited("endpoint.create", &request.name, request.settings.audit_details(), insert(app, &request)).await
 }
 
@@ -78,6 +81,7 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
     let endpoint = endpoints::add(&transaction, &request.name, format.as_str(), change).await?;
+    kinds::check(&transaction, &endpoint).await?;
     let mut warnings = configure::save(&transaction, &endpoint, &routing).await?;
     warnings.extend(owned::wide_scope_warning(&endpoint));
     warnings.extend(context_glob::warning(&endpoint));
@@ -137,6 +141,9 @@ async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> R
     let transaction = session.transaction().await?;
     let sets_scopes = change.scopes.is_some() || change.use_default_scope;
     let mut endpoint = endpoints::update(&transaction, &endpoint_id.to_string(), change).await?;
+    if !kinds::is_undecided(&before) {
+        kinds::check(&transaction, &endpoint).await?;
+    }
     if sets_scopes {
         departures::forget(&transaction, endpoint_id).await?;
     }

@@ -20,9 +20,8 @@ use super::plan::{Plan, Step};
 use super::scopes::{ALLOW_MISSING, DELETED_SUFFIX, is_in};
 use super::values::{HEADER_PREFIX, Values, at_key, members, missing, request, take};
 use super::{Action, Kind, ResourceChange, renames, warning_text};
-use crate::endpoints::context_glob;
 use crate::endpoints::mismatches::{glob_aggregates, missing_branches};
-use crate::endpoints::{self, CreateEndpoint, EndpointPatch};
+use crate::endpoints::{self, CreateEndpoint, EndpointPatch, context_glob, kinds};
 use crate::wording::count;
 use crate::{App, AppError};
 
@@ -90,7 +89,7 @@ fn describe(settings: &Settings, format: Format, routing: Routing) -> Values {
         "url": url,
         "owner": settings.owner,
         "format": format.as_str(),
-        "event_types": event_types.unwrap_or_default(),
+        "event_types": event_types,
         "secret": expose(&settings.secret),
         "secret_next": settings.secret_next.as_ref().map(expose),
         "ca_certificates": settings.ca_certificates.as_deref().map(str::trim),
@@ -122,7 +121,7 @@ fn describe_stored(endpoint: &StoredEndpoint, routing: Routing, repositories: BT
         }
         Some(id) if repositories.is_empty() => json!({ "aggregate_id": id }),
         _ if configure::is_for_alerts(endpoint) && repositories.iter().all(|name| name == "*") => {
-            json!({ "alerts": true, "event_types": [] })
+            json!({ "alerts": true, "event_types": null })
         }
         _ => json!({ "repositories": repositories }),
     }));
@@ -234,6 +233,11 @@ pub(super) async fn check(
     let trial_name = if stored.is_some() { Uuid::new_v4().to_string() } else { name.to_owned() };
     let allow_missing = take::<bool>(&mut values, ALLOW_MISSING)?.unwrap_or_default();
     let mut trial = create_request(&trial_name, values)?;
+    // An endpoint that receives other events must not lose them to a kind that the manifest only implies.
+    let may_imply_pushes = stored.is_none_or(|stored| stored.get("event_types") == Some(&json!([kinds::PUSH_TYPE])));
+    if may_imply_pushes && trial.implies_pushes() {
+        trial.default_to_pushes();
+    }
     let mut repositories = BTreeSet::new();
     match &mut trial.settings.repositories {
         Some(scopes) => {
@@ -257,6 +261,10 @@ pub(super) async fn check(
         }
     }
     let (endpoint, routing, mut warnings) = endpoints::preview(app, &trial).await?;
+    // The trial's own scope * may stand for a repository that does not exist yet.
+    if repositories.contains("*") && !stored.is_some_and(selects_everything_by_default) {
+        kinds::check(&app.database.session().await?, &endpoint).await?;
+    }
     warnings.extend(routing.filter.warnings());
     // The branches of a repository that the plan adds are unknown.
     let knows_branches = plan.new_repositories.is_empty() && repositories.is_disjoint(&plan.missing_repositories);
@@ -277,6 +285,11 @@ pub(super) async fn check(
     }
     plan.warnings.extend(warnings.iter().map(|warning| warning_text(Kind::Endpoint, name, warning)));
     Ok(wanted)
+}
+
+fn selects_everything_by_default(values: &Values) -> bool {
+    let scopes = values.get("repositories").and_then(Value::as_array);
+    !values.contains_key("event_types") && scopes.is_some_and(|scopes| scopes.contains(&json!("*")))
 }
 
 fn withholds_webhooks(values: &Values) -> bool {
@@ -382,11 +395,6 @@ fn patch(step: &Step) -> Result<EndpointPatch, AppError> {
             changes.extend(group.map(|key| (key.to_owned(), json!(step.wanted.get(key)))));
         }
     }
-    if changes.get("event_types") == Some(&json!([])) {
-        let format = step.wanted.get("format").and_then(Value::as_str).and_then(Format::parse);
-        changes
-            .insert("event_types".into(), json!(format.and_then(configure::default_event_types).unwrap_or_default()));
-    }
     let is_removed = |key: &str| changes.get(key).is_some_and(Value::is_null);
     let has_headers = changes.keys().any(|key| key.starts_with(HEADER_PREFIX));
     let is_given = |(key, value): &(String, Value)| {
@@ -396,6 +404,7 @@ fn patch(step: &Step) -> Result<EndpointPatch, AppError> {
         replace_url: true,
         use_default_scope: has_default_scope(&step.wanted),
         headers: has_headers.then(|| take_headers(&mut step.wanted.clone())).transpose()?,
+        use_default_event_types: is_removed("event_types"),
         use_default_timeout: is_removed("timeout_ms"),
         clear_ca_certificates: is_removed("ca_certificates"),
         clear_client_certificate: is_removed("client_certificate"),

@@ -1,4 +1,4 @@
-//! The migrations that find duplicate ids and default scopes in the data of 0.6.0.
+//! The migrations that find duplicate ids, default scopes and former receivers of review refs in the data of 0.6.0.
 
 use surehook_outbox::Database;
 use surehook_outbox::store::installation::migrate::{Component, migrate_all};
@@ -64,4 +64,15 @@ async fn a_stored_endpoint_loses_its_pushes_only_if_the_audit_log_shows_that_it_
                        JOIN outbox_matching_endpoints('RepositoryPushed', 'id', 'acme/app') USING (endpoint_id)";
     let row = test_database.client().await.query_one(receivers, &[]).await.unwrap();
     assert_eq!(row.get::<_, &str>(0), "changed given unknown");
+}
+
+#[tokio::test]
+async fn only_the_endpoints_from_before_the_upgrade_had_the_refs_of_reviews() {
+    let insert =
+        |name| format!("INSERT INTO endpoints (name, url, secret) VALUES ('{name}', 'http://127.0.0.1:1/', 's')");
+    let (test_database, _database) = upgraded(&insert("old")).await;
+    let sql = test_database.client().await;
+    sql.batch_execute(&insert("new")).await.unwrap();
+    let row = sql.query_one("SELECT name FROM endpoints WHERE had_review_refs", &[]).await.unwrap();
+    assert_eq!(row.get::<_, &str>(0), "old");
 }

@@ -1,6 +1,7 @@
 //! Exporting and applying manifests.
 
 mod apps;
+mod event_types;
 mod input;
 mod lifecycle;
 mod owners;

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::numbering::Numbering;
 use crate::payload::facts::Limits;
 use crate::payload::native::{Detail, Numbers, Push, event_id, render_with_urls};
-use crate::routing::{EventRouter, warnings};
+use crate::routing::EventRouter;
 
 /// A ref update to record.
 #[derive(Clone, Copy, Debug)]
@@ -153,8 +153,6 @@ impl<'a> Batch<'a> {
         if let Numbering::Restored { lost_events } = self.numbering {
             note_restored(transaction, &aggregate_id, lost_events).await?;
         }
-        let refs: Vec<&[u8]> = updates.iter().map(|update| update.push.name).collect();
-        warnings::log_review_refs(transaction, repository.id, &refs).await?;
 
         let events = new_events(&self.events, &aggregate_id, &repository.identity.name);
         self.routed.record(transaction, &events, &[]).await?;

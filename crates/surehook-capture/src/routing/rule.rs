@@ -1,6 +1,7 @@
 //! The decision for one endpoint and one event. Pure, and it never fails: an error becomes a dead letter.
 
 use surehook_core::model::alerts::{ALERT_EVENT, FOLLOW_UP_EVENT, UPDATE_EVENT, message};
+use surehook_core::model::endpoints::filter::is_review_ref;
 use surehook_core::model::forges::ForgeKind;
 use surehook_outbox::internal::paths::bind_to_url;
 use surehook_outbox::model::routing::{Decision, Subscription, Webhook};
@@ -78,6 +79,9 @@ impl<'a> Rule<'a> {
         let is_branch_or_tag = name.starts_with("refs/heads/") || name.starts_with("refs/tags/");
         if !is_branch_or_tag && self.format != Some(Format::Native) && !filter.refs.has_inclusions() {
             return Err(format!("{name} is not a branch or tag; use --ref to select it"));
+        }
+        if is_review_ref(&name) && !filter.refs.has_inclusions() {
+            return Err(format!("{name} belongs to a review, which outsiders can open; use --ref to select it"));
         }
 
         source.push.as_ref().map_or(Ok(()), |push| filter.check_changes(&push.event))

@@ -2,35 +2,19 @@
 
 use surehook_core::message;
 use surehook_core::model::alerts::ALERT_EVENT;
-use surehook_core::model::endpoints::filter::{RefFilter, is_review_ref};
 use surehook_core::model::message::{Message, Part, Setting};
 use surehook_outbox::internal::endpoints::{SendMode, StoredEndpoint, has_application_events};
 use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::model::target::NATIVE;
 use surehook_outbox::store::publishing::routing::subscription;
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::endpoints::{routes, scopes};
 use surehook_store::forges::relay;
-use uuid::Uuid;
 
 use super::Routing;
 use super::configure::{is_push_type, relayed_events};
 use super::event_types::{is_relayed, resembles_git_type, syntax_warning};
 use crate::payload::formats::{ForgeEvent, ForgeFormat as _, Format};
 use crate::payload::relayed::Relayed;
-
-/// Warns if a repository of the endpoint has pull request refs that it receives without asking for them.
-pub async fn review_ref_warning(
-    client: &impl Sql,
-    endpoint: &StoredEndpoint,
-    routing: &Routing,
-) -> Result<Option<Message>, DatabaseError> {
-    if endpoint.format != NATIVE || routing.error.is_some() || only_alerts(endpoint) {
-        return Ok(None);
-    }
-    let name = routes::review_ref_in_scope(client, endpoint.endpoint_id).await?;
-    Ok(name.and_then(|name| review_warning(&endpoint.name, &routing.filter.refs, &name)))
-}
 
 /// Warns that the endpoint's stored settings cannot be read.
 pub fn invalid_routing_warning(name: &str, routing: &Routing) -> Option<Message> {
@@ -183,34 +167,4 @@ pub async fn unrouted_warning(client: &impl Sql, endpoint: &StoredEndpoint) -> R
         )
         .into()
     }))
-}
-
-/// Logs each endpoint that receives one of these updated refs although it belongs to a pull request and no filter asks for it.
-pub(crate) async fn log_review_refs(
-    client: &impl Sql,
-    repository_id: Uuid,
-    refs: &[&[u8]],
-) -> Result<(), DatabaseError> {
-    let review_ref = refs.iter().map(|name| String::from_utf8_lossy(name)).find(|name| is_review_ref(name));
-    let Some(name) = review_ref else { return Ok(()) };
-    for (endpoint, routing) in routes::native_endpoints(client, repository_id).await? {
-        let routing = Routing::parse(routing.as_deref());
-        if let (None, Some(warning)) = (routing.error, review_warning(&endpoint, &routing.filter.refs, &name)) {
-            tracing::warn!(endpoint, %repository_id, "{warning}");
-        }
-    }
-    Ok(())
-}
-
-fn review_warning(endpoint: &str, filter: &RefFilter, name: &str) -> Option<Message> {
-    (!filter.has_inclusions() && filter.check(name).is_ok()).then(|| {
-        let all = |setting| Part::List(setting, vec!["*".into()]);
-        message![
-            format!("Endpoint {endpoint} receives {name:?}, which anyone who can open a pull request controls. "),
-            Message::either(
-                format!("Limit it with: surehook endpoint set {endpoint} --branch '*' --tag '*'"),
-                message!["Limit it with ", all(Setting::Branches), " and ", all(Setting::Tags), "."],
-            ),
-        ]
-    })
 }

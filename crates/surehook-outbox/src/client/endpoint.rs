@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use super::Error;
 use crate::model::clock::milliseconds;
-use crate::model::endpoint::{Endpoint, Scope, subscriber_name};
+use crate::model::endpoint::{Endpoint, Scope, invalid, subscriber_name};
 use crate::model::scope::Selector;
-use crate::model::settings::{SettingsChange, StoredEndpoint};
+use crate::model::settings::{APPLICATION_TYPES, SettingsChange, StoredEndpoint};
 use crate::model::target::NATIVE;
 use crate::store::Database;
 use crate::store::endpoints::endpoint_rows::{self, EndpointError};
 use crate::store::endpoints::overlaps::has_overlap;
+use crate::store::monitoring::selections::event_kinds;
 
 /// An endpoint's settings, created by [`Outbox::endpoint`](crate::Outbox::endpoint) or
 /// [`Outbox::subscriber`](crate::Outbox::subscriber). `store::endpoints::set` offers the less common ones.
@@ -44,10 +45,10 @@ impl EndpointBuilder {
         self
     }
 
-    /// Delivers only events of these types, once each. Default: all types.
+    /// Delivers only events of these types, once each. An empty list is an error. Default: all types.
     ///
     /// A type can be a glob with `*`, `?`, `[a-z]` and `{a,b}`, such as `order.*`. No glob selects surehook's own
-    /// events, whose types begin with `surehook.`, and only `*` alone selects Git pushes.
+    /// events, whose types begin with `surehook.`, and only `*` alone selects Git pushes. `?*` selects every other event.
     pub fn event_types(mut self, types: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.settings.event_types = Some(Some(types.into_iter().map(Into::into).collect()));
         self
@@ -106,6 +107,7 @@ impl EndpointBuilder {
     /// Every process may call it at every start.
     ///
     /// Fails without a change if a setting is invalid, or if it would turn an HTTP endpoint into a subscriber or the reverse.
+    /// If the installation also has Git pushes, a new endpoint for all aggregates needs [`event_types`](Self::event_types).
     pub async fn save(self) -> Result<Endpoint, Error> {
         match self.create_or_update().await {
             // Another process created it first.
@@ -119,12 +121,23 @@ impl EndpointBuilder {
         let change = SettingsChange { url: Some(url.clone()), ..settings.clone() };
         let mut session = database.session().await?;
         let transaction = session.transaction().await?;
-        let endpoint = match endpoint_rows::find(&transaction, name).await {
-            Ok(stored) if self.declares(&stored) => endpoint_rows::update(&transaction, name, change).await,
-            Ok(_) => Err(EndpointError::NameTaken(name.clone())),
-            Err(EndpointError::NotFound(_)) => endpoint_rows::add(&transaction, name, NATIVE, change).await,
-            Err(error) => Err(error),
-        }?;
+        let (endpoint, was_undecided) = match endpoint_rows::find(&transaction, name).await {
+            Ok(stored) if self.declares(&stored) => {
+                let updated = endpoint_rows::update(&transaction, name, change).await?;
+                (updated, stored.settings.selects_everything_by_default())
+            }
+            Ok(_) => return Err(EndpointError::NameTaken(name.clone())),
+            Err(EndpointError::NotFound(_)) => (endpoint_rows::add(&transaction, name, NATIVE, change).await?, false),
+            Err(error) => return Err(error),
+        };
+        let is_newly_undecided = endpoint.settings.selects_everything_by_default() && !was_undecided;
+        if is_newly_undecided && event_kinds(&transaction).await?.has_pushes {
+            let problem = format!(
+                "without them, the endpoint would also receive every repository's pushes; \
+                 choose \"{APPLICATION_TYPES}\" for the application's events, \"push\" for pushes, or \"*\" for both"
+            );
+            return Err(invalid("event_types", problem).into());
+        }
         transaction.commit().await?;
         drop(session);
         let is_owned = endpoint.settings.owner.is_some();

@@ -26,6 +26,9 @@ use crate::tls;
 /// The most PEM text that an endpoint can store, in bytes.
 pub const CA_BYTES_MAX: usize = 1024 * 1024;
 
+/// The event type that selects every event of an application, and no push. Only the glob `*` itself selects pushes.
+pub const APPLICATION_TYPES: &str = "?*";
+
 /// Long enough for a hook that deploys before it responds. The store gives an alert endpoint a shorter default.
 const DEFAULT_TIMEOUT_MS: i32 = 60_000;
 
@@ -239,6 +242,11 @@ impl Settings {
         SendMode::from_word(&self.send).unwrap_or(SendMode::Always)
     }
 
+    /// Whether it has the scope `*` and no event types, and so chooses neither pushes nor an application's events.
+    pub fn selects_everything_by_default(&self) -> bool {
+        self.event_types.is_none() && self.scopes.contains(&Scope::All.into())
+    }
+
     /// The subjects of the certificates that are trusted in addition to the system roots.
     pub fn ca_subjects(&self) -> Vec<String> {
         self.ca_certificates.as_deref().map(tls::subjects).unwrap_or_default()
@@ -271,7 +279,8 @@ impl Settings {
                 .map_err(|error| InvalidReason::Header { name: name.clone(), problem: error.to_string() })?;
         }
         if self.event_types.as_ref().is_some_and(|types| types.is_empty() || types.iter().any(String::is_empty)) {
-            return Err(invalid("event_types", "an event type is empty; leave the setting out to receive every type"));
+            let problem = "the list or one of its types is empty; name at least one type, or * for every type";
+            return Err(invalid("event_types", problem));
         }
         if self.expect_status.is_none() && self.expect_within_s.or(self.expect_result_within_s).is_some() {
             return Err(invalid("expect_status", "a build deadline needs the context to wait for; * matches any"));

@@ -58,8 +58,8 @@ async fn only_never_withholds_the_events_of_an_application() {
     let test = TestApp::new().await;
     let receiver = Receiver::accepting().await;
     let silent = Receiver::accepting().await;
-    let checkout = prepare(&test, APP, &receiver, json!({ "send": "if-missing" })).await;
-    let mut never = json!({ "repository": "*", "expect_status": "*", "send": "never" });
+    let checkout = prepare(&test, APP, &receiver, json!({ "send": "if-missing", "event_types": ["*"] })).await;
+    let mut never = json!({ "repository": "*", "event_types": ["*"], "expect_status": "*", "send": "never" });
     test.add_endpoint("never", &silent.url("/"), never.clone()).await;
     never["url"] = Value::Null;
     test.add_endpoint("no-url", &silent.url("/"), never).await;

@@ -2,5 +2,6 @@
 
 mod erasure;
 mod failing_owners;
+mod forms;
 mod owned;
 mod owner_erasure;

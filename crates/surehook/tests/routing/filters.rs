@@ -1,6 +1,6 @@
-//! The filters and warnings that need a server: push options, and its log.
+//! The filter that needs a server: push options.
 
-use super::{Site, push, push_file, push_message};
+use super::{Site, push_file, push_message};
 
 #[tokio::test]
 async fn skipping_is_opt_in_and_reads_only_the_head_commit() {
@@ -18,21 +18,4 @@ async fn skipping_is_opt_in_and_reads_only_the_head_commit() {
 
     assert_eq!(site.field("skips", "after"), [built]);
     assert_eq!(site.requests("all").len(), 4);
-}
-
-#[tokio::test]
-async fn an_unfiltered_endpoint_is_warned_about_pull_request_refs() {
-    let site = Site::new().await;
-    site.add("open", &[]);
-    site.add("closed", &["--ref", "!refs/pull/*"]);
-    let work = site.checkout().await;
-    work.commit("a", "").await;
-    push(&work, "main:refs/pull/1/head").await;
-    site.settled(1).await;
-
-    let log = site.world.log();
-    assert!(log.contains("Endpoint open receives") && !log.contains("Endpoint closed"), "{log}");
-    assert!(site.add("new", &[]).contains("refs/pull/1/head"));
-    assert_eq!(site.add("wanted", &["--ref", "refs/pull/*"]), "");
-    assert_eq!(site.add("forge", &["--format", "gitea"]), "");
 }

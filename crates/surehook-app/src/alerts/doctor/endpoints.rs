@@ -228,7 +228,7 @@ async fn filters(
     for (endpoint, routing) in endpoints.iter().zip(routings) {
         let id = endpoint.endpoint_id;
         let name = endpoint.name.as_str();
-        let cause = if was_push.get(&id) != Some(&true) {
+        let cause = if was_push.get(&id) != Some(&true) || is_for_application(database, endpoint).await? {
             continue;
         } else if void.contains(&id) {
             "can never select a push"
@@ -244,6 +244,16 @@ async fn filters(
         problems.push(Problem::new(Kind::EndpointUnmatched, id, name, details));
     }
     Ok(problems)
+}
+
+/// Whether it takes only events that an application publishes. Its last delivery may still be a push from before that choice.
+async fn is_for_application(database: &Database, endpoint: &StoredEndpoint) -> Result<bool, DatabaseError> {
+    let types = endpoint.settings.event_types.as_deref();
+    if scopes::takes_pushes(types) {
+        return Ok(false);
+    }
+    let names_all = types.is_some_and(|types| types.iter().any(|name| name == endpoints::APPLICATION_TYPES));
+    Ok(names_all || endpoints::has_application_events(&database.session().await?, types).await?)
 }
 
 /// A suspect pattern such as `origin/*` may be meant literally. A delivered push that it selects shows that it is.

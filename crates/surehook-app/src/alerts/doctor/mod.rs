@@ -29,6 +29,7 @@ mod remotes;
 mod repositories;
 mod retention;
 mod secrets;
+mod selections;
 mod self_check;
 mod shared_secrets;
 mod stopped_workflows;
@@ -119,6 +120,7 @@ impl Check {
                 let mut findings = endpoints::check(&app.database, health).await?;
                 if purpose == Purpose::Report {
                     findings.extend(owners::overlaps(&app.database).await?);
+                    findings.extend(selections::check(&app.database).await?);
                 }
                 owners::demote(&app.database, findings).await
             }

@@ -75,7 +75,7 @@ async fn a_backfill_after_widening_a_subscription_sends_only_what_is_missing() {
     site.settled(2).await;
     assert_eq!(preview(&site, "ci", last_hour()).await["items"], 0);
 
-    site.set("ci", json!({ "clear_filters": true, "event_types": [] })).await;
+    site.set("ci", json!({ "clear_filters": true, "event_types": ["*"] })).await;
     assert_eq!(preview(&site, "ci", last_hour()).await["items"], 3);
     assert_eq!(site.app.backfill("ci", last_hour()).await["items_done"], 3);
     assert_eq!(site.app.backfill("ci", last_hour()).await["items_done"], 0);

@@ -32,7 +32,7 @@ async fn each_format_sends_the_events_that_its_forge_does() {
     let site = site_with_each_format().await;
     site.add("github-all", json!({ "format": "github", "event_types": ["push,create,delete"] })).await;
     site.add("gitea-all", json!({ "format": "gitea" })).await;
-    site.set("gitea-all", json!({ "event_types": [] })).await;
+    site.set("gitea-all", json!({ "event_types": ["*"] })).await;
     site.add("deletions", json!({ "format": "github", "event_types": ["delete"] })).await;
     let work = site.checkout().await;
     let commit = site.push_file(&work, "a").await;

@@ -7,6 +7,7 @@ mod mistakes;
 mod native;
 mod owners;
 mod scopes;
+mod selections;
 mod templates;
 
 use std::cell::OnceCell;

@@ -102,7 +102,7 @@ async fn exclusions_win_for_pushes_published_events_and_backfills() {
                      FROM unnest('{web/old-shop, web/OLD-shop}'::text[]) AS name";
     app.execute(publish).await;
     site.settled(3).await;
-    site.add("late", json!({ "repositories": scopes, "backfill_since": HOUR_AGO })).await;
+    site.add("late", json!({ "repositories": scopes, "event_types": ["*"], "backfill_since": HOUR_AGO })).await;
     site.settled(3).await;
     assert_eq!(site.requests("all").len(), 3);
     for name in ["ci", "late"] {

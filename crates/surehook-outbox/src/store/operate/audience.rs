@@ -50,20 +50,3 @@ pub async fn endpoint_matches(client: &impl Sql, event: &Event) -> Result<Vec<En
     serde_json::from_str(row.try_get(0)?)
         .map_err(|error| DatabaseError::Unsuitable(format!("cannot read the endpoints of the event: {error}")))
 }
-
-/// The name and routing settings of each native endpoint that subscribes to such an event.
-pub async fn native_endpoints(
-    client: &impl Sql,
-    event_type: &str,
-    aggregate_id: &str,
-    aggregate_name: &str,
-) -> Result<Vec<(String, Option<String>)>, DatabaseError> {
-    statement!(
-        LIST_NATIVE_ENDPOINTS = "
-        SELECT p.name, p.routing::text FROM outbox_matching_endpoints($1, $2, $3)
-          JOIN endpoints AS p USING (endpoint_id)
-         WHERE p.format = 'native'"
-    );
-    let rows = client.fetch_all(&LIST_NATIVE_ENDPOINTS, &[&event_type, &aggregate_id, &aggregate_name]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
-}

@@ -12,7 +12,7 @@ pub(crate) struct RefFilterArgs {
     /// Only tags that match this glob; '!GLOB' excludes. May be repeated
     #[arg(long = "tag", value_name = "GLOB", value_parser = Pattern::tag, help_heading = "Filters")]
     tags: Vec<Pattern>,
-    /// Only refs whose full name matches this glob; '!refs/pull/*' excludes pull requests. May be repeated
+    /// Only refs whose full name matches this glob; '!GLOB' excludes. An endpoint gets the refs of pull requests only if one matches. May be repeated
     #[arg(long = "ref", value_name = "GLOB", value_parser = Pattern::full_ref, help_heading = "Filters")]
     refs: Vec<Pattern>,
 }

@@ -79,7 +79,11 @@ impl<'a> Installation<'a> {
         let pager = Receiver::accepting().await;
 
         test.create_repository(REPOSITORY).await;
-        test.add_endpoint("ci", &ci.url("/"), story.settings.clone()).await;
+        let mut settings = story.settings.clone();
+        if settings["format"] != "github" {
+            settings["event_types"] = json!(["*"]);
+        }
+        test.add_endpoint("ci", &ci.url("/"), settings).await;
         test.add_endpoint("pager", &pager.url("/"), json!({ "alerts": true })).await;
         test.execute(include_str!("../../../alerts/pager/clock.sql")).await;
         // Every story starts on a Monday, so that a seed always puts the same steps into one partition.

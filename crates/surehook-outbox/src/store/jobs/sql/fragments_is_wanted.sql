@@ -10,6 +10,9 @@
 -- `surehook.newest_pushes`. Without it, no event is outdated. The subqueries keep it from being parsed for each event.
 NOT e.is_erased
 AND {IS_SELECTED}
+-- Only a filter can ask for the ref of a review, and the router applies it.
+AND ((SELECT routing IS NOT NULL FROM endpoints WHERE endpoint_id = $1::uuid)
+     OR NOT outbox_is_review_push(e.event_type, e.payload))
 AND CASE
     -- A push is outdated if the object has a newer one for its ref, or has its id as a key.
     WHEN e.event_type = 'RepositoryPushed' AND (SELECT current_setting('surehook.newest_pushes', true) <> '')

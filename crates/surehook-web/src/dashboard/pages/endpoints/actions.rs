@@ -1,6 +1,7 @@
 //! Creates, changes, tests and removes endpoints.
 
 use maud::{Markup, html};
+use surehook_app::endpoints::kinds::APPLICATION_TYPES;
 use surehook_app::endpoints::probe::{self, TestAttempt, TestSubject};
 use surehook_app::endpoints::{self, CreateEndpoint, EndpointPatch, SavedEndpoint};
 use surehook_app::views::mask::Mask;
@@ -14,17 +15,18 @@ use crate::dashboard::ui::{self, Tone};
 pub(super) async fn create(visit: Visit) -> PageResult {
     let app = visit.admin()?;
     let form = visit.params();
-    let mut settings = fields::changes(form)?;
-    if form.has("events") && !form.has("repository") && !form.has("owner") {
-        settings.repository = Some("*".into());
-    }
-    let request = CreateEndpoint {
+    let mut request = CreateEndpoint {
         name: form.text("name").into(),
         format: form.optional("format"),
         alerts: form.has("alerts"),
         backfill_since: None,
-        settings,
+        settings: fields::changes(form)?,
     };
+    if form.has("events") {
+        select_application_events(&mut request.settings);
+    } else if !form.has("aggregate_id") {
+        request.default_to_pushes();
+    }
     let mut saved = endpoints::create(app, request).await?;
     let record = &saved.detail.endpoint.record;
     if record.url.is_empty() || !endpoints::receiver_needs_secret(&record.format) {
@@ -32,6 +34,18 @@ pub(super) async fn create(visit: Visit) -> PageResult {
     }
     let report = check::report(app, &saved.detail.endpoint.record).await;
     Ok(result(saved, "Endpoint added", "Enter it as the webhook secret in the receiver.", report))
+}
+
+/// In the form for an application, "all" means all of its events, and no pushes.
+fn select_application_events(settings: &mut EndpointPatch) {
+    if settings.repository.is_none() && settings.repositories.is_none() && settings.owner.is_none() {
+        settings.repository = Some("*".into());
+    }
+    for name in settings.event_types.get_or_insert_with(|| vec!["*".into()]) {
+        if name == "*" {
+            *name = APPLICATION_TYPES.into();
+        }
+    }
 }
 
 pub(super) async fn update(visit: Visit) -> PageResult {

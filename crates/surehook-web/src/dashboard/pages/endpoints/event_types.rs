@@ -16,7 +16,8 @@ const MARKER: &str = "has_event_checkboxes";
 
 /// The controls for the endpoint's format. A new endpoint has those of every format, and the style sheet shows one set.
 pub(super) fn controls(values: &Params) -> Markup {
-    let field = Field::new("event_types", "Event types").hint("One type or glob per line, such as push or order.*");
+    let field = Field::new("event_types", "Event types")
+        .hint("One type or glob per line, such as push or order.*. For all of an application's events, enter ?*");
     let text_field = field.textarea(values.text("event_types"));
     html! {
         input type="hidden" name=(MARKER) value="on";
@@ -42,7 +43,7 @@ pub(super) fn change(form: &Params, original: &Params) -> Result<Option<Vec<Stri
     if checked == initially_checked(forge, original) {
         return Ok(None);
     }
-    // An empty list would select every ref update.
+    // The form has no field for the general error to point at.
     if checked.is_empty() {
         return Err(AppError::invalid("Select at least one event type under Filters."));
     }

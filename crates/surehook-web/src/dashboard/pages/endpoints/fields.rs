@@ -157,6 +157,7 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
         clear_templates: false,
         optional_repositories: BTreeSet::new(),
         use_default_scope: false,
+        use_default_event_types: false,
     };
     Ok(patch.with_repositories(scopes.unwrap_or_default()))
 }

@@ -62,7 +62,7 @@ pub(crate) struct SetArgs {
     #[arg(long, value_name = "BOOL", help_heading = "Retries and order")]
     #[arg(num_args = 0..=1, default_missing_value = "true")]
     count_all_failures: Option<bool>,
-    /// Receive every event type again
+    /// The same as --event-type '*'
     #[arg(long, conflicts_with = "event_types", help_heading = "Filters")]
     all_event_types: bool,
     /// Remove all custom headers
@@ -111,7 +111,7 @@ impl SetArgs {
             allow_private: self.allow_private,
             ordered: if self.unordered { Some(false) } else { self.ordered },
             count_every_silence: self.count_all_failures,
-            event_types: self.all_event_types.then(Vec::new).or(options.event_types),
+            event_types: self.all_event_types.then(|| vec!["*".into()]).or(options.event_types),
             headers: self.no_headers.then(BTreeMap::new).or(options.headers),
             clear_filters: self.no_filters,
             ..options

@@ -1,0 +1,55 @@
+//! A manifest never selects more event types than it names, and never narrows a stored endpoint by implication.
+
+use serde_json::{Value, json};
+
+use super::Site;
+use crate::operations::show_endpoint;
+
+const URL: &str = "https://ci.example.com/";
+
+fn table(name: &str, keys: &str) -> String {
+    format!("[endpoints.{name}]\nurl = \"{URL}\"\nrepositories = [\"*\"]\n{keys}\n")
+}
+
+impl Site {
+    async fn event_types(&self, name: &str) -> Value {
+        show_endpoint(&self.app, name).await["event_types"].take()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_list_is_refused_and_an_omitted_one_is_the_default() {
+    let site = Site::new().await;
+    for (format, named, default) in [("native", "order.paid", json!(null)), ("github", "delete", json!(["push"]))] {
+        let manifest = |keys: &str| table(format, &format!("format = \"{format}\"\n{keys}"));
+        for keys in [format!("event_types = [\"{named}\"]"), String::new()] {
+            site.apply(&manifest(&keys), json!({})).await;
+            let error = site.failure(&manifest("event_types = []"), json!({})).await;
+            assert!(error.contains("name at least one type"), "{error}");
+        }
+        assert_eq!(site.event_types(format).await, default);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_new_endpoint_gets_the_implied_kind_or_must_choose_one() {
+    let site = Site::new().await;
+    site.app.add_endpoint("stored", URL, json!({ "repository": "*" })).await;
+    site.app.create_repository("app").await;
+    site.app.execute("SELECT outbox_enqueue('order.paid', 'order-1', '1')").await;
+
+    for branch in ["main", "stable"] {
+        let filter = format!("branches = [\"{branch}\"]");
+        let manifest = table("stored", &filter) + &table("new", &filter);
+        site.apply(&manifest, json!({})).await;
+        assert_eq!(site.event_types("stored").await, json!(null));
+        assert_eq!(site.event_types("new").await, json!(["push"]));
+        assert_eq!(site.apply(&manifest, json!({})).await["changes"], json!([]));
+    }
+    for name in ["new", "another"] {
+        let error = site.failure(&table(name, ""), json!({ "dry_run": true })).await;
+        assert!(error.contains(r#"event_types = ["push"] for pushes"#), "{error}");
+    }
+    let planned = format!("[repositories.web]\n[endpoints.web]\nurl = \"{URL}\"\nrepositories = [\"web\"]\n");
+    site.apply(&planned, json!({})).await;
+}
