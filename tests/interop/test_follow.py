@@ -451,7 +451,7 @@ def test_an_https_remote_survives_backup_and_restore(upstream, follower, surehoo
         [original] = follower.expect(upstream.name, push)
 
         restored = Surehook([follower.surehook.command[0], "--data", data], 0)
-        restored("restore", str(tmp_path / "backup"))
+        restored("restore", str(tmp_path / "backup"), "--resume")
         restored("repo", "fetch", upstream.name)
         assert [e["event_id"] for e in restored("event", "list", "--repo", upstream.name)] == [original["event_id"]]
 

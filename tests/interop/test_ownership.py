@@ -98,7 +98,7 @@ def test_restore(original, target, database):
         account_directory(site.data)
     elif target == "mounted":
         site.data.mkdir(parents=True)
-    assert f"belongs to {ACCOUNT.pw_name}" in run([*site.root.command, "restore", original.backup])
+    assert f"belongs to {ACCOUNT.pw_name}" in run([*site.root.command, "restore", original.backup, "--resume"])
     original.assert_account_serves(site)
 
 
@@ -150,7 +150,7 @@ def test_links_are_followed_with_the_accounts_permissions(original, tmp_path):
 def test_services_that_run_as_root_create_no_files_of_their_own(original):
     """So the account can take over even if they are killed."""
     site = original.new_site("services")
-    site.root("restore", original.backup)
+    site.root("restore", original.backup, "--resume")
     site.root("repo", "set", "team/app", "--protect", "release/*")
     (site.data / "repositories/team/app.git/left-by-an-earlier-server").mkdir()
     with site.running(site.root, "serve"):

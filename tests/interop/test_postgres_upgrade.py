@@ -167,7 +167,7 @@ def test_a_backup_restores_on_the_new_version(workload):
     assert stderr_of(workload.site.root, "backup", machine / "backup", status=0) == ""
     site = Site(machine, machine / "restored")
     site.use_key(workload.site.key)
-    site.root("restore", machine / "backup")
+    site.root("restore", machine / "backup", "--resume")
     assert version(site) == 18
     with site.running(site.account, "serve"):
         workload.assert_everything_arrives(site)

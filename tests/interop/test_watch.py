@@ -404,6 +404,6 @@ def test_a_restored_backup_resumes_with_the_same_ids(tmp_path):
         watcher.data.mkdir(0o755)
         watcher.requests.clear()
         watcher.taken.clear()
-        watcher.surehook("restore", backup)
+        watcher.surehook("restore", backup, "--resume")
         watcher.serve()
         assert [watcher.expect(name, update)[0]["event_id"] for name, update in pushes.items()] == sent

@@ -12,6 +12,17 @@ from scenario import Scenario
 INSTALLATION_ARCHIVE = "installation.tar.gz"
 # Each format has its own receiver address, except that format 3 has that of format 2.
 ADDRESS_OWNERS = {3: 2}
+# A loaded dump is a copy, but stands for the release's own database. It keeps a different timeline, as after a failover.
+MAKE_ORIGINAL = """
+DO $$ BEGIN
+    IF to_regclass('outbox_identity') IS NOT NULL THEN
+        UPDATE outbox_identity SET identity = outbox_database_identity() || '0';
+    END IF;
+    IF to_regproc('outbox_location') IS NOT NULL THEN
+        UPDATE outbox_identity SET home = outbox_location();
+    END IF;
+END $$
+"""
 
 
 def save(site, contents, archive):
@@ -44,12 +55,13 @@ class Fixture:
         self.unpack(archive)
         for database in DATABASES:
             self.site.sql((self.site.root / f"{database}.sql").read_text(), database)
+        self.site.sql(MAKE_ORIGINAL)
         self.scenario.each("relocate", old_root)
         self.site.move_column("inbox_builds", "folder", old_root, "inbox")
 
     def restore(self, backup):
         self.unpack(INSTALLATION_ARCHIVE, "--anchored", "--exclude=data")
-        self.site.cli(f"restore {backup}")
+        self.site.cli(f"restore {backup} --resume")
         self.scenario.each("relocate", self.expected["root"])
 
     def start_receiver(self):

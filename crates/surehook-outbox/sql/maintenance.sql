@@ -311,6 +311,69 @@ EXCEPTION WHEN insufficient_privilege OR feature_not_supported OR undefined_func
 END $$;
 COMMENT ON FUNCTION outbox_database_identity IS 'A value that changes when the database is restored or fails over.';
 
+CREATE OR REPLACE FUNCTION outbox_location()
+RETURNS jsonb
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    RETURN jsonb_build_object(
+        'marker', to_regclass('outbox_marker')::oid::bigint,
+        'database', (SELECT oid::bigint FROM pg_database WHERE datname = current_database()),
+        'version', current_setting('server_version_num')::integer / 10000);
+END $$;
+COMMENT ON FUNCTION outbox_location IS 'Internal. Identifies this installation''s database, and its major version.';
+
+-- The oid of                     the marker  the database
+-- A dump, logical replication    new         any            a copy
+-- CREATE DATABASE with TEMPLATE  same        new            a copy
+-- A failover, pg_upgrade         same        same
+-- A physical clone               same        same
+CREATE OR REPLACE FUNCTION outbox_is_copy()
+RETURNS boolean
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    RETURN NOT EXISTS (SELECT FROM outbox_identity WHERE home - 'version' = outbox_location() - 'version');
+END $$;
+COMMENT ON FUNCTION outbox_is_copy IS 'Internal. Whether this data was copied from another database, and has not been accepted since.';
+
+-- New clusters that load dumps of one installation assign the same oids. The marker is therefore created again, so that
+-- its oid is higher than any that such a load assigns.
+CREATE OR REPLACE FUNCTION outbox_move_home()
+RETURNS void
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+DECLARE
+    marker text;
+    table_owner regrole;
+BEGIN
+    SELECT format('%s.outbox_marker', relnamespace::regnamespace), relowner INTO marker, table_owner
+      FROM pg_class WHERE oid = 'outbox_identity'::regclass;
+    EXECUTE format('DROP VIEW IF EXISTS %s', marker);
+    EXECUTE format('CREATE VIEW %s AS SELECT true AS is_marker', marker);
+    EXECUTE format('ALTER VIEW %s OWNER TO %s', marker, table_owner);
+    UPDATE outbox_identity SET home = outbox_location();
+END $$;
+COMMENT ON FUNCTION outbox_move_home IS 'Internal. Makes this database the one that may send its data.';
+
+CREATE OR REPLACE FUNCTION outbox_accept_copy()
+RETURNS void
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    -- The original may have sent any delivery that is pending here.
+    UPDATE outbox_identity SET identity = outbox_database_identity(), since = clock_timestamp(), restored = true
+     WHERE outbox_is_copy();
+    IF FOUND THEN
+        PERFORM outbox_move_home();
+    END IF;
+END $$;
+COMMENT ON FUNCTION outbox_accept_copy IS 'Lets workers send from this copy of a database. Does nothing in the original.';
+
 CREATE OR REPLACE FUNCTION outbox_reset_for_tests()
 RETURNS void
 LANGUAGE plpgsql

@@ -86,7 +86,7 @@ pub mod conditions {
 /// Whether a running process may send from its database.
 pub mod pause {
     pub use crate::model::pause::PauseState;
-    pub use crate::store::installation::pause::{refresh, watch};
+    pub use crate::store::installation::pause::{accept_copy, is_copy, mark_as_copy, stored_state, watch};
 }
 
 /// The runner for periodic tasks.

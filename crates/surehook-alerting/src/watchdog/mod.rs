@@ -1,6 +1,6 @@
-//! The watchdog sends alerts directly while the outbox cannot: when the database is unavailable or unwritable, no worker
-//! runs, or the alerting loop fails. It sends to the alert endpoints, which it keeps in memory, and to the configured
-//! destination, which also learns of a stalled process and of long overdue deliveries.
+//! The watchdog sends alerts directly while the outbox cannot: when the database is unavailable, unwritable or a
+//! copy, no worker runs, or the alerting loop fails. It sends to the alert endpoints, which it keeps in memory, and to
+//! the configured destination, which also learns of a stalled process and of long overdue deliveries.
 //!
 //! It cannot report the loss of its own process or host. The heartbeat and the Prometheus rules cover that.
 
@@ -28,6 +28,7 @@ pub use surehook_core::telemetry::metrics::Counts;
 use surehook_outbox::http::Sender;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::internal::endpoints::{AlertEndpoint, alert_endpoints};
+use surehook_outbox::internal::pause;
 use surehook_outbox::model::clock::DatabaseClock;
 use surehook_outbox::store::installation::encryption::require_key;
 use surehook_outbox::{Database, DatabaseError};
@@ -90,10 +91,29 @@ struct Outlet {
     continuity: Continuity,
 }
 
-/// Why the database cannot be read.
-struct Unreadable {
-    reason: String,
-    cause: Cause,
+/// Why nothing can be sent from the database.
+enum Unusable {
+    Unreadable {
+        reason: String,
+        cause: Cause,
+    },
+    /// Its alerts and their endpoints are not read either, because they may be those of another installation.
+    Copy,
+}
+
+impl Unusable {
+    /// The details and cause of the page, for the process `name`.
+    fn describe(&self, name: &str, after_s: u64) -> (String, Cause) {
+        match self {
+            Self::Unreadable { reason, cause } => {
+                (format!("{name}: {reason}, for more than {after_s} s; pushes are refused, deliveries wait"), *cause)
+            }
+            Self::Copy => {
+                let remedy = "if it replaces the original, run: surehook restore --resume";
+                (format!("{name}: the database is now a copy, so deliveries wait; {remedy}"), Cause::Unspecified)
+            }
+        }
+    }
 }
 
 impl Watchdog {
@@ -159,9 +179,14 @@ impl Watchdog {
         }
     }
 
-    async fn read_vitals(&self) -> Result<Vitals, Unreadable> {
-        let (reason, cause) = match tokio::time::timeout(CHECK_TIMEOUT, monitor::vitals(&self.database)).await {
-            Ok(Ok(vitals)) => return Ok(vitals),
+    async fn read_vitals(&self) -> Result<Vitals, Unusable> {
+        let read = async {
+            let vitals = monitor::vitals(&self.database).await?;
+            Ok::<_, DatabaseError>((vitals, pause::is_copy(&self.database).await?))
+        };
+        let (reason, cause) = match tokio::time::timeout(CHECK_TIMEOUT, read).await {
+            Ok(Ok((_, true))) => return Err(Unusable::Copy),
+            Ok(Ok((vitals, false))) => return Ok(vitals),
             Ok(Err(error)) => {
                 tracing::debug!(error = &error as &dyn std::error::Error, "the watchdog cannot reach the database");
                 // The driver's message may name hosts and roles, which must not reach a third party.
@@ -174,7 +199,7 @@ impl Watchdog {
         if note.is_empty() && self.loops.self_check.is_storage_suspect() {
             note = ", and the self-check cannot use the storage in the data directory";
         }
-        Err(Unreadable { reason: format!("{reason}{note}"), cause })
+        Err(Unusable::Unreadable { reason: format!("{reason}{note}"), cause })
     }
 
     /// Reads the alerts before the endpoints, so that an endpoint without pending deliveries has received them.
@@ -223,17 +248,16 @@ impl Watchdog {
         Ok(())
     }
 
-    fn measure(&self, name: &str, vitals: &Result<Vitals, Unreadable>) -> Vec<Problem> {
+    fn measure(&self, name: &str, vitals: &Result<Vitals, Unusable>) -> Vec<Problem> {
         let config = &self.config.watchdog;
         let problem = |kind, details: &str| Problem::new(kind, "", "", details);
         let vitals = match vitals {
             Ok(vitals) => vitals,
-            Err(Unreadable { reason, cause }) => {
-                let after = config.database_unavailable_s;
-                let details = format!("{name}: {reason}, for more than {after} s; pushes are refused, deliveries wait");
+            Err(unusable) => {
+                let (details, cause) = unusable.describe(name, config.database_unavailable_s);
                 // The other kinds cannot be measured, so their pages neither open nor resolve.
                 let of_kind = |kind| Problem { is_tentative: kind != Kind::DatabaseAway, ..problem(kind, &details) };
-                return MEASURED_KINDS.map(|kind| of_kind(kind).with_cause(*cause)).into();
+                return MEASURED_KINDS.map(|kind| of_kind(kind).with_cause(cause)).into();
             }
         };
 

@@ -98,14 +98,14 @@ pub async fn accept_database(app: &App) -> Result<WithWarnings<AcceptedDatabase>
     Ok(WithWarnings { value: AcceptedDatabase { has_started_over, missing_repositories }, warnings })
 }
 
-/// Whether the installation was restored as paused, and has not been resumed.
+/// Whether the installation must contact nobody, because it is paused, or is a copy that has not been resumed.
 pub async fn is_paused(database: &Database) -> Result<bool, AppError> {
     Ok(installation::is_paused(database).await?)
 }
 
 /// Whether this process may send, given what it has seen of the database since it started.
 pub async fn pause_state(database: &Database) -> Result<PauseState, AppError> {
-    Ok(pause::refresh(database, &database.session().await?).await?)
+    Ok(pause::watch(database).await?)
 }
 
 /// Pauses a copy of a database that another tool has restored. Idempotent, and takes a few seconds.
@@ -113,7 +113,7 @@ pub async fn pause_state(database: &Database) -> Result<PauseState, AppError> {
 /// A worker that is delivering suggests that this database is the original, and may be one that ignores the pause.
 pub async fn pause(app: &App) -> Result<PauseChange, AppError> {
     let database = &app.database;
-    let was_paused = is_paused(database).await?;
+    let was_paused = pause::stored_state(database).await? == PauseState::Paused;
     if has_delivering_worker(database).await? {
         let result = if was_paused { "and can send despite the pause" } else { "so it was not paused" };
         return Err(AppError::conflict(format!("A worker is running on {}, {result}.", database.settings()))
@@ -124,10 +124,20 @@ pub async fn pause(app: &App) -> Result<PauseChange, AppError> {
     Ok(PauseChange { was_paused })
 }
 
-/// Ends the pause. Running servers and workers notice it by themselves. Idempotent.
+/// Lets a paused installation or a copy send. Running servers and workers notice it by themselves. Idempotent.
 pub async fn resume(app: &App) -> Result<PauseChange, AppError> {
-    let was_paused = is_paused(&app.database).await?;
-    app.audited("installation.resume", "installation", json!({}), installation::resume(&app.database)).await?;
+    let database = &app.database;
+    let state = pause::stored_state(database).await?;
+    let change = async {
+        // A copy may be older than the repositories. A pause has already made them wait for a capture.
+        if state == PauseState::Copy {
+            surehook_store::repositories::recapture::begin(database).await?;
+        }
+        pause::accept_copy(database).await?;
+        installation::resume(database).await
+    };
+    app.audited("installation.resume", "installation", json!({}), change).await?;
+    let was_paused = state == PauseState::Paused;
     Ok(PauseChange { was_paused })
 }
 
@@ -153,11 +163,13 @@ pub(crate) async fn has_delivering_worker(database: &Database) -> Result<bool, A
     Ok(true)
 }
 
-/// A paused copy shares its imported and watched repositories, and its remotes, with the original installation.
+/// A copy shares its imported and watched repositories, and its remotes, with the original installation.
 pub(super) async fn require_resumed(database: &Database) -> Result<(), AppError> {
     if is_paused(database).await? {
-        return Err(AppError::conflict("This installation was restored as paused, and changes no repository.")
-            .hint("If it is to replace the original one, run: surehook restore --resume"));
+        return Err(AppError::conflict(
+            "This installation is a copy that has not been resumed, and changes no repository.",
+        )
+        .hint("If it is to replace the original one, run: surehook restore --resume"));
     }
     Ok(())
 }

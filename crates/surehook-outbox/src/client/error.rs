@@ -1,6 +1,7 @@
 //! The error type of the high-level API.
 
 use crate::model::endpoint::{InvalidSetting, invalid};
+use crate::model::pause::PauseState;
 use crate::store::DatabaseError;
 use crate::store::endpoints::EndpointError;
 
@@ -17,6 +18,10 @@ pub enum Error {
     /// PostgreSQL is unavailable or rejected a statement.
     #[error(transparent)]
     Database(#[from] DatabaseError),
+    /// No worker was started, because the database is a copy, such as a loaded dump, and has the original's endpoints.
+    /// A staging environment can ignore this error, and run without a worker.
+    #[error("{}", PauseState::Copy.problem().unwrap_or_default())]
+    DatabaseIsCopy,
     /// Publishing in a sqlx transaction failed.
     #[cfg(feature = "sqlx")]
     #[error(transparent)]
@@ -27,7 +32,7 @@ impl Error {
     /// The SQLSTATE code, if PostgreSQL reported one, with either driver.
     pub fn sqlstate(&self) -> Option<&str> {
         match self {
-            Self::Invalid(_) | Self::Payload(_) => None,
+            Self::Invalid(_) | Self::Payload(_) | Self::DatabaseIsCopy => None,
             Self::Database(error) => error.sqlstate(),
             #[cfg(feature = "sqlx")]
             Self::Sqlx(error) => {

@@ -103,17 +103,21 @@ impl WorkerBuilder {
     }
 
     /// Starts the worker in the background, where it retries through database outages. In a copy of a database that
-    /// `surehook restore --paused` has paused, it delivers nothing. If such a copy is resumed and later refreshed, the
-    /// worker stops delivering until the next resume.
+    /// `surehook restore --paused` has paused, it delivers nothing. If a copy later replaces its database, it stops
+    /// delivering until that copy is resumed, and reports that in [`WorkerHandle::problems`].
     ///
-    /// Fails if an option is invalid, the outbox's tables cannot be read or decrypted, or a handler has no subscriber.
+    /// Fails if the database is [a copy](Error::DatabaseIsCopy) that is not paused, an option is invalid, the outbox's
+    /// tables cannot be read or decrypted, or a handler has no subscriber.
     pub async fn start(self) -> Result<WorkerHandle, Error> {
         self.validate().await?;
-        let is_paused = pause::watch(&self.database).await? != PauseState::Sending;
-        if is_paused {
-            tracing::warn!("this database is a paused copy; to send, run `surehook restore --resume` and restart");
-        }
-        let count = if is_paused { 0 } else { 1 };
+        let count = match pause::watch(&self.database).await? {
+            PauseState::Sending => 1,
+            PauseState::Copy => return Err(Error::DatabaseIsCopy),
+            PauseState::Paused | PauseState::Replaced => {
+                tracing::warn!("this database is a paused copy; to send, run `surehook restore --resume` and restart");
+                0
+            }
+        };
         let listener = Some(Listener { name: "notifications", observer: None });
         let (wake, node) = (Wake::default(), self.settings.node.clone());
         let handle = self.start_with(WorkerParts { count, wake: wake.clone(), loops: Loops::default(), listener });

@@ -77,7 +77,7 @@ pub async fn sweep(database: &Database) -> Result<(), DatabaseError> {
     if created > 0 {
         tracing::info!(partitions = created, "created upcoming partitions");
     }
-    repeats::detect_restore(&session).await?;
+    repeats::detect_failover(&session).await?;
     sequences::advance_lagging(&session).await?;
     concurrency::sweep(&session).await?;
     workers::forget_lost_workers(&session).await?;

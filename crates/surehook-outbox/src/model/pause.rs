@@ -1,7 +1,7 @@
-//! Decides whether a running process may send from the data that its database has now. Pure.
+//! Decides whether a process may send from the data that its database has now. Pure.
 //!
-//! The decision uses only values that travel with the data. A crash, a failover and a restore of the installation's own
-//! backup keep them. Refreshing a copy from its original changes them.
+//! The database itself reports whether it is a copy, unless it is a physical clone. A running process also remembers
+//! values that travel with the data. A crash and a failover keep them, and any refresh from another database changes them.
 
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
@@ -16,14 +16,22 @@ pub enum PauseState {
     Sending,
     /// Its database is paused.
     Paused,
+    /// Its database is a copy that is neither paused nor resumed. If the process was sending, it is a copy of the database
+    /// that it sent from, so that its receivers are now waiting.
+    Copy,
     /// Its database now has the data of another one, which is not paused.
     Replaced,
 }
 
-/// One reading of `surehook_installation`. All times are the database's.
-#[derive(Clone, Copy, Debug)]
+/// One reading of `outbox_identity` and `surehook_installation`. All times are the database's.
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PauseReading {
-    pub(crate) installation_id: Uuid,
+    /// Identifies the database that may send this data.
+    pub(crate) home_hash: Option<i64>,
+    /// That database is not this one.
+    pub(crate) is_copy: bool,
+    /// `None` if there is only an outbox, which also lacks the fields about pauses.
+    pub(crate) installation_id: Option<Uuid>,
     pub(crate) pause_id: Option<Uuid>,
     pub(crate) is_paused: bool,
     pub(crate) resumed_at: Option<Timestamp>,
@@ -47,6 +55,11 @@ impl PauseState {
         match self {
             Self::Sending => None,
             Self::Paused => Some("this installation is paused, and sends nothing until: surehook restore --resume"),
+            Self::Copy => Some(
+                "the database is a copy, so this process sends nothing. If it replaces the original, run `surehook restore \
+                 --resume`, or `SELECT outbox_accept_copy()` if you use only the library. For staging or a test, run \
+                 `surehook restore --paused`, or start no worker",
+            ),
             Self::Replaced => Some(
                 "the database was replaced by another one, so this process sends nothing. If it is a copy, run `surehook \
                  restore --paused` before any process restarts. To send from it, run `surehook restore --resume`",
@@ -55,24 +68,44 @@ impl PauseState {
     }
 }
 
+impl PauseReading {
+    /// The state of a process that starts with this reading.
+    pub(crate) fn state(&self) -> PauseState {
+        if self.is_paused {
+            PauseState::Paused
+        } else if self.is_copy {
+            PauseState::Copy
+        } else {
+            PauseState::Sending
+        }
+    }
+}
+
 impl PauseMemory {
     pub(crate) fn new(own: PauseReading) -> Self {
-        let state = if own.is_paused { PauseState::Paused } else { PauseState::Sending };
-        Self { own, recent_since: own.read_at, state }
+        Self { own, recent_since: own.read_at, state: own.state() }
     }
 
-    pub(crate) fn record(&mut self, found: PauseReading) {
-        if found.is_paused || self.may_send_from(&found) {
+    /// Returns the new state.
+    pub(crate) fn record(&mut self, found: PauseReading) -> PauseState {
+        if found.is_paused || (!found.is_copy && self.may_send_from(&found)) {
             *self = Self::new(found);
-            return;
+            return self.state;
         }
-        self.state = PauseState::Replaced;
+        // A refresh of staging brings the home of production, whereas a switch to a copy keeps the process's own.
+        let is_copy_of_own = found.is_copy && !self.own.is_paused && found.home_hash == self.own.home_hash;
+        self.state = if is_copy_of_own { PauseState::Copy } else { PauseState::Replaced };
         self.recent_since = self.recent_since.clamp(found.read_at - COMMIT_DELAY_MAX, found.read_at);
+        self.state
     }
 
     fn may_send_from(&self, found: &PauseReading) -> bool {
         let is_recent = |time: Timestamp| self.recent_since < time && time <= found.read_at;
         if found.resumed_at.is_some_and(is_recent) {
+            return true;
+        }
+        // The binary can add its tables to a library's outbox at any time.
+        if self.own.installation_id.is_none() {
             return true;
         }
         let is_own = found.installation_id == self.own.installation_id && found.pause_id == self.own.pause_id;
@@ -86,14 +119,16 @@ impl PauseMemory {
 
 #[cfg(test)]
 mod tests {
-    use super::PauseState::{Paused, Replaced, Sending};
+    use super::PauseState::{Copy, Paused, Replaced, Sending};
     use super::*;
 
     #[test]
     fn a_process_sends_only_from_its_own_data_or_after_a_resume() {
         let at = |second| Timestamp::from_second(second).unwrap();
         let production = PauseReading {
-            installation_id: Uuid::nil(),
+            home_hash: Some(1),
+            is_copy: false,
+            installation_id: Some(Uuid::nil()),
             pause_id: None,
             is_paused: false,
             resumed_at: None,
@@ -102,10 +137,24 @@ mod tests {
         };
         let paused = |id| PauseReading { pause_id: Some(Uuid::from_u128(id)), is_paused: true, ..production };
         let resumed = |data, second| PauseReading { is_paused: false, resumed_at: Some(at(second)), ..data };
-        let other = |second| PauseReading { installation_id: Uuid::max(), created_at: Some(at(second)), ..production };
+        let other =
+            |second| PauseReading { installation_id: Some(Uuid::max()), created_at: Some(at(second)), ..production };
+        let copy = |data| PauseReading { is_copy: true, ..data };
+        let accepted = |data| PauseReading { home_hash: Some(2), ..data };
+        let outbox = PauseReading { installation_id: None, created_at: None, ..production };
         // The readings are taken at 100 s, 200 s and 300 s.
         for (story, readings, expected) in [
-            ("a failover or an own backup", vec![production, production], Sending),
+            ("a start on a copy", vec![copy(production), copy(production)], Copy),
+            ("a start on a paused copy", vec![copy(paused(1))], Paused),
+            ("a switch to a copy", vec![production, copy(production)], Copy),
+            ("a switch to a copy of a resumed one", vec![production, copy(resumed(production, 150))], Copy),
+            ("a switch and a resume", vec![production, copy(production), accepted(resumed(production, 250))], Sending),
+            ("a switch back", vec![production, copy(production), production], Sending),
+            ("a dump refreshes a paused copy", vec![copy(paused(1)), copy(production)], Replaced),
+            ("a dump refreshes a resumed copy", vec![accepted(resumed(production, 50)), copy(production)], Replaced),
+            ("a library's copy is accepted", vec![copy(outbox), accepted(outbox)], Sending),
+            ("the binary joins a library", vec![outbox, production], Sending),
+            ("a failover", vec![production, production], Sending),
             ("the same in a promoted copy", vec![resumed(paused(1), 50), resumed(paused(1), 50)], Sending),
             ("starting over", vec![production, other(150)], Sending),
             ("another installation", vec![production, other(50)], Replaced),
@@ -126,7 +175,9 @@ mod tests {
             let mut readings =
                 readings.into_iter().zip(1..).map(|(data, n)| PauseReading { read_at: at(n * 100), ..data });
             let mut memory = PauseMemory::new(readings.next().unwrap());
-            readings.for_each(|reading| memory.record(reading));
+            for reading in readings {
+                memory.record(reading);
+            }
             assert_eq!(memory.state, expected, "{story}");
         }
     }

@@ -76,11 +76,12 @@ async fn watch(
     loop {
         let sent = Instant::now();
         shared.progress.heartbeat.mark_busy();
-        let Beat { count, started_at, others } =
+        let Beat { count, started_at, is_copy, others } =
             tracker.record(workers::beat(&session, shared.id, &shared.settings.node, stalled(shared)).await)?;
         shared.liveness.heartbeat.beat();
         // A restore can replace the tables under an open connection. The new ones have no row of this worker.
-        let is_in_doubt = count == 1 || pause::last_state(&shared.database) != PauseState::Sending;
+        // A pooler can also switch that connection to a copy, which has the row.
+        let is_in_doubt = count == 1 || is_copy || pause::last_state(&shared.database) != PauseState::Sending;
         if is_in_doubt && !confirm_database(shared, &session, tracker).await? {
             return Ok(());
         }
@@ -106,11 +107,9 @@ async fn watch(
     }
 }
 
-/// Closes the fence, and returns whether a heartbeat may open it again. It may not in a paused or replaced database.
+/// Closes the fence, and returns whether a heartbeat may open it again. It may not in a copy, or in a paused or replaced
+/// database.
 async fn confirm_database(shared: &Shared, session: &Session, tracker: &mut Tracker) -> Result<bool, DatabaseError> {
-    if !pause::is_watched(&shared.database) {
-        return Ok(true);
-    }
     shared.fence.close();
     // A successful read must not hide that heartbeats keep failing.
     let state = pause::refresh(&shared.database, session).await.or_else(|error| tracker.record(Err(error)))?;

@@ -41,9 +41,9 @@ pub async fn id(database: &Database) -> Result<Uuid, DatabaseError> {
     Ok(database.session().await?.fetch_one(&READ_ID, &[]).await?.try_get(0)?)
 }
 
-/// Whether the installation is a restored copy that must contact nobody.
+/// Whether the installation must contact nobody, because it is paused, or is a copy that has not been resumed.
 pub async fn is_paused(database: &Database) -> Result<bool, DatabaseError> {
-    statement!(CHECK_PAUSED = "SELECT is_paused FROM surehook_installation");
+    statement!(CHECK_PAUSED = "SELECT is_paused OR outbox_is_copy() FROM surehook_installation");
     Ok(database.session().await?.fetch_one(&CHECK_PAUSED, &[]).await?.try_get(0)?)
 }
 

@@ -66,6 +66,7 @@ pub async fn database(template: &str, prepare: impl AsyncFnOnce(&str)) -> TestDa
     cell.get_or_init(|| make_template(cluster, &admin, &template, prepare)).await;
     let name = format!("test_{}", NEXT.fetch_add(1, Ordering::Relaxed));
     run(&admin, &format!("CREATE DATABASE {name} TEMPLATE {template} STRATEGY file_copy")).await;
+    self::template::make_original(&cluster.url(&name)).await;
     TestDatabase { url: cluster.url(&name), name, own_cluster: None }
 }
 

@@ -1,4 +1,4 @@
-//! Makes a template database cheaper to copy and to connect to. Most of a test's time in PostgreSQL goes into new
+//! Prepares a template database and its clones. Most of a test's time in PostgreSQL goes into new
 //! connections, which read the catalog and plan each statement for every partition.
 
 use super::{Client, connect, run};
@@ -18,6 +18,17 @@ END $$";
 pub async fn shorten_partitions(url: &str) {
     let client = connect(url).await;
     run(&client, SHORTEN_PARTITIONS).await;
+    client.close().await;
+}
+
+/// Keeps workers from refusing the clone of a template as a copy. `outbox_accept_copy` would also record a restore, which
+/// changes the meaning of a 409 response.
+pub(super) async fn make_original(url: &str) {
+    let statement = "DO $$ BEGIN
+        IF to_regproc('outbox_location') IS NOT NULL THEN UPDATE outbox_identity SET home = outbox_location(); END IF;
+    END $$";
+    let client = connect(url).await;
+    run(&client, statement).await;
     client.close().await;
 }
 

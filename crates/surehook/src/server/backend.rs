@@ -142,7 +142,9 @@ impl Backend {
             && found.origin == repositories::Origin::Imported
             && installation::is_paused(&self.database).await.map_err(refuse)?
         {
-            return Err(Refusal::Unavailable("this server is a paused copy, and changes no watched repository".into()));
+            return Err(Refusal::Unavailable(
+                "this server uses a copy of the database, and changes no watched repository".into(),
+            ));
         }
 
         if is_mirror {

@@ -61,7 +61,6 @@ use surehook_capture::repository::hosted::{HostingError, Storage};
 use surehook_capture::repository::maintenance::Preemption;
 use surehook_core::config::file::Config;
 use surehook_git::command::{Git, GitError, GitSettings};
-use surehook_outbox::internal::pause::{self, PauseState};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store as store;
 use surehook_web::git::{GitHttpSettings, GitService};
@@ -105,6 +104,9 @@ pub(crate) enum ServeError {
     /// The database cannot be used.
     #[error("the database cannot be used")]
     Database(#[from] DatabaseError),
+    /// The database is a copy that is neither paused nor resumed.
+    #[error("the database is a copy, and has the endpoints of its original")]
+    Copy,
     /// The storage cannot be used.
     #[error("the repositories cannot be used")]
     Storage(#[from] HostingError),
@@ -143,7 +145,7 @@ impl Server {
             tracing::warn!("{warning}");
         }
         store::prepare(&database).await?;
-        let is_paused = pause::watch(&database).await? != PauseState::Sending;
+        let is_paused = pauses::check_start(&database).await?;
         let public_url_route = public_url_router(store::installation::id(&database).await?);
         let storage = Storage::open(&data, &database).await?.with_git(git.clone());
         let listeners = Listeners::bind(Some(listen), &config).await?;
@@ -205,7 +207,7 @@ impl Server {
         watchdog: Option<WatchdogSettings>,
     ) -> Result<Self, ServeError> {
         store::prepare(&database).await?;
-        let is_paused = pause::watch(&database).await? != PauseState::Sending;
+        let is_paused = pauses::check_start(&database).await?;
         let public_url_route = public_url_router(store::installation::id(&database).await?);
         let listeners = Listeners::bind(listen, &config).await?;
         let engine = Engine::start(&database, None, &config, watchdog, is_paused)?;

@@ -51,7 +51,7 @@ async fn restore_makes_409_count_as_delivered() {
     // The database goes back to the backup while the repository keeps its newer pushes.
     let restored = postgres::empty_database().await;
     (world.database_url, world.sql) = (restored.url().to_owned(), restored.client().await);
-    world.run(&["restore", &backup, "--data", &data]);
+    world.run(&["restore", &backup, "--data", &data, "--resume"]);
     world.run(&["endpoint", "resume", "pending"]);
     let _server = world.serve();
     assert_eq!(attempts(&world, "recaptured", "outcome", 3).await, ["conflict"; 3]);
@@ -65,7 +65,7 @@ async fn restore_makes_409_count_as_delivered() {
 }
 
 #[tokio::test]
-async fn a_restore_by_other_tools_is_detected() {
+async fn a_failover_is_detected() {
     let world = World::new().await;
     let receiver = Receiver::with_responses([MockResponse::status(409)], MockResponse::status(200)).await;
     add(&world, "ci", &receiver.url("/"), FAST_RETRIES);

@@ -29,7 +29,7 @@ impl World {
 
     async fn restore(&self, backup: &Path) -> Restored {
         let (database, data) = (postgres::empty_database().await, backup.with_extension("restored"));
-        let arguments = ["restore", backup.to_str().unwrap(), "--data", data.to_str().unwrap()];
+        let arguments = ["restore", backup.to_str().unwrap(), "--data", data.to_str().unwrap(), "--resume"];
         let output = self.command(database.url(), &arguments).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let again = self.command(database.url(), &arguments).output().unwrap();
@@ -347,16 +347,42 @@ async fn a_failover_repeats_every_lost_push() {
     server.signal("TERM");
     server.ended().await;
 
-    // A promoted standby has the same data as this dump, and no command of surehook has prepared it.
+    // A promoted standby has the same data as this dump, but is no copy, and no command of surehook has prepared it.
     let standby = postgres::empty_database().await;
     let settings = surehook_outbox::Database::connect(standby.url(), "test", 1).unwrap();
     let version = settings.major_version().await.unwrap();
     let dump = backup.join("database.dump");
     surehook_store::postgres::dump::restore(settings.settings(), version, &dump, None).await.unwrap();
+    standby.client().await.batch_execute("UPDATE outbox_identity SET home = outbox_location()").await.unwrap();
     let _server = world.serve_with(standby.url());
     world.until_delivered(&standby.client().await, 3).await;
     let requests = receiver.requests();
     assert_eq!(pushes_to(&requests[3..], "/"), pushes_to(&requests[..3], "/"));
+}
+
+#[tokio::test]
+async fn resuming_a_loaded_dump_repeats_only_the_newest_push() {
+    let world = World::new().await;
+    let mut server = world.serve();
+    let url = world.repository(&server, "app");
+    let receiver = Receiver::accepting().await;
+    world.endpoint("ci", "app", &receiver.url("/"), &[]);
+    let dump = postgres::dump(&world.database_url, &[]);
+    let work = world.checkout(&url).await;
+    for text in ["1", "2", "3"] {
+        push(&work, text, "HEAD:refs/heads/main").await;
+    }
+    world.drained().await;
+    server.signal("TERM");
+    server.ended().await;
+
+    let copy = postgres::empty_database().await;
+    postgres::load(copy.url(), &dump);
+    assert!(world.command(copy.url(), &["restore", "--resume"]).output().unwrap().status.success());
+    let _server = world.serve_with(copy.url());
+    world.until_delivered(&copy.client().await, 3).await;
+    let requests = receiver.requests();
+    assert_eq!(pushes_to(&requests[3..], "/"), pushes_to(&requests[2..3], "/"));
 }
 
 #[tokio::test]

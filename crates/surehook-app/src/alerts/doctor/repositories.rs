@@ -33,13 +33,10 @@ pub(super) async fn check(database: &Database, purpose: Purpose) -> Result<Vec<F
 
 /// The findings that need no alert.
 async fn notes(database: &Database) -> Result<Vec<Finding>, AppError> {
-    let paused = installation::is_paused(database).await?.then(|| {
-        let found = "this installation was restored as paused, and sends nothing";
-        Finding::warn("installation", found, "If it is to replace the original one: surehook restore --resume")
-    });
+    let copy = super::copies::check(database).await?;
     let standbys = leases::standbys(database).await?.into_iter().map(standby);
     let lost = lost(&storages::lost_repositories(database).await?);
-    Ok(standbys.chain(paused).chain(lost).collect())
+    Ok(standbys.chain(copy).chain(lost).collect())
 }
 
 fn rewound(missing: &[RecordedRepository]) -> Problem {

@@ -9,10 +9,9 @@ use surehook_capture::repository::hosted::STORAGE_DIRECTORY;
 use surehook_core::model::message::Warning;
 use surehook_git::owner::hand_over;
 use surehook_outbox::Database;
-use surehook_outbox::internal::ownership;
+use surehook_outbox::internal::{ownership, pause};
 use surehook_outbox::store::Schema;
 use surehook_outbox::store::installation::migrate;
-use surehook_outbox::store::lanes::repeats;
 use surehook_outbox::store::monitoring::diagnostics;
 use surehook_store::postgres::{data_directory, dump};
 
@@ -45,7 +44,8 @@ impl Restore {
 
     /// Restores into a database that has not been migrated. The slow steps come first, and can be repeated if they fail.
     ///
-    /// With `is_paused`, the installation contacts nobody until it is [resumed](crate::installation::resume).
+    /// The result is a copy, which contacts nobody until it is [resumed](crate::installation::resume). Servers and workers
+    /// start on it only with `is_paused`.
     pub async fn run(mut self, database: &Database, is_paused: bool) -> Result<WithWarnings<BackupManifest>, AppError> {
         require_direct_connection(database.pooler())?;
         database.refuse_unknown_pooler().await?;
@@ -66,6 +66,7 @@ impl Restore {
         // pg_restore commits asynchronously if that is the default.
         diagnostics::flush_commits(database).await?;
         surehook_store::prepare(database).await?;
+        pause::mark_as_copy(database).await?;
         surehook_store::repositories::recapture::begin(database).await?;
         if is_paused {
             surehook_store::installation::pause(database).await?;
@@ -75,7 +76,6 @@ impl Restore {
         let is_pause_ignored = is_paused && crate::installation::has_delivering_worker(database).await?;
         surehook_store::installation::leases::release_all(database).await?;
         surehook_store::installation::self_checks::remove_all(database).await?;
-        repeats::note_database_restored(database).await?;
         if is_pause_ignored {
             return Err(AppError::conflict(
                 "The backup was restored and paused, but a running worker may have sent from it.",

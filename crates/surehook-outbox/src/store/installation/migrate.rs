@@ -126,6 +126,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0223_one_timeout",
     "m0228_higher_tags",
     "m0229_parked_lanes",
+    "m0235_copies",
     "m0238_review_refs",
     "m0244_enqueue_as_owner",
     "m0245_secret_tables",

@@ -4,7 +4,7 @@
 
 use crate::model::delivery::Delivery;
 use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Session, Sql};
+use crate::store::{DatabaseError, Session, Sql};
 
 /// Records that a restore lost about `events` events of an aggregate and that the caller is about to enqueue them again
 /// under their old ids. A 409 response to those deliveries then counts as a duplicate.
@@ -18,17 +18,13 @@ pub async fn note_restored(transaction: &impl Sql, aggregate_id: &str, events: i
     Ok(())
 }
 
-/// Records that the database was just restored. Workers detect this themselves, except for a backup made by version
-/// 0.1.0, which has no identity to compare.
-pub async fn note_database_restored(database: &Database) -> Result<(), DatabaseError> {
-    database.session().await?.run(&RECORD_RESTORE, &[&true]).await?;
-    Ok(())
-}
-
-/// Notes the time if the database was restored or has failed over since the last call.
-pub(crate) async fn detect_restore(session: &Session) -> Result<(), DatabaseError> {
-    if session.run(&RECORD_RESTORE, &[&false]).await? > 0 {
-        tracing::info!("the database was restored or has failed over; receivers may see duplicates");
+/// Notes the time if the database has failed over since the last call. `outbox_accept_copy` does that for a copy.
+pub(crate) async fn detect_failover(session: &Session) -> Result<(), DatabaseError> {
+    statement!(RECORD_FAILOVER = include_str!("sql/repeats_record_failover.sql"));
+    if let Some(row) = session.fetch_optional(&RECORD_FAILOVER, &[]).await?
+        && !row.try_get::<_, bool>("is_upgrade")?
+    {
+        tracing::info!("the database has failed over or was recovered; receivers may see duplicates");
     }
     Ok(())
 }
@@ -44,12 +40,6 @@ pub(crate) enum Evidence {
     MayHaveArrived,
 }
 
-statement!(
-    RECORD_RESTORE = "
-    UPDATE outbox_identity SET identity = outbox_database_identity(), since = clock_timestamp(), restored = true
-     WHERE $1 OR identity <> outbox_database_identity()"
-);
-
 /// `previous_was_new`: the receiver accepted the lane's previous delivery as new, which may not be recorded yet. Lanes are
 /// sent in order, so a lost worker cannot have reached this one.
 pub(crate) async fn evidence(
@@ -58,7 +48,7 @@ pub(crate) async fn evidence(
     delivery: &Delivery,
     previous_was_new: bool,
 ) -> Result<Evidence, DatabaseError> {
-    detect_restore(session).await?;
+    detect_failover(session).await?;
     read_evidence(session, lane_id, delivery.seq, previous_was_new).await
 }
 

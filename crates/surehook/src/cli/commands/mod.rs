@@ -89,10 +89,10 @@ pub(crate) enum Command {
     Backup(backup::BackupArgs),
     /// Restore a backup into an empty data directory and database
     #[command(after_help = "Examples:\n  \
-        surehook restore /srv/backups/monday --data /var/lib/surehook\n  \
+        surehook restore /srv/backups/monday --data /var/lib/surehook --resume     to replace the original\n  \
         surehook restore /srv/backups/monday --data /srv/restore-test --paused     to test the backup\n  \
         surehook restore --paused --database-url postgres://db/staging             to pause a copy that pg_restore has made\n\n\
-        Requires pg_restore. Start `surehook serve` only after the restore has finished.\n\
+        Requires pg_restore. `surehook serve` refuses a restored database until it is resumed or paused.\n\
         Only the newest push of each ref is then sent again. The older ones become dead letters.")]
     Restore(backup::RestoreArgs),
     /// Create and update endpoints, forges, remotes and repositories from a TOML file

@@ -7,7 +7,7 @@ use super::{empty_world, execute, run, subscribe};
 use crate::databases::assert_mentions;
 use crate::world::{World, payloads};
 
-async fn copy_of(original: &World, schema: Option<&str>, options: &[&str]) -> World {
+pub(super) async fn copy_of(original: &World, schema: Option<&str>, options: &[&str]) -> World {
     let copy = empty_world(schema).await;
     postgres::load(&copy.database_url, &postgres::dump(&original.database_url, options));
     copy
@@ -80,7 +80,7 @@ async fn a_paused_copy_sends_nothing_until_it_is_resumed() {
 }
 
 /// Replaces the schema `hooks` under the open connections of running processes.
-async fn refresh(world: &World, dump: &str) {
+pub(super) async fn refresh(world: &World, dump: &str) {
     // The statement can deadlock with those processes.
     eventually(DEADLINE, async || world.sql.batch_execute("DROP SCHEMA hooks CASCADE").await.ok()).await;
     postgres::load(&world.database_url, dump);
@@ -96,12 +96,12 @@ fn advised_commands(world: &World) -> Vec<String> {
     steps.filter_map(|step| Some(step.split_once(": surehook ")?.1.to_owned())).collect()
 }
 
-async fn until_logged(world: &World, words: &str, times: usize) {
+pub(super) async fn until_logged(world: &World, words: &str, times: usize) {
     eventually(DEADLINE, async || (world.log().matches(words).count() >= times).then_some(())).await;
 }
 
 #[tokio::test]
-async fn a_running_worker_sends_from_its_own_backup_but_not_from_a_refresh() {
+async fn a_running_worker_sends_from_a_refresh_only_after_a_resume() {
     let production = empty_world(Some("hooks")).await;
     let receiver = subscribe(&production).await;
     let without_events = postgres::dump(&production.database_url, &[]);
@@ -114,7 +114,7 @@ async fn a_running_worker_sends_from_its_own_backup_but_not_from_a_refresh() {
     refresh(&staging, &dump).await;
     until_logged(&staging, "the database was replaced", 1).await;
     staging.until("the worker's halt", "SELECT (count(*) = 0)::integer::bigint FROM hooks.outbox_workers").await;
-    assert_eq!(advised_commands(&staging), ["restore --paused", "restore --resume", "serve"]);
+    assert_eq!(advised_commands(&staging), ["restore --resume", "restore --paused"]);
     staging.run(&["restore", "--paused"]);
     assert_eq!(advised_commands(&staging), ["restore --resume"]);
     drop(staging.worker());
@@ -128,12 +128,8 @@ async fn a_running_worker_sends_from_its_own_backup_but_not_from_a_refresh() {
     execute(&staging, "SELECT hooks.outbox_publish('T', 'a', '2')").await;
     eventually(DEADLINE, async || (worker.get("/readyz").await == (503, "stopping\n".into())).then_some(())).await;
     assert_eq!((worker.get("/healthz").await.0, receiver.requests().len()), (200, 1));
-    let own_backup = postgres::dump(&staging.database_url, &[]);
     staging.run(&["restore", "--resume"]);
     assert_eq!(payloads(&receiver.wait_for(2).await), [1, 2]);
-
-    refresh(&staging, &own_backup).await;
-    assert_eq!(payloads(&receiver.wait_for(3).await), [1, 2, 2]);
 }
 
 #[tokio::test]
@@ -155,7 +151,7 @@ async fn a_library_worker_stops_in_another_database_until_it_is_resumed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pause_is_refused_if_a_worker_would_ignore_it() {
+async fn a_pause_is_refused_while_a_worker_has_heartbeats() {
     let copy = World::new().await;
     execute(&copy, "UPDATE outbox_identity SET identity = 'of the original'").await;
     let database = Database::connect(&copy.database_url, "test", 2).unwrap();

@@ -6,6 +6,7 @@ mod migrations;
 mod ownership;
 mod partition_grants;
 mod privileges;
+mod refused_copies;
 mod row_security;
 mod schemas;
 

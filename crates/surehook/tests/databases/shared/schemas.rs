@@ -104,7 +104,7 @@ async fn a_backup_holds_one_schema_and_restores_beside_other_tables() {
     source.run(&["backup", backup]);
 
     assert_mentions(&run(&target, 1, &["restore", backup, "--schema", "other"]), &["--schema Hooks"]);
-    target.run(&["restore", backup]);
+    target.run(&["restore", backup, "--resume"]);
     let open = "SELECT count(*) FROM pg_proc WHERE prosecdef AND has_function_privilege('public', oid, 'EXECUTE')";
     assert_eq!(target.count(open).await, 0);
     assert_eq!(target.count(OBJECTS_IN_PUBLIC).await, 1);

@@ -18,6 +18,9 @@ BEGIN
         INSERT INTO outbox_retention DEFAULT VALUES ON CONFLICT DO NOTHING;
         INSERT INTO outbox_identity (identity, since, restored)
         VALUES (outbox_database_identity(), clock_timestamp(), false) ON CONFLICT DO NOTHING;
+        IF to_regproc('outbox_move_home') IS NOT NULL THEN
+            PERFORM outbox_move_home();
+        END IF;
         INSERT INTO outbox_master_key (key_id) VALUES ('none') ON CONFLICT DO NOTHING;
     END IF;
     IF to_regclass('surehook_installation') IS NOT NULL THEN

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use surehook_app::App;
 use surehook_app::installation;
 use surehook_app::installation::backup::{self, BackupRequest, Restore};
 use surehook_app::wording::count;
+use surehook_app::{App, AppError};
 use surehook_git::owner::Owner;
 use surehook_store::postgres::{Role, data_directory};
 
@@ -38,8 +38,9 @@ pub(crate) struct RestoreArgs {
     /// DIR, pauses the copy of a database at --database-url
     #[arg(long)]
     paused: bool,
-    /// End the pause of an installation that was restored with --paused
-    #[arg(long, conflicts_with_all = ["directory", "partial", "paused"])]
+    /// Replace the original installation, and send to its receivers. Without DIR, resumes a copy or a paused
+    /// installation
+    #[arg(long, conflicts_with = "paused")]
     resume: bool,
 }
 
@@ -71,12 +72,25 @@ pub(crate) async fn restore(globals: &Globals, args: RestoreArgs, out: Out) -> R
     let request = request(globals, &BackupArgs { directory, partial: args.partial })?;
     let restore = Restore::prepare(request, &data_dir(globals), globals.schema.as_ref())?;
     let connected = connect_unmigrated(globals, Role::Surehook).await?;
-    let restored = restore.run(&connected.database, args.paused).await;
+    let restored = async {
+        let restored = restore.run(&connected.database, args.paused).await?;
+        if args.resume {
+            installation::resume(&App::new(connected.database.clone())).await?;
+        }
+        Ok::<_, AppError>(restored)
+    }
+    .await;
     connected.close().await;
     let account = data_directory::account_of(&data_dir(globals)).unwrap_or_else(Owner::of_process).name();
     out.with_warnings(&restored?, |manifest| {
         let repositories = count(manifest.repositories, "repository", "repositories");
-        let pause = if args.paused { "\nIt is paused, and sends nothing until you run: surehook restore --resume" } else { "" };
+        let pause = if args.paused {
+            "\nIt is paused, and sends nothing until you run: surehook restore --resume"
+        } else if args.resume {
+            ""
+        } else {
+            "\nBefore that, run `surehook restore --resume` if it replaces the original, or `surehook restore --paused` for a test."
+        };
         format!(
             "Restored the database and {repositories} from the backup of {:.0}.\nThe data belongs to {account}. As that account, start the server with: surehook serve{pause}",
             manifest.database_time
@@ -85,13 +99,15 @@ pub(crate) async fn restore(globals: &Globals, args: RestoreArgs, out: Out) -> R
 }
 
 async fn pause(globals: &Globals, out: Out) -> Result<(), CliError> {
-    if globals.database_url.is_none() {
+    let connected = connect_existing(globals).await?;
+    // Without a URL, this is the local installation. Unless it was just restored, its user has forgotten DIR.
+    if globals.database_url.is_none() && !matches!(installation::is_paused(&connected.database).await, Ok(true)) {
+        connected.close().await;
         return Err(CliError::new(
             "There is neither a backup to restore nor a copy to pause.",
             "Name the backup's directory, or the copy of the database with --database-url.",
         ));
     }
-    let connected = connect_existing(globals).await?;
     let database = connected.database.settings().to_string();
     let paused = installation::pause(&App::new(connected.database.clone())).await;
     connected.close().await;
@@ -107,7 +123,7 @@ async fn resume(globals: &Globals, out: Out) -> Result<(), CliError> {
         let text = if resumed.was_paused {
             "Resumed the installation. Its running servers and workers start to send within seconds."
         } else {
-            "The installation is not paused. Any server or worker that stopped sending when its database was replaced resumes."
+            "Servers and workers can send from this database. Running ones start to send within seconds."
         };
         text.to_owned()
     })

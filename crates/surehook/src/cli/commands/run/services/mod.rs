@@ -192,7 +192,7 @@ async fn abandon_start(error: ServeError, connected: Connected, config: &Config,
     error.into()
 }
 
-/// Closes the connection, and reports the failed start to the watchdog's destination. A paused copy pages nobody.
+/// Closes the connection, and reports the failed start to the watchdog's destination. A copy pages nobody.
 async fn close_and_report(connected: Connected, config: &Config, role: Role) {
     let is_paused = tokio::time::timeout(PAUSE_QUERY_TIMEOUT, installation::is_paused(&connected.database)).await;
     connected.close().await;
@@ -254,6 +254,14 @@ impl From<ServeError> for CliError {
     fn from(error: ServeError) -> Self {
         match error {
             ServeError::Database(error) => error.into(),
+            ServeError::Copy => Self::new(
+                "The database is a copy, so this process would send to the receivers of the original.",
+                format!(
+                    "If it replaces the original, stop that and run: surehook restore --resume\n\
+                     If it is for staging or a test, run: surehook restore --paused\nSee {}.",
+                    manual::page("docs/guides/databases.md#copies-of-the-database")
+                ),
+            ),
             ServeError::Storage(error) => error.into(),
             ServeError::Listen { ref source, .. } if source.kind() == std::io::ErrorKind::InvalidData => {
                 Self::new(format!("{error}."), format!("See {}.", manual::page("docs/guides/network.md#tls")))
