@@ -82,7 +82,9 @@ class Workload:
         wait_for("builds", lambda: [build["exit_code"] for build in self.site.root("receive", "list")] == expected)
         assert "built 1" in run([*self.site.root.command, "receive", "log", "1"])
 
-    def assert_everything_arrives(self, site):
+    def assert_everything_arrives(self, site: Site, outdated: int = 0) -> None:
+        """A restore turns the `outdated` oldest of the pending pushes into dead letters."""
+        wait_for("outdated pushes", lambda: len(site.root("dlq", "list", "--endpoint=pending")) == outdated)
         site.root("endpoint", "resume", "pending")
         site.root("endpoint", "set", "dead", "--url", f"{self.url}dead")
         site.root("dlq", "replay", "--endpoint=dead")
@@ -93,7 +95,8 @@ class Workload:
         assert self.received("orders") == [0, 1, 2, 3]
         for endpoint in ("live", "pending", "dead"):
             pushes = self.received(endpoint)
-            assert [(push["sequence"], push["after"]) for push in pushes] == list(enumerate(self.commits, 1))
+            expected = list(enumerate(self.commits, 1))[outdated if endpoint == "pending" else 0 :]
+            assert [(push["sequence"], push["after"]) for push in pushes] == expected
             assert len({push["sequence_epoch"] for push in pushes}) == 1
         assert all(request.headers["x-signature"] == signature(SECRET, request.body) for request in self.requests)
 
@@ -170,4 +173,4 @@ def test_a_backup_restores_on_the_new_version(workload):
     site.root("restore", machine / "backup", "--resume")
     assert version(site) == 18
     with site.running(site.account, "serve"):
-        workload.assert_everything_arrives(site)
+        workload.assert_everything_arrives(site, outdated=2)
