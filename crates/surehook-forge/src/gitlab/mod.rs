@@ -7,7 +7,7 @@ mod pull_requests;
 mod start_failures;
 
 use serde_json::Value;
-use surehook_core::model::builds::status::{AWAITS_START, StartFailure, StatusOrigin, StatusState};
+use surehook_core::model::builds::status::{StartFailure, StatusOrigin, StatusState};
 use surehook_core::model::forges::{ForgeRepository, ForgeStatus, ForgeUrl};
 
 use super::api::{Paging, escaped};
@@ -112,7 +112,6 @@ impl Dialect for Gitlab {
         };
         let description = match status {
             _ if is_tolerated => Some(format!("{status}, which is allowed")),
-            "scheduled" => Some(AWAITS_START.into()),
             "canceled" => text(&fields["description"]).or_else(|| Some(status.to_owned())),
             _ => text(&fields["description"]),
         };

@@ -67,9 +67,14 @@ pub(super) async fn combine(
             status.origin.start_failure = start_failures::read(client, project_id, status.id, &job_ids).await?;
         }
 
+        // A pipeline is blocked or scheduled only while no job runs or is queued, so its pending jobs are delayed ones.
+        let is_idle = is_blocked || status.description.as_deref() == Some(AWAITS_START);
         for job in &mut jobs {
             job.origin.trigger = status.origin.trigger;
             job.origin.start_failure = status.origin.start_failure;
+            if job.state == StatusState::Pending && is_idle {
+                job.description = Some(AWAITS_START.into());
+            }
         }
         // The jobs that ran decide, because most manual jobs are never started.
         if is_blocked && !jobs.is_empty() {

@@ -300,6 +300,10 @@ async fn a_fork_whose_files_cannot_be_read_now_gets_its_verdict_later() {
     let _worker = site.test.start_worker();
     let mut check = site.test.start_deadline_check().await;
 
+    // The survey for this one shows that only Actions build pull requests.
+    open_pull(&site, "own", &["tools/a.sh"], |_| {}).await;
+    assert_eq!(settle(&site, &mut check).await, "dismissed");
+
     site.mock.fail(Fault::Route("/files", MockResponse::status(502)));
     open_pull(&site, "fork", &["tools/a.sh"], |_| {}).await;
     assert_eq!(settle(&site, &mut check).await, "expected");
