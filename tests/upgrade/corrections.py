@@ -132,6 +132,12 @@ def remove_settings_that_kept_worse_defaults(listings: dict[str, Any]) -> None:
             del settings[field]
 
 
+def keep_one_result(listings: dict[str, Any]) -> None:
+    """An outcome had two results. The one that people were shown remains."""
+    for outcome in objects_with("own_result", listings):
+        outcome["result"] = outcome.pop("own_result")
+
+
 def default_result_within_s(endpoint: dict[str, Any]) -> int:
     """An hour, which follows a deadline for the first status that is as long."""
     within_s = endpoint["expect_within_s"] or 0
@@ -150,6 +156,7 @@ LISTING_CORRECTIONS: dict[Callable[[dict[str, Any]], None], range] = {
     lengthen_the_default_timeout: range(1, 12),
     remove_settings_that_kept_worse_defaults: range(5, 12),
     give_results_a_deadline: range(3, 12),
+    keep_one_result: range(8, 12),
 }
 
 

@@ -113,6 +113,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0230_recapture",
     "m0241_view_grants",
     "m0242_ended_grants",
+    "m0247_due_workflows",
     "m0250_run_files",
     "m0251_stack_bases",
     "m0252_recent_refs",

@@ -37,7 +37,7 @@ pub struct DismissBuilds {
     /// Accept the workflows that have stopped, and dismiss no build. It excludes `event_id` and `remember`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopped: bool,
-    /// With `stopped`, only the workflows of the repository with this name.
+    /// With `stopped`, only the repository with this name, including the workflows that its unconfirmed builds lack.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repository: Option<String>,
 }
@@ -178,21 +178,27 @@ async fn accept_stopped_workflows(
     let endpoint_id = endpoint.endpoint_id;
     let repository_id = selected_repository(app, request.repository.as_deref()).await?;
 
+    let deadlines = deadlines_of(app, endpoint_id).await?;
     let found = records::with_stopped_workflows(&app.database.session().await?, &[endpoint_id]).await?;
+    // In a repository that is named, a workflow may have left a build unconfirmed before it counts as stopped.
+    let selected = match repository_id {
+        Some(id) => vec![id],
+        None => found.iter().map(|summary| summary.repository_id).collect(),
+    };
     let mut accepted = 0;
-    for summary in found.iter().filter(|summary| repository_id.is_none_or(|id| id == summary.repository_id)) {
-        let key = (endpoint_id, summary.repository_id);
-        records::change(&app.database, key, summary.record.glob(), BuildRecord::retire).await?;
-        accepted += 1;
+    if let Some(deadline) = deadlines.first() {
+        for &id in &selected {
+            records::change(&app.database, (endpoint_id, id), &deadline.context, BuildRecord::retire).await?;
+            accepted += 1;
+        }
     }
 
-    let deadlines = deadlines_of(app, endpoint_id).await?;
     let session = app.database.session().await?;
-    if accepted == found.len() {
+    if found.iter().all(|summary| selected.contains(&summary.repository_id)) {
         alerts::clear(&session, Kind::WorkflowStopped, &endpoint_id.to_string()).await?;
     }
     let remaining = missing::list(&session, &deadlines).await?.iter().map(|misses| misses.builds).sum();
-    Ok(DismissedBuilds { dismissed: 0, remaining, remembered: None, accepted_repositories: Some(accepted as i64) })
+    Ok(DismissedBuilds { dismissed: 0, remaining, remembered: None, accepted_repositories: Some(accepted) })
 }
 
 /// Excuses the keys of a missed build, or accepts the contexts that have reported in place of the usual CI server.

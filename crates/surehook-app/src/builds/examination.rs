@@ -2,17 +2,19 @@
 
 use std::borrow::Cow;
 
+use surehook_core::model::builds::status::StatusState;
 use surehook_core::model::builds::verdict::WebhookState;
 use surehook_core::model::builds::{
-    Coverage, Decision, LabeledFacts, NeededFact, Queue, QueueEntry, RequestedFacts, Rule, UsualBuilds, UsualFacts,
-    step,
+    Coverage, Decision, ExpectationState, Judgment, LabeledFacts, NeededFact, Queue, QueueEntry, RequestedFacts, Rule,
+    UsualBuilds, UsualFacts, judge, step, update_to_judge,
 };
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::deadline_checks::BuildCheck;
 use surehook_store::builds::expected::{self, ExpectedBuild};
-use surehook_store::builds::{excuses, keys, precedents, queues};
+use surehook_store::builds::{due, excuses, keys, list, precedents, queues};
 
+use super::due::DueReader;
 use super::rescue::Rescues;
 use super::{learning, read_usual, triggers};
 
@@ -96,7 +98,26 @@ impl<'a> Examination<'a> {
             let commit = build.push.commit_sha.as_str();
             tracing::warn!(endpoint, repository = build.repository.as_str(), commit, "a build is missing");
         }
+        if decision.next.state == ExpectationState::Finished {
+            Box::pin(self.judge_late_result(decision.coverage)).await?;
+        }
         expected::save(database, build, decision).await
+    }
+
+    /// The chat reports the result of a build that was missing. Green statuses end its page, but may not be a pass.
+    async fn judge_late_result(&self, coverage: Coverage<'_>) -> Result<(), DatabaseError> {
+        let Self { database, check, labeled, build, .. } = *self;
+        let event_id = build.push.event_id;
+        if !list::missed(database, &[event_id]).await?.contains(&(event_id, build.endpoint_id)) {
+            return Ok(());
+        }
+
+        let mut is_doubtful = coverage.status.is_some_and(|status| status.state == StatusState::Success);
+        if is_doubtful && let Some(update) = update_to_judge(labeled, &build.push) {
+            let due = DueReader::new(database, &[event_id]).await?.read(labeled, &update).await?;
+            is_doubtful = !matches!(judge(labeled, &update, &due, check.alive_at), Judgment::Passed);
+        }
+        due::save_late_doubt(database, build, is_doubtful).await
     }
 
     async fn record_progress(&self, coverage: Coverage<'_>) -> Result<(), DatabaseError> {

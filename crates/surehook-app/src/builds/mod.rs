@@ -6,7 +6,7 @@
 //!   records what a forge's webhook means for builds.
 //! - `checker` turns deliveries into expected builds, with facts from `heads` and `declines`. `examination` gives the
 //!   rules the further facts that they need for one build, such as its `queues`, and carries out their decision.
-//! - `triggers` reads which workflows of Actions an update starts.
+//! - `triggers` reads which workflows of Actions an update starts, and `due` what its build must have to pass.
 //! - `learning` records which updates are not built. `dismissal` dismisses missing builds, and corrects that record.
 //! - `rescue` sends a withheld webhook unless `evidence` speaks against it. `redelivery` prepares it.
 //! - `survey` reads existing heads for precedents, and `recording` records what builds each update. `check/` compares
@@ -20,6 +20,7 @@ mod check;
 mod checker;
 mod declines;
 mod dismissal;
+mod due;
 mod evidence;
 mod examination;
 mod forge;
@@ -40,6 +41,7 @@ mod view;
 pub(crate) mod without_ci;
 
 pub use surehook_core::model::builds::ExpectationState;
+use surehook_core::model::builds::precedent::Precedents;
 use surehook_core::model::builds::record::BuildRecord;
 use surehook_core::model::builds::{BuildFacts, BuildTarget, LabeledFacts, Policy, UsualBuilds};
 use surehook_outbox::internal::endpoints::BuildDeadline;
@@ -70,6 +72,11 @@ async fn read_labeled(
 async fn label(database: &Database, facts: BuildFacts, policy: Policy) -> Result<LabeledFacts, DatabaseError> {
     let usual = match facts.own.values().next() {
         Some(update) if policy.expects_only_usual => read_usual(database, &policy, update.target.repository_id).await?,
+        // The record also shows whether a build has passed.
+        Some(update) if !policy.endpoint_id.is_nil() => {
+            let record = read_record(database, &policy, update.target.repository_id).await?;
+            UsualBuilds::new(&policy, Precedents::default(), record)
+        }
         _ => UsualBuilds::default(),
     };
     Ok(facts.label(policy, &usual))
@@ -78,9 +85,9 @@ async fn label(database: &Database, facts: BuildFacts, policy: Policy) -> Result
 /// The precedents of a repository that count for an endpoint, and its usual CI server.
 async fn read_usual(database: &Database, policy: &Policy, repository_id: Uuid) -> Result<UsualBuilds, DatabaseError> {
     let precedents = precedents::of_repository(database, repository_id).await?;
-    let mut record = BuildRecord::default();
-    if policy.chooses_contexts() {
-        record = records::find_summary(&database.session().await?, policy.endpoint_id, repository_id).await?;
-    }
-    Ok(UsualBuilds::new(policy, precedents, record))
+    Ok(UsualBuilds::new(policy, precedents, read_record(database, policy, repository_id).await?))
+}
+
+async fn read_record(database: &Database, policy: &Policy, repository_id: Uuid) -> Result<BuildRecord, DatabaseError> {
+    records::find_summary(&database.session().await?, policy.endpoint_id, repository_id).await
 }

@@ -8,21 +8,24 @@ use surehook_capture::repository::heads;
 use surehook_core::model::builds::keys::UpdateKeys;
 use surehook_core::model::builds::record::BuildRecord;
 use surehook_core::model::builds::{
-    CiFile, ExpectationState, LabeledFacts, RecordedUpdate, RequestedFacts, StoredBuild, Update, step,
+    CiFile, Due, ExpectationState, LabeledFacts, RecordedUpdate, RequestedFacts, StoredBuild, Update, step,
 };
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::expected::{self, ExpectedBuild};
 use surehook_store::builds::precedents::DueSurvey;
-use surehook_store::builds::{facts, keys, records, status_reads};
+use surehook_store::builds::{due, facts, keys, records, status_reads};
 use uuid::Uuid;
 
+use super::due::{Purpose, find_absent};
 use super::heads::read_repository;
 use super::reader::{ExtraRead, ReadError, client_of, read_now};
 use super::{read_labeled, triggers};
 
 /// The most deleted files of one push whose workflows are identified.
 const READ_FILES_MAX: usize = 20;
+/// Earlier releases have not surveyed the builds of endpoints that expect all builds. Older ones are not worth a request.
+const BACKLOG_AGE_MAX: SignedDuration = SignedDuration::from_hours(24);
 
 /// The record of one survey's repository and endpoint.
 pub(super) struct Recorder<'a> {
@@ -56,6 +59,9 @@ impl<'a> Recorder<'a> {
     pub(super) async fn record_all(&mut self, updates: &[Update]) -> Result<Vec<Uuid>, ReadError> {
         let mut builds = expected::of_events(self.database, &self.due.event_ids).await?;
         builds.retain(|build| build.endpoint_id == self.due.endpoint_id && build.expectation.started_at.is_some());
+        if !self.deadline.expects_only_usual {
+            builds.retain(|build| self.due.as_of.duration_since(build.expectation.counted_from) < BACKLOG_AGE_MAX);
+        }
 
         let mut postponed = Vec::new();
         for update in updates {
@@ -81,8 +87,10 @@ impl<'a> Recorder<'a> {
             reconsider(self.database, build, &labeled, self.due.as_of).await?;
         }
 
+        let absent = Box::pin(self.save_absent(build, &labeled, update, &[])).await?;
         let Some(recorded) = Box::pin(self.to_record(build, &labeled, &keys, &[])).await? else { return Ok(true) };
-        let is_unusual = self.record.is_unusual(&update.class, &recorded);
+        let is_unusual =
+            self.record.is_unusual(&update.class, &recorded) || (recorded.has_passed && !absent.is_empty());
         if !is_unusual {
             self.add(update, &labeled, Some(recorded)).await?;
             if !self.record.is_new(&update.class) {
@@ -98,12 +106,29 @@ impl<'a> Recorder<'a> {
         }
         let labeled = read_labeled(self.database, &[&build.push], self.deadline).await?;
         let mut recorded = Box::pin(self.to_record(build, &labeled, &keys, &[])).await?;
-        if recorded.as_ref().is_some_and(|recorded| !recorded.missed.is_empty()) {
+        let absent = Box::pin(self.save_absent(build, &labeled, update, &[])).await?;
+        let may_be_disabled = absent.has_workflows() && triggers::history_in(&self.record, &labeled, update).is_some();
+        if may_be_disabled || recorded.as_ref().is_some_and(|recorded| !recorded.missed.is_empty()) {
             let disabled = Box::pin(self.disabled_workflows()).await?;
+            self.change(|record| record.note_disabled(&disabled)).await?;
+            Box::pin(self.save_absent(build, &labeled, update, &disabled)).await?;
             recorded = Box::pin(self.to_record(build, &labeled, &keys, &disabled)).await?;
         }
         self.add(update, &labeled, recorded).await?;
         Ok(true)
+    }
+
+    /// Stores and returns what is due for a build, and absent so far.
+    async fn save_absent(
+        &self,
+        build: &ExpectedBuild,
+        labeled: &LabeledFacts,
+        update: &Update,
+        disabled: &[String],
+    ) -> Result<Due, DatabaseError> {
+        let absent = find_absent(self.database, &self.record, labeled, update, Purpose::Survey { disabled }).await?;
+        due::save(self.database, build, &absent).await?;
+        Ok(absent)
     }
 
     /// What the record keeps of a build, including the workflows that it lacks so far. No trigger starts those

@@ -1,9 +1,9 @@
-//! Learns what a repository's CI server usually builds, for the endpoints that expect only usual builds.
+//! Learns what a repository's CI server usually builds.
 //!
 //! A *survey* runs when an update arrives, and again when it reports. If the update's class lacks a precedent or a
 //! record, it reads the statuses of a few existing heads of that class, each only once, and stores what they and the
 //! update's own statuses prove. It waits while only a fifth of the forge's rate limit is left. `recording` then adds the
-//! update to the record.
+//! update to the record. An endpoint that expects all builds needs only that last step.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -48,8 +48,7 @@ pub(super) async fn run_due(
     deadlines: &[BuildDeadline],
     started: Instant,
 ) -> Result<(), DatabaseError> {
-    let usual = deadlines.iter().filter(|deadline| deadline.expects_only_usual);
-    let endpoint_ids = Vec::from_iter(usual.map(|deadline| deadline.endpoint_id));
+    let endpoint_ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
     if endpoint_ids.is_empty() {
         return Ok(());
     }
@@ -80,6 +79,9 @@ async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) 
         if recorder.record.is_renamed(class, target.pushed_at) {
             recorder.change(|record| record.follow_rename(class, target.pushed_at)).await?;
         }
+    }
+    if !deadline.expects_only_usual {
+        return Ok(SurveyOutcome::Read { unrecorded: Box::pin(recorder.record_all(&updates)).await? });
     }
 
     let precedents = read_usual(database, &Policy::of(deadline), due.repository_id).await?.precedents;

@@ -7,7 +7,8 @@ use jiff::Timestamp;
 use surehook_core::model::alerts::message::missing_builds::{self, sentence};
 use surehook_core::model::builds::status::CommitStatus;
 use surehook_core::model::builds::{
-    BuildFacts, BuildState, BuildTarget, Ending, ExpectationState, LabeledFacts, Policy, QueuePlace, Rule, Update, show,
+    BuildFacts, BuildState, BuildTarget, Due, Ending, ExpectationState, LabeledFacts, Lack, Policy, QueuePlace, Rule,
+    Update, is_decided_by_own_commit, show, update_to_judge,
 };
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
@@ -17,6 +18,7 @@ use url::Url;
 use uuid::Uuid;
 
 use super::checker::COMMIT_DELAY_MAX;
+use super::due::DueReader;
 use super::missing_facts::MissingBuild;
 use super::{label, queues};
 use crate::lookup::links;
@@ -35,12 +37,16 @@ pub(crate) struct BuildView {
     pub(crate) expected_context: Option<String>,
     /// The status that decides the state.
     pub(crate) status: Option<CommitStatus>,
-    /// That status does not prove a build, and the usual CI server has not reported.
-    pub(crate) is_by_bystander: bool,
     /// Whether that status belongs to a later commit of the ref.
     pub(crate) is_later_commit: bool,
     /// If its own commit has no result or was cancelled, the status of a later commit that contains it.
     pub(crate) covered_by: Option<CommitStatus>,
+    /// Why it has not passed, although its statuses are green.
+    pub(crate) lack: Option<Lack>,
+    /// No job of the CI server has reported, and this context has.
+    pub(crate) ignored_context: Option<String>,
+    /// An operator can accept that context as a CI server by dismissing the build.
+    pub(crate) can_accept_context: bool,
     /// The page of the build that has `status`.
     pub(crate) link: Option<String>,
     /// The deadline for the next status.
@@ -86,8 +92,9 @@ pub(crate) async fn builds_of(app: &App, recipients: &Recipients) -> Result<Hash
         }
     }
 
+    let mut dues = DueReader::new(&app.database, &event_ids).await?;
     for group in groups.values() {
-        views.extend(admission::transient(stored.views_of_group(group)).await?);
+        views.extend(admission::transient(stored.views_of_group(group, &mut dues)).await?);
     }
     Ok(views)
 }
@@ -117,6 +124,7 @@ struct StoredBuilds<'a> {
     recipients: &'a Recipients,
     deadlines: HashMap<Uuid, BuildDeadline>,
     checked_at: Option<Timestamp>,
+    now: Timestamp,
     builds: HashMap<BuildKey, ExpectedBuild>,
     places: HashMap<BuildKey, QueuePlace>,
     endings: HashMap<BuildKey, Ending>,
@@ -135,6 +143,7 @@ impl<'a> StoredBuilds<'a> {
         let database = &app.database;
         let deadlines = endpoints::build_deadlines(database).await?;
         let checked_at = deadline_checks::checked_at(database).await?;
+        let now = crate::time::now(app).await?;
         let builds = expected::of_events(database, event_ids).await?;
         let places = queues::places(database, &deadlines, &builds).await?;
         let endings = expected::endings(database, event_ids).await?;
@@ -143,7 +152,7 @@ impl<'a> StoredBuilds<'a> {
         let home_pages = links::home_pages(app, repository_ids).await?;
         let deadlines = deadlines.into_iter().map(|deadline| (deadline.endpoint_id, deadline)).collect();
         let builds = builds.into_iter().map(|build| ((build.push.event_id, build.endpoint_id), build)).collect();
-        Ok(Self { app, recipients, deadlines, checked_at, builds, places, endings, rescued, missed, home_pages })
+        Ok(Self { app, recipients, deadlines, checked_at, now, builds, places, endings, rescued, missed, home_pages })
     }
 
     fn recipients(&self, push: &BuildTarget) -> &[(Uuid, Option<Timestamp>)] {
@@ -151,7 +160,11 @@ impl<'a> StoredBuilds<'a> {
     }
 
     /// Most builds have their own result, and one read serves all of those. Only the others need their ref's later pushes.
-    async fn views_of_group(&self, updates: &[Update]) -> Result<Vec<(BuildKey, BuildView)>, AppError> {
+    async fn views_of_group(
+        &self,
+        updates: &[Update],
+        dues: &mut DueReader<'_>,
+    ) -> Result<Vec<(BuildKey, BuildView)>, AppError> {
         let pushes = Vec::from_iter(updates.iter().map(|update| &update.target));
         let mut own = EndpointFacts::new(facts::read_own(&self.app.database, &pushes).await?);
 
@@ -164,16 +177,15 @@ impl<'a> StoredBuilds<'a> {
                 let deadline = self.deadlines.get(&endpoint_id).filter(|_| !is_exempt);
                 let recipient = Recipient { endpoint_id, published_at, deadline };
                 let labeled = own.labeled_for(self.app, deadline).await?;
-                let coverage = labeled.coverage(push);
-                let is_cancelled = coverage.status.is_some_and(CommitStatus::is_cancelled);
-                if coverage.own.is_some_and(|build| build.has_result()) && !is_cancelled {
-                    views.extend(self.view(push, &recipient, labeled, labeled));
+                if is_decided_by_own_commit(labeled, push) {
+                    let due = recipient.due(dues, labeled, push).await?;
+                    views.extend(self.view(push, &recipient, labeled, labeled, &due));
                 } else {
                     undecided.push(recipient);
                 }
             }
             if !undecided.is_empty() {
-                views.extend(admission::transient(self.views_with_later_pushes(update, &undecided)).await?);
+                views.extend(admission::transient(self.views_with_later_pushes(update, &undecided, dues)).await?);
             }
         }
         Ok(views)
@@ -183,6 +195,7 @@ impl<'a> StoredBuilds<'a> {
         &self,
         update: &Update,
         recipients: &[Recipient<'_>],
+        dues: &mut DueReader<'_>,
     ) -> Result<Vec<(BuildKey, BuildView)>, AppError> {
         let push = &update.target;
         let all = facts::read(&self.app.database, &[push], Some(LATER_MAX)).await?;
@@ -195,22 +208,12 @@ impl<'a> StoredBuilds<'a> {
             let any = by_endpoint.labeled_for(self.app, recipient.deadline).await?;
             let mut relevant = any.clone();
             relevant.facts.limit_to(&containing);
-            let Some((key, mut view)) = self.view(push, recipient, any, &relevant) else {
+            let due = recipient.due(dues, &relevant, push).await?;
+            let Some((key, mut view)) = self.view(push, recipient, any, &relevant, &due) else {
                 continue;
             };
             if view.state == BuildState::Ended(Ending::Closed) {
                 view.passed_on_branch = any.passed_for_any_ref(push).map(|status| status.context.clone());
-            }
-
-            let has_build = matches!(view.state, BuildState::Running | BuildState::Passed | BuildState::Failed);
-            if has_build && (!view.is_by_bystander || view.status.as_ref().is_some_and(CommitStatus::is_cancelled)) {
-                view.covered_by = covering_status(relevant, push);
-            }
-            // The first later build may have been cancelled for yet another.
-            if let Some(later) = view.covered_by.clone().filter(|_| view.is_later_commit) {
-                view.state = BuildState::of_status(&later);
-                view.link = later.link_from(self.home_pages.get(&push.repository_id));
-                view.status = Some(later);
             }
             views.push((key, view));
         }
@@ -224,11 +227,12 @@ impl<'a> StoredBuilds<'a> {
         recipient: &Recipient<'_>,
         all: &LabeledFacts,
         containing: &LabeledFacts,
+        due: &Due,
     ) -> Option<(BuildKey, BuildView)> {
         let Recipient { endpoint_id, published_at, deadline } = *recipient;
         let key = (push.event_id, endpoint_id);
         let stored = self.builds.get(&key).filter(|_| deadline.is_some()).map(|build| build.expectation);
-        let shown = show(push, all, containing, stored, self.endings.get(&key).copied());
+        let shown = show(push, all, containing, (stored, self.endings.get(&key).copied()), due, self.now);
 
         let place = self.places.get(&key).copied().unwrap_or_default();
         let is_queued = place.is_queued && shown.state == BuildState::Expected;
@@ -238,16 +242,22 @@ impl<'a> StoredBuilds<'a> {
             rule: if is_queued { Some(Rule::Queued) } else { shown.rule },
             expected_context: deadline.map(|deadline| deadline.context.clone()),
             status: shown.status.cloned(),
-            is_by_bystander: shown.is_by_bystander,
             is_later_commit: shown.is_later_commit,
-            covered_by: None,
+            covered_by: shown.covered_by.cloned(),
+            lack: shown.lack.clone(),
+            ignored_context: shown.ignored_context.map(String::from),
+            can_accept_context: shown.state == BuildState::Missing
+                && all
+                    .unrecognized_contexts(push)
+                    .iter()
+                    .any(|context| Some(context.as_str()) == shown.ignored_context),
             link: shown.status.and_then(|status| status.link_from(self.home_pages.get(&push.repository_id))),
             due_at: shown.due_at.map(|due_at| place.due_at.unwrap_or(due_at)),
             is_queued,
             builds_ahead: if is_open { place.builds_ahead } else { 0 },
             assumed_for: shown.assumed_for.map(String::from),
             passed_on_branch: None,
-            is_rescued: shown.status.is_some() && !shown.is_by_bystander && self.rescued.contains(&key),
+            is_rescued: self.rescued.contains(&key) && all.result_coverage(push).status.is_some(),
             was_missed: self.missed.contains(&key),
         };
 
@@ -269,6 +279,16 @@ struct Recipient<'a> {
     published_at: Option<Timestamp>,
     /// `None` if it expects no build of this push.
     deadline: Option<&'a BuildDeadline>,
+}
+
+impl Recipient<'_> {
+    /// What is due for the build that stands for a push. That matters only if its statuses are green.
+    async fn due(&self, dues: &mut DueReader<'_>, labeled: &LabeledFacts, push: &BuildTarget) -> Result<Due, AppError> {
+        match self.deadline.and_then(|_| update_to_judge(labeled, push)) {
+            Some(update) => Ok(dues.read(labeled, &update).await?),
+            None => Ok(Due::default()),
+        }
+    }
 }
 
 /// Facts, and their labels for each endpoint.
@@ -301,22 +321,6 @@ async fn commits_containing(app: &App, update: &Update, all: &BuildFacts) -> Res
         until = crate::time::now(app).await?;
     }
     Ok(facts::history(&app.database, &push, until).await?.containing(&push))
-}
-
-/// The status of the later commit that was built instead of the pushed one. A cancelled build counts only if no other follows.
-fn covering_status(mut labeled: LabeledFacts, push: &BuildTarget) -> Option<CommitStatus> {
-    let mut covering = None;
-    loop {
-        let coverage = labeled.result_coverage(push);
-        let Some(status) = coverage.status.cloned() else { return covering };
-        if coverage.is_by_later_commit(push) {
-            covering = Some(status.clone());
-        }
-        if !status.is_cancelled() {
-            return covering;
-        }
-        labeled.ignore(&status.sha);
-    }
 }
 
 /// Whether the check has passed the push's deliveries. If it expects no build, the endpoint had no deadline then.

@@ -67,7 +67,7 @@ impl BuildFilter {
             Self::Covered => (Unbuilt, Some(PushResult::Covered)),
             Self::Superseded => (Unbuilt, Some(PushResult::Superseded)),
             Self::NoBuild => (InState(ExpectationState::Dismissed), Some(PushResult::NoBuild)),
-            Self::Unconfirmed => (InState(ExpectationState::Dismissed), Some(PushResult::Unconfirmed)),
+            Self::Unconfirmed => (All, Some(PushResult::Unconfirmed)),
             Self::Waiting | Self::Expected => (InState(ExpectationState::Expected), None),
             Self::Running => (InState(ExpectationState::Running), None),
             Self::Missing => (InState(ExpectationState::Missing), None),
@@ -88,7 +88,7 @@ impl BuildFilter {
 pub struct BuildQuery {
     /// `expected`, which includes queued builds, `running`, `finished`, `missing`, or `dismissed`, which includes unconfirmed ones.
     /// Also a figure of `BuildCounts`: `seen`, `missed`, `late`, `never_built` or `rescued`.
-    /// Also an `own_result`: `failed`, `passed`, `cancelled`, `covered`, `superseded`,
+    /// Also the `result` of an outcome: `failed`, `passed`, `cancelled`, `covered`, `superseded`,
     /// `no_build`, `unconfirmed` or `waiting`. A page for a result can be short or empty, and still have a `next_cursor`.
     #[schema(value_type = Option<String>)]
     pub state: Option<BuildFilter>,
@@ -169,7 +169,7 @@ impl ExpectedBuildView {
     /// The result. Without an outcome, the stored state gives it, unless the build has finished.
     pub fn result(&self) -> OpenEnum<PushResult> {
         if let Some(outcome) = &self.outcome {
-            return outcome.shown().clone();
+            return outcome.result.clone();
         }
         OpenEnum::Known(match self.state {
             _ if self.is_unconfirmed => PushResult::Unconfirmed,

@@ -55,14 +55,16 @@ fn print_false_alerts(repositories: &[Vec<Event>], updates: usize) {
     let rows = rows.into_iter().chain([("Nobody acts, beside a bystander", Learning::Unattended, &beside_bystander)]);
 
     println!(
-        "| | False alerts per 1,000 updates | False pages per repository and year: median | mean | highest | Causes |"
+        "| | False alerts per 1,000 updates | False pages per repository and year: median | mean | highest | Causes | \
+         Fully built, and not passed at once |"
     );
-    println!("|---|---|---|---|---|---|");
+    println!("|---|---|---|---|---|---|---|");
     for (name, learning, fault) in rows {
         let each = Vec::from_iter(repositories.iter().map(|events| replay::run(events, learning, fault)));
         let false_alerts: usize = each.iter().flat_map(|mistakes| mistakes.false_alerts.values()).sum();
         let rate = 1000.0 * false_alerts as f64 / updates as f64;
-        println!("| {name} | {rate:.1} | {} | {} |", yearly_pages(repositories, &each), causes(&each));
+        let pages = yearly_pages(repositories, &each);
+        println!("| {name} | {rate:.1} | {pages} | {} | {} |", causes(&each), held_back(&each));
     }
 }
 
@@ -77,6 +79,12 @@ fn yearly_pages(repositories: &[Vec<Event>], each: &[Mistakes]) -> String {
 
     let mean = rates.iter().sum::<f64>() / rates.len() as f64;
     format!("{:.1} | {mean:.1} | {:.1}", rates[rates.len() / 2], rates[rates.len() - 1])
+}
+
+fn held_back(each: &[Mistakes]) -> String {
+    let built: usize = each.iter().map(|mistakes| mistakes.fully_built).sum();
+    let held: usize = each.iter().map(|mistakes| mistakes.held_back).sum();
+    format!("{:.2}% ({held} of {built})", 100.0 * held as f64 / built.max(1) as f64)
 }
 
 fn causes(each: &[Mistakes]) -> String {

@@ -9,8 +9,8 @@ use surehook_core::model::builds::actions::ActionsOutlook;
 use surehook_core::model::builds::keys::UpdateKeys;
 use surehook_core::model::builds::precedent::{BuildCause, Precedents};
 use surehook_core::model::builds::{
-    ANY_CONTEXT, BuildFacts, LabeledFacts, Lesson, NeededFact, PUSHED_TOGETHER_WITHIN, Policy, Queue, RequestedFacts,
-    Rule, StoredBuild, UsualBuilds, UsualFacts, step,
+    ANY_CONTEXT, BuildFacts, Judgment, LabeledFacts, Lesson, NeededFact, PUSHED_TOGETHER_WITHIN, Policy, Queue,
+    RequestedFacts, Rule, StoredBuild, UsualBuilds, UsualFacts, judge, step,
 };
 use surehook_outbox::internal::endpoints::SendMode;
 
@@ -36,6 +36,10 @@ pub(crate) struct Mistakes {
     pub(crate) false_alerts: BTreeMap<String, usize>,
     /// The false alerts that an open one of the same ref does not precede.
     pub(crate) false_pages: usize,
+    /// Without a fault, the updates that got every run which they start.
+    pub(crate) fully_built: usize,
+    /// Those of them that have not passed with their last status.
+    pub(crate) held_back: usize,
     pub(crate) silent_losses: usize,
     pub(crate) reported_losses: usize,
     /// A warning has named the workflow that the fault stops.
@@ -121,6 +125,11 @@ impl<'a> Replay<'a> {
             }
         }
 
+        let head = event.head();
+        if self.fault.lost.is_empty() && self.fault.stopped.is_none() && head.is_measured() && head.needs_build() {
+            self.judge_build(event, keys);
+        }
+
         let was_warned = !self.usual.record.stopped().is_empty();
         if let Some(recorded) = labeled.recorded_update(&update.target, keys) {
             self.usual.record.add(&update.class, [recorded]);
@@ -139,6 +148,15 @@ impl<'a> Replay<'a> {
                 }
             }
             _ => {}
+        }
+    }
+
+    fn judge_build(&mut self, event: &Event, keys: &UpdateKeys) {
+        let labeled = self.labeled(event, &[]);
+        let due = labeled.usually_due(&event.update, keys, &self.usual.record);
+        self.mistakes.fully_built += 1;
+        if !matches!(judge(&labeled, &event.update, &due, event.head().built_at()), Judgment::Passed) {
+            self.mistakes.held_back += 1;
         }
     }
 

@@ -17,7 +17,9 @@ const MISSING_REFS_MAX: u32 = 20;
 pub async fn find(client: &impl Sql, build: &AlertedBuild) -> Result<Option<BuildOutcome>, DatabaseError> {
     statement!(
         FIND_OUTCOME = "
-        SELECT state, deciding_status_id,
+        SELECT state,
+               CASE WHEN state <> 'finished' OR NOT is_late_result_doubtful
+                    THEN deciding_status_id END AS deciding_status_id,
                (SELECT reason FROM build_endings AS e WHERE e.event_id = $1 AND e.endpoint_id = $2) AS reason
           FROM expected_builds WHERE event_id = $1 AND endpoint_id = $2
          UNION ALL

@@ -2,13 +2,13 @@
 
 use jiff::SignedDuration;
 use serde_json::{Value, json};
-use surehook_app::pushes::progress::ProgressResult::{Failure, Success};
+use surehook_app::pushes::progress::ProgressResult::{Failure, Pending, Success};
 use surehook_app::{builds, endpoints};
 use surehook_test_app::{DeadlineCheck, ForgeSite, request};
 use surehook_testkit::forge::{Dialect, Run, RunOutcome};
 use surehook_testkit::receiver::Receiver;
 
-use super::deadlines::assert_status;
+use super::deadlines::{assert_status, progress_of};
 use super::forge_results::{APP, deliver, prepare, push, seconds_ago};
 use crate::problems::{assert_cleared, assert_reported};
 
@@ -51,7 +51,7 @@ async fn dismiss(site: &ForgeSite, mut options: Value) -> String {
 }
 
 #[tokio::test]
-async fn a_bystander_passes_the_gate_until_the_deadline_and_then_hides_no_loss() {
+async fn a_bystander_neither_passes_the_gate_nor_hides_a_loss() {
     let receiver = Receiver::accepting().await;
     let review =
         |site: &ForgeSite, sha: &str| site.mock.set_app_check_run(APP, sha, "reviewer", "Review", Some("success"));
@@ -73,10 +73,12 @@ async fn a_bystander_passes_the_gate_until_the_deadline_and_then_hides_no_loss()
     let lost = push(&site, "main").await;
     review(&site, &lost);
     assert_eq!(check.states_after(0).await, "finished expected");
-    assert_status(test, &lost, Success, "; the usual CI has not reported a build").await;
+    assert_status(test, &lost, Pending, "\"Review\" proves no build").await;
 
     assert_eq!(settle(&site, &mut check).await, "missing");
     assert_status(test, &lost, Failure, "reported no build in time").await;
+    let explanation = progress_of(test, &lost).await.explanation.unwrap();
+    assert!(explanation.contains("If \"Review\" is your CI, run: surehook build dismiss"), "{explanation}");
     let alert = assert_reported(test, "build_missing").await.to_string();
     assert!(alert.contains(r#"The commit has only \"Review\""#), "{alert}");
     assert!(alert.contains("Tests") && !alert.contains("Review has built"), "{alert}");

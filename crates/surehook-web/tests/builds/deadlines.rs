@@ -55,9 +55,13 @@ async fn redeliver(test: &TestApp, delivery_id: &str) {
     replay::redeliver(&test.app, delivery_id.parse().unwrap(), ReplayOptions::default()).await.unwrap();
 }
 
+pub(crate) async fn progress_of(test: &TestApp, sha: &str) -> progress::CommitProgress {
+    Box::pin(progress::of_commit(&test.app, sha, CommitQuery::default())).await.unwrap()
+}
+
 /// Checks a commit's result, and that `ENDPOINT STATE DETAIL` of one of its endpoints contains `line`.
 pub(crate) async fn assert_status(test: &TestApp, sha: &str, result: ProgressResult, line: &str) {
-    let progress = Box::pin(progress::of_commit(&test.app, sha, CommitQuery::default())).await.unwrap();
+    let progress = progress_of(test, sha).await;
     let endpoints = progress.pushes.iter().flat_map(|push| &push.endpoints);
     let lines = Vec::from_iter(endpoints.map(|at| format!("{} {} {}", at.endpoint, at.state, at.detail)));
     assert!(lines.iter().any(|shown| shown.contains(line)), "{line}: {lines:?}");

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use surehook_app::endpoints;
-use surehook_app::pushes::progress::ProgressResult::Success;
+use surehook_app::pushes::progress::ProgressResult::{Pending, Success};
 use surehook_test_app::{ForgeSite, TestApp, request};
 use surehook_testkit::forge::Dialect;
 use surehook_testkit::git::Checkout;
@@ -79,7 +79,7 @@ async fn filters_excuse_pull_requests_that_are_still_sent() {
     site.fetch(APP).await;
     assert_eq!(check.states_after(2).await, "dismissed missing dismissed missing dismissed");
     assert_eq!(test.builds(json!({})).await[2]["reason"], "the change asks to skip CI");
-    assert_status(test, &only_docs, Success, "ci delivered").await;
+    assert_status(test, &only_docs, Pending, "ci delivered").await;
     assert_eq!(receiver.requests().len(), pulls.len());
 
     report_pull(&site, "edited", 5, &absent, "main").await;

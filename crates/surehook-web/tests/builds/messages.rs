@@ -301,3 +301,18 @@ async fn a_missing_build_is_read_often_while_few_are_missing() {
     .await;
     assert!(!is_read("50 minutes", "3 minutes").await, "an outage stays within the request budget");
 }
+
+#[tokio::test]
+async fn a_late_status_that_is_no_pass_is_not_reported_as_one() {
+    let team = Team::new(Dialect::Gitea, json!({})).await;
+    let ForgeSite { test, mock, .. } = &team.site;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+
+    let sha = push(&team.site, "main").await;
+    assert_eq!(check.states_after(2).await, "missing");
+    team.expect(&["No build: acme/app main"]).await;
+    mock.add_status(APP, &sha, "codecov/patch", "success");
+    assert_eq!(check.states_after(2).await, "finished");
+    team.expect(&["Built late: acme/app main"]).await;
+}

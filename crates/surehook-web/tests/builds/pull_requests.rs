@@ -3,7 +3,7 @@
 use jiff::SignedDuration;
 use serde_json::json;
 use surehook_app::endpoints;
-use surehook_app::pushes::progress::ProgressResult::{Failure, Success};
+use surehook_app::pushes::progress::ProgressResult::{Failure, Pending, Success};
 use surehook_test_app::{ForgeSite, request};
 use surehook_testkit::forge::{Dialect, Fault, PullRequest, Run, RunOutcome};
 use surehook_testkit::receiver::Receiver;
@@ -73,7 +73,7 @@ async fn an_open_pull_request_needs_a_status() {
     endpoints::update(&test.app, "ci", request(json!({ "expect_pull_requests": "no-forks" }))).await.unwrap();
     send(&site, "update", FROM_FORK, 44).await;
     assert_eq!(check.states_after(2).await, "finished finished dismissed dismissed finished");
-    assert_status(test, &sha(44), Success, "ci delivered").await;
+    assert_status(test, &sha(44), Pending, "ci delivered").await;
     assert_cleared(test, "build_missing").await;
 }
 
@@ -109,7 +109,7 @@ async fn a_closed_pull_request_shows_that_its_commit_passed_on_its_branch() {
         let builds = test.builds(json!({ "state": state })).await;
         let [build] = &builds[..] else { panic!("{state}: {builds:?}") };
         assert_eq!(build["commit"], sha(head));
-        assert_eq!(build["outcome"]["result"], "superseded");
+        assert_eq!(build["outcome"]["result"], state);
         assert!(build["outcome"]["detail"].as_str().unwrap().starts_with(detail), "{build}");
     }
 }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use surehook_app::deliveries;
 use surehook_app::deliveries::replay::{self, ReplayOptions};
 use surehook_app::pushes::events;
-use surehook_app::pushes::progress::ProgressResult::{Failure, Pending, Success};
+use surehook_app::pushes::progress::ProgressResult::{Failure, NotSent, Pending, Success};
 use surehook_app::{AppError, endpoints, repositories};
 use surehook_outbox::store::operate::history::statistics::{self, Series};
 use surehook_test_app::{TestApp, request, view};
@@ -227,7 +227,7 @@ async fn pipeline_filtered_ends_an_expectation_unless_it_may_hide_a_push() {
     assert_eq!(check.states_after(2).await, "expected");
     assert_eq!(check.states_after(2).await, "dismissed");
     assert_eq!(received(&receiver), [&tagged, "create"]);
-    assert_status(&test, &tagged, Success, "its own filters").await;
+    assert_status(&test, &tagged, NotSent, "its own filters").await;
 
     // The answer to the newer push says nothing about the older one, which is sent next.
     set(&test, json!({ "event_types": ["push"] })).await.unwrap();

@@ -61,7 +61,7 @@ async fn a_workflow_run_says_what_started_it_and_why_it_waits() {
         assert_status(test, &broken, Failure, "ci failed Workflow 3: startup_failure").await;
         assert_status(test, &protected, Pending, "ci running Workflow 5: waiting for approval").await;
         let shown = view(Box::pin(progress::of_commit(&test.app, &protected, request(json!({})))).await.unwrap());
-        assert_eq!(shown["pushes"][0]["outcome"]["own_result"], "unconfirmed");
+        assert_eq!(shown["pushes"][0]["outcome"]["result"], "unconfirmed");
         let alert = assert_reported(test, "build_missing").await;
         assert!(alert["details"].as_str().unwrap().contains("\"Workflow 6\" is still pending"), "{alert}");
 

@@ -56,16 +56,17 @@ async fn only_a_commit_that_was_built_has_a_result_of_its_own() {
     report(&passed, "success", "").await;
     report(&failed, "failure", "").await;
 
-    for (sha, own_result, covered_by, result) in [
-        (&missed, "covered", Some(&passed), "passed"),
-        (&cancelled, "cancelled", Some(&passed), "failed"),
-        (&passed, "passed", None, "passed"),
-        (&unbuilt, "covered", Some(&failed), "failed"),
-        (&failed, "failed", None, "failed"),
+    for (sha, result, covered_by, overall) in [
+        (&missed, "covered", Some(&passed), "success"),
+        (&cancelled, "cancelled", Some(&passed), "failure"),
+        (&passed, "passed", None, "success"),
+        (&unbuilt, "covered", Some(&failed), "failure"),
+        (&failed, "failed", None, "failure"),
     ] {
-        let outcome = &status(&test, sha, json!({})).await["pushes"][0]["outcome"];
-        let fields = ["own_result", "covered_by", "result", "was_missed"].map(|name| &outcome[name]);
-        assert_eq!(json!(fields), json!([own_result, covered_by, result, *sha == missed]));
+        let progress = status(&test, sha, json!({})).await;
+        let fields = ["result", "covered_by", "was_missed"].map(|name| &progress["pushes"][0]["outcome"][name]);
+        assert_eq!(json!(fields), json!([result, covered_by, *sha == missed]));
+        assert_eq!(progress["result"], overall);
     }
     for (query, expected) in [
         (json!({ "state": "failed", "ref": "main" }), vec![&failed]),

@@ -111,7 +111,7 @@ async fn waiting_follows_a_commit_from_before_its_push_to_every_ref() {
     world.run(&["endpoint", "pause", "ci"]);
     clone.commit("a", "1").await;
     let mut waiting =
-        status(&world, &clone, &["--wait"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        status(&world, &clone, &["--wait=delivery"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut progress = BufReader::new(waiting.stderr.take().unwrap()).lines().map(Result::unwrap);
     assert_has(&progress.next().unwrap(), &["to be pushed"]);
     clone.ok(["push", "origin", "HEAD:refs/heads/main"]).await;
@@ -214,4 +214,41 @@ async fn waiting_ends_with_the_result_of_the_build() {
     assert_has(&metrics, &["surehook_build_start_median_seconds 20\n", "surehook_build_start_p95_seconds 30\n"]);
     assert_eq!(world.json(&["build", "list", "--since", "1h", "--until", "now"]).as_array().unwrap().len(), 4);
     assert_eq!(world.json(&["build", "list", "--until", "1h"]), json!([]));
+}
+
+#[tokio::test]
+async fn an_accepted_webhook_is_no_pass_if_no_endpoint_expects_a_build() {
+    let world = World::new().await;
+    let server = world.serve();
+    let clone = world.checkout(&world.repository(&server, "team/app")).await;
+    let receiver = Receiver::accepting().await;
+    world.endpoint("ci", "team/app", &receiver.url("/"), &[]);
+    let token = world.json(&["token", "create", "--status", "team/app"])["token"].as_str().unwrap().to_owned();
+    let sha = clone.commit("a", "1").await;
+    clone.ok(["push", "origin", "HEAD:refs/heads/main"]).await;
+    world.drained().await;
+    let report = |context: &str, state: &str| {
+        let body = json!({ "state": state, "context": context });
+        let mut curl = Command::new("curl");
+        curl.args(["--fail", "--silent", "--oauth2-bearer", &token, "--data", &body.to_string()]);
+        curl.arg(format!("http://{}/api/v3/repos/team/app/statuses/{sha}", server.address));
+        run(curl, 0);
+    };
+    let wait = |code| run(status(&world, &clone, &["--wait", "--timeout", "1ms"]), code);
+
+    assert_has(&wait(1), &["Waiting up to 5 minutes for a commit status", "has no result yet"]);
+    run(status(&world, &clone, &["--wait=delivery"]), 0);
+
+    for table in ["outbox_deliveries", "outbox_attempts"] {
+        let earlier = format!("UPDATE {table} SET created_at = created_at - interval '5 minutes'");
+        world.sql.execute(&earlier, &[]).await.unwrap();
+    }
+    assert_has(&wait(1), &["has no build.\nAt ci: webhook accepted", "use --wait=delivery."]);
+    report("codecov/patch", "success");
+    assert_has(wait(1).lines().last().unwrap(), &["\"codecov/patch\" proves no build", "--expect-status"]);
+    report("tests", "failure");
+    assert_has(wait(1).lines().last().unwrap(), &["At ci: tests"]);
+    run(status(&world, &clone, &["--wait=delivery"]), 0);
+    report("tests", "success");
+    assert_has(&wait(0), &["ci passed"]);
 }

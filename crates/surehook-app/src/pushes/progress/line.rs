@@ -1,11 +1,11 @@
 //! Describes how far a push has come at one endpoint. Pure.
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing::explain::Absence;
 use surehook_core::model::builds::status::{CommitStatus, StatusState};
-use surehook_core::model::builds::{BuildState, Ending, Rule};
-use surehook_core::model::pushes::result::ProgressResult;
+use surehook_core::model::builds::{BuildState, Ending, Lack, Rule};
+use surehook_core::model::pushes::result::{ProgressResult, PushResult};
 use surehook_core::model::state::{StateWord, UNCONFIRMED};
 use surehook_outbox::store::operate::audience::EndpointMatch;
 use surehook_outbox::store::operate::{DeliveryStatus, Explanation, LaneStatus};
@@ -18,6 +18,10 @@ use crate::diagnosis::cause::{Cause, CauseKind};
 use crate::diagnosis::waiting::WaitKind;
 use crate::wording::{count, status_line, when};
 
+/// If no endpoint expects a build, a status has this long after the delivery to appear.
+pub const STATUS_WAIT: SignedDuration = SignedDuration::from_mins(5);
+/// The most workflows or stages that a line names.
+const NAMES_MAX: usize = 3;
 /// The detail of a skipped delivery. JSON gives it the state of a dead letter, so only this text separates the two.
 const SKIPPED: &str = "skipped by an operator";
 /// The detail of a withheld delivery without a build. It shares its state with a cancelled one.
@@ -44,6 +48,7 @@ pub struct EndpointProgress {
     #[serde(default)]
     pub is_queued: bool,
     /// The state is `delivered` or `not_sent`. No build has reported, and surehook cannot tell whether one is needed.
+    /// Or its statuses are green, but it lacks a job that ran, or a workflow that is due.
     /// With the state `running`, the build still waits for an approval or another service after its deadline.
     #[serde(default)]
     pub is_unconfirmed: bool,
@@ -73,9 +78,27 @@ pub struct EndpointProgress {
     build_reason: Option<String>,
     #[serde(skip)]
     pub(super) build: Option<BuildState>,
+    #[serde(skip)]
+    pub(super) expects_build: bool,
+    /// The receiver has accepted the webhook.
+    #[serde(skip)]
+    is_accepted: bool,
+    /// It did so within [`STATUS_WAIT`], and there is no build.
+    #[serde(skip)]
+    pub(super) awaits_status: bool,
+    #[serde(skip)]
+    remedy: Option<Remedy>,
     /// The rule that has decided the build.
     #[serde(skip)]
     pub(crate) rule: Option<Rule>,
+}
+
+/// What an operator can do if surehook is wrong about a build that has not passed.
+#[derive(Clone, Debug)]
+enum Remedy {
+    AcceptAbsence,
+    AcceptContext(String),
+    NameContext(String),
 }
 
 /// A stage between a push and the result of its build.
@@ -136,16 +159,56 @@ impl EndpointProgress {
     pub(crate) fn result(&self) -> ProgressResult {
         use ProgressState as State;
         if let Some(build) = self.build {
-            return build.wait_result(!self.is_withheld());
+            return build.wait_result();
         }
         match self.state {
-            State::Filtered | State::NotSent => ProgressResult::NotSent,
-            State::Delivered | State::Passed => ProgressResult::Success,
+            State::Filtered | State::NotSent | State::Delivered => ProgressResult::NotSent,
+            State::Passed => ProgressResult::Success,
             State::Undelivered | State::Failed | State::Superseded | State::Missing => ProgressResult::Failure,
             State::Queued | State::Paused | State::Blocked | State::Retrying | State::Waiting | State::Running => {
                 ProgressResult::Pending
             }
         }
+    }
+
+    /// The result of its webhook alone.
+    pub(super) fn delivery_result(&self) -> ProgressResult {
+        use ProgressState as State;
+        match self.state {
+            State::Queued | State::Paused | State::Blocked | State::Retrying => ProgressResult::Pending,
+            State::Undelivered => ProgressResult::Failure,
+            _ if self.is_accepted => ProgressResult::Success,
+            _ => ProgressResult::NotSent,
+        }
+    }
+
+    /// Says why the commit has not passed at this endpoint, and what to do if that is wrong.
+    pub(super) fn explanation(&self, repository: &str) -> String {
+        let endpoint = &self.endpoint;
+        let advice = match (&self.remedy, self.delivery_id) {
+            (Some(Remedy::AcceptAbsence), _) => format!(
+                " If that is intended, run: surehook build dismiss --endpoint {endpoint} --stopped --repo {repository}"
+            ),
+            (Some(Remedy::AcceptContext(context)), Some(id)) => {
+                format!(" If \"{context}\" is your CI, run: surehook build dismiss {id} --remember")
+            }
+            (Some(Remedy::AcceptContext(context) | Remedy::NameContext(context)), _) => {
+                format!(" If \"{context}\" is your CI, name it in the endpoint's --expect-status.")
+            }
+            (None, _) if self.state == ProgressState::Delivered && !self.expects_build => {
+                " To wait only for the webhooks, use --wait=delivery.".to_owned()
+            }
+            (None, _) => String::new(),
+        };
+        format!("At {endpoint}: {}.{advice}", self.description().trim_end_matches('.'))
+    }
+
+    /// Names the status that has reported in place of a build.
+    pub(super) fn add_ignored_context(&mut self, build: &BuildView) {
+        let Some(context) = build.ignored_context.clone() else { return };
+        self.detail += &format!("; \"{context}\" proves no build");
+        self.remedy =
+            Some(if build.can_accept_context { Remedy::AcceptContext(context) } else { Remedy::NameContext(context) });
     }
 
     /// The detail as people are shown it.
@@ -188,9 +251,13 @@ impl EndpointProgress {
             Absence::Waiting(reason) => (ProgressState::Queued, reason),
             Absence::Missed(reason) => (ProgressState::NotSent, reason),
         };
+        Self::new(endpoint_id, name, state, detail)
+    }
+
+    fn new(endpoint_id: Uuid, endpoint: String, state: ProgressState, detail: String) -> Self {
         Self {
             endpoint_id,
-            endpoint: name,
+            endpoint,
             state,
             detail,
             delivery_id: None,
@@ -207,6 +274,10 @@ impl EndpointProgress {
             has_passed_on_branch: false,
             build_reason: None,
             build: None,
+            expects_build: false,
+            is_accepted: false,
+            awaits_status: false,
+            remedy: None,
             rule: None,
         }
     }
@@ -228,26 +299,14 @@ impl EndpointProgress {
             DeliveryStatus::Skipped => (ProgressState::Undelivered, SKIPPED.into()),
             DeliveryStatus::Cancelled => (ProgressState::NotSent, "the endpoint was removed".into()),
         };
+        let is_accepted = delivery.status == DeliveryStatus::Published;
+        let is_recent = delivery.published_at.is_some_and(|at| facts.as_of.duration_since(at) < STATUS_WAIT);
         Self {
-            endpoint_id: delivery.endpoint_id,
-            endpoint: delivery.endpoint_name.clone(),
-            state,
-            detail,
             delivery_id: Some(delivery.delivery_id),
             status_code: cause.and_then(|cause| cause.status_code),
-            target_url: None,
-            is_queued: false,
-            is_unconfirmed: false,
-            builds_ahead: 0,
-            notes: Vec::new(),
-            is_rescued: false,
-            was_missed: false,
-            is_cancelled: false,
-            covered_by: None,
-            has_passed_on_branch: false,
-            build_reason: None,
-            build: None,
-            rule: None,
+            is_accepted,
+            awaits_status: is_accepted && is_recent,
+            ..Self::new(delivery.endpoint_id, delivery.endpoint_name.clone(), state, detail)
         }
     }
 
@@ -265,6 +324,7 @@ impl EndpointProgress {
             BuildState::Excused(Ending::AwaitsApproval | Ending::AwaitsOtherService) => {
                 (ProgressState::Running, reason.clone())
             }
+            BuildState::Incomplete | BuildState::Skipped => (self.state, format!("{webhook}; {reason}")),
             BuildState::Excused(_) => (self.state, format!("{webhook}; no build; {reason}")),
             BuildState::Running if build.status.is_some() && build.builds_ahead > 0 => {
                 let ahead = count(build.builds_ahead, "earlier build has", "earlier builds have");
@@ -295,8 +355,14 @@ impl EndpointProgress {
         if let Some(other) = &build.assumed_for {
             self.detail += &format!("; the commit's statuses name no ref, and are assumed to be those of {other}");
         }
+        if build.state == BuildState::Incomplete && matches!(build.lack, Some(Lack::Workflows(_))) {
+            self.remedy = Some(Remedy::AcceptAbsence);
+        }
+        self.add_ignored_context(build);
+        self.expects_build = build.expected_context.is_some();
+        self.awaits_status = false;
         self.is_rescued = build.is_rescued;
-        self.is_unconfirmed = matches!(build.state, BuildState::Excused(ending) if ending.is_unconfirmed());
+        self.is_unconfirmed = build.state.result() == PushResult::Unconfirmed;
         self.is_queued = build.is_queued;
         self.builds_ahead = build.builds_ahead;
         self.build = Some(build.state);
@@ -321,11 +387,17 @@ fn build_reason(build: &BuildView, is_withheld: bool) -> String {
         if let Some(description) = status.description.as_deref().filter(|text| !text.is_empty()) {
             text += &format!(": {description}");
         }
-        if build.is_by_bystander && build.expected_context.is_some() {
-            text += "; the usual CI has not reported a build";
-        }
         text
     };
+    if let Some(lack) = build.lack.as_ref().filter(|_| !matches!(build.state, BuildState::Ended(_))) {
+        let later = build.status.as_ref().filter(|_| build.is_later_commit);
+        let place = later.map(|status| format!(" on the later commit {:.7}", status.sha)).unwrap_or_default();
+        return match lack {
+            Lack::Job => format!("no job of the CI has reported{place}"),
+            Lack::Execution => format!("the CI has skipped every job{place}"),
+            Lack::Workflows(names) | Lack::Stages(names) => format!("no status from {}{place}", quoted(names)),
+        };
+    }
     match (build.state, &build.status) {
         (
             BuildState::Passed | BuildState::Failed | BuildState::Running | BuildState::Excused(Ending::AwaitsApproval),
@@ -350,6 +422,14 @@ fn build_reason(build: &BuildView, is_withheld: bool) -> String {
             format!("behind {} in the CI", count(build.builds_ahead, "earlier build", "earlier builds"))
         }
         _ => format!("{no_build} yet"),
+    }
+}
+
+fn quoted(names: &[String]) -> String {
+    let listed = Vec::from_iter(names.iter().take(NAMES_MAX).map(|name| format!("\"{name}\""))).join(", ");
+    match names.len().saturating_sub(NAMES_MAX) {
+        0 => listed,
+        more => format!("{listed} and {more} more"),
     }
 }
 

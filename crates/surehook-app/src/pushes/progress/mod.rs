@@ -11,6 +11,7 @@ use std::collections::{HashMap, HashSet};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing;
+use surehook_core::model::pushes::result::EndpointResult;
 pub use surehook_core::model::pushes::result::{ProgressResult, PushResult};
 use surehook_outbox::internal::bodies::find_event;
 use surehook_outbox::store::operate::history::{self, EventSelection};
@@ -20,7 +21,7 @@ use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-pub use self::line::{EndpointProgress, ProgressState};
+pub use self::line::{EndpointProgress, ProgressState, STATUS_WAIT};
 pub use self::outcome::PushOutcome;
 pub(crate) use self::sent::inspect_lines;
 use super::events;
@@ -53,7 +54,12 @@ pub struct CommitQuery {
 pub struct CommitProgress {
     /// The commit, as it was given.
     pub commit: String,
+    /// `success` only if a build has passed. If no endpoint expects one, it is `pending` for five minutes after a delivery.
     pub result: ProgressResult,
+    /// Unless `result` is `success`, the reason and any remedy, for people.
+    pub explanation: Option<String>,
+    /// The result of the webhooks alone.
+    pub delivery_result: ProgressResult,
     /// For each ref, the latest push that contains the commit, and the pull requests whose head it is or was. Newest first,
     /// and empty if it has not been pushed.
     pub pushes: Vec<PushProgress>,
@@ -93,7 +99,7 @@ pub async fn of_commit(app: &App, commit: &str, query: CommitQuery) -> Result<Co
     found.sort_by_key(|(event, _)| std::cmp::Reverse(event.created_at));
 
     let mut pushes = describe(app, &found).await?;
-    let is_pending = overall_result(&pushes) == ProgressResult::Pending;
+    let is_pending = overall_result(&pushes).0 == ProgressResult::Pending;
     let delivered =
         Vec::from_iter(pushes.iter().filter(|push| push.endpoints.iter().any(EndpointProgress::is_delivered)));
     let mut commits = HashSet::new();
@@ -116,9 +122,14 @@ pub async fn of_commit(app: &App, commit: &str, query: CommitQuery) -> Result<Co
         pushes = describe(app, &found).await?;
     }
     let as_of = time::now(app).await?;
+    let (result, explanation) = overall_result(&pushes);
+    let deliveries = pushes.iter().flat_map(|push| &push.endpoints).map(EndpointProgress::delivery_result);
+    let delivery_result = deliveries.max().unwrap_or(result);
     Ok(CommitProgress {
         commit,
-        result: overall_result(&pushes),
+        result,
+        explanation,
+        delivery_result,
         pushes,
         statuses_may_be_outdated,
         predates_connection,
@@ -188,13 +199,19 @@ async fn describe(app: &App, found: &[(Event, PushSummary)]) -> Result<Vec<PushP
     Ok(pushes)
 }
 
-/// A build whose ref or pull request has ended counts only if the commit was sent for no other.
-fn overall_result(pushes: &[PushProgress]) -> ProgressResult {
-    let lines = pushes.iter().flat_map(|push| &push.endpoints);
-    let current = lines.clone().filter(|line| !line.has_ended()).map(EndpointProgress::result).max();
-    let nothing = if pushes.is_empty() { ProgressResult::NotPushed } else { ProgressResult::NotSent };
-    let current = current.filter(|result| *result != ProgressResult::NotSent);
-    current.or(lines.map(EndpointProgress::result).max()).unwrap_or(nothing)
+/// The result of a commit, and why that is no success.
+fn overall_result(pushes: &[PushProgress]) -> (ProgressResult, Option<String>) {
+    let lines = Vec::from_iter(pushes.iter().flat_map(|push| push.endpoints.iter().map(move |line| (push, line))));
+    let results = Vec::from_iter(lines.iter().map(|(_, line)| outcome::result_of(line)));
+    match EndpointResult::overall(&results) {
+        Some((_, ProgressResult::Success)) => (ProgressResult::Success, None),
+        Some((index, result)) => {
+            let (push, line) = lines[index];
+            (result, Some(line.explanation(&push.repository)))
+        }
+        None if pushes.is_empty() => (ProgressResult::NotPushed, None),
+        None => (ProgressResult::NotSent, None),
+    }
 }
 
 pub(crate) async fn of_event(app: &App, event_id: Uuid) -> Result<Vec<EndpointProgress>, AppError> {

@@ -1,10 +1,9 @@
 //! Reduces a push's lines to the one result that every page and command shows. Pure.
 
-use std::cmp::Reverse;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use surehook_core::model::pushes::result::PushResult;
+use surehook_core::model::pushes::result::{EndpointResult, PushResult};
 use utoipa::ToSchema;
 
 use super::{EndpointProgress, ProgressState};
@@ -13,15 +12,11 @@ use crate::OpenEnum;
 /// What became of a push or pull request.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct PushOutcome {
-    /// The first of these that applies at any endpoint: `failed`, `missing`, `undelivered`, `superseded`, `dismissed`,
-    /// `delayed`, `running`, `waiting`, `passed`, `unconfirmed`, `no_build`, `delivered` or `not_sent`.
+    /// The first of these that applies at any endpoint: `failed`, `missing`, `undelivered`, `cancelled`, `superseded`,
+    /// `dismissed`, `delayed`, `running`, `waiting`, `passed`, `covered`, `unconfirmed`, `no_build`, `delivered` or
+    /// `not_sent`. A result that keeps the commit from passing always precedes `passed`.
     #[schema(value_type = String)]
     pub result: OpenEnum<PushResult>,
-    /// The result that people are shown. It is `covered` where `result` is that of a later commit, `cancelled` where
-    /// `result` is `failed` because of a cancelled build, and `no_build` for a closed pull request whose commit has
-    /// passed on a branch.
-    #[schema(value_type = Option<String>)]
-    pub own_result: Option<OpenEnum<PushResult>>,
     /// A later commit that contains this one, and was built instead.
     #[serde(default)]
     pub covered_by: Option<String>,
@@ -39,23 +34,19 @@ pub struct PushOutcome {
 }
 
 impl PushOutcome {
-    /// The result for people.
-    pub fn shown(&self) -> &OpenEnum<PushResult> {
-        self.own_result.as_ref().unwrap_or(&self.result)
-    }
-
     /// Whether a build was missing, and the result no longer says so.
     pub fn has_missed_mark(&self) -> bool {
-        self.was_missed && *self.shown() != PushResult::Missing
+        self.was_missed && self.result != PushResult::Missing
     }
 
     /// Endpoints without a delivery do not count, so a list need not examine them.
     pub(crate) fn of(lines: &[EndpointProgress]) -> Self {
-        let with_delivery = lines.iter().filter(|line| line.delivery_id.is_some());
-        let decisive = with_delivery.clone().max_by_key(|&line| (own_result_at(line), Reverse(&line.endpoint)));
+        let mut with_delivery = Vec::from_iter(lines.iter().filter(|line| line.delivery_id.is_some()));
+        with_delivery.sort_by(|one, other| one.endpoint.cmp(&other.endpoint));
+        let results = Vec::from_iter(with_delivery.iter().copied().map(result_of));
+        let decisive = EndpointResult::decisive(&results).map(|index| with_delivery[index]);
         Self {
-            result: with_delivery.map(result_at).max().unwrap_or(PushResult::NotSent).into(),
-            own_result: Some(decisive.map_or(PushResult::NotSent, own_result_at).into()),
+            result: decisive.map_or(PushResult::NotSent, shown_result).into(),
             covered_by: decisive.and_then(|line| line.covered_by.clone()),
             was_missed: lines.iter().any(|line| line.was_missed),
             is_rescued: lines.iter().any(|line| line.is_rescued),
@@ -70,23 +61,31 @@ impl fmt::Display for PushOutcome {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rescued = if self.is_rescued { " (rescued)" } else { "" };
         let missed = if self.has_missed_mark() { " (missed)" } else { "" };
-        write!(formatter, "{}{rescued}{missed}", self.shown())
+        write!(formatter, "{}{rescued}{missed}", self.result)
     }
 }
 
-fn own_result_at(line: &EndpointProgress) -> PushResult {
+/// What a line contributes to the result of its push or commit.
+pub(super) fn result_of(line: &EndpointProgress) -> EndpointResult {
+    EndpointResult {
+        shown: shown_result(line),
+        wait: line.result(),
+        expects_build: line.expects_build,
+        has_ended: line.has_ended(),
+        awaits_status: line.awaits_status,
+    }
+}
+
+fn shown_result(line: &EndpointProgress) -> PushResult {
     if line.is_cancelled {
-        PushResult::Cancelled
-    } else if line.covered_by.is_some() {
-        PushResult::Covered
-    } else if line.has_passed_on_branch {
-        PushResult::NoBuild
-    } else {
-        result_at(line)
+        return PushResult::Cancelled;
     }
-}
-
-fn result_at(line: &EndpointProgress) -> PushResult {
+    if line.covered_by.is_some() {
+        return PushResult::Covered;
+    }
+    if line.has_passed_on_branch {
+        return PushResult::NoBuild;
+    }
     if let Some(build) = line.build {
         return build.result();
     }
@@ -143,7 +142,7 @@ mod tests {
             ("passed undelivered", "undelivered"),
             ("passed running missing", "missing"),
             ("covered delivered", "covered"),
-            ("covered passed", "passed"),
+            ("covered passed", "covered"),
             ("cancelled passed", "cancelled"),
             ("covered cancelled missing", "missing"),
             ("rescued", "passed (rescued)"),

@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use jiff::Timestamp;
 use surehook_capture::payload::formats::Format;
+use surehook_core::model::builds::status::StatusState;
 use surehook_outbox::internal::{admission, event_webhooks};
 use uuid::Uuid;
 
@@ -63,14 +64,23 @@ fn lines_of_event(
     let status_id = |build: &BuildView| build.status.as_ref().map(|status| status.status_id);
     let expected: HashSet<_> =
         briefs.iter().filter_map(build_of).filter(|build| build.expected_context.is_some()).map(status_id).collect();
+    let has_only_chats = briefs.iter().all(|brief| brief.format == Format::Slack.as_str());
+    let can_claim = |brief: &Brief, build: &BuildView| {
+        // Only an endpoint that expects the build knows whether green statuses are enough.
+        let is_green = build.status.as_ref().is_some_and(|status| status.state == StatusState::Success);
+        !expected.contains(&status_id(build))
+            && (expected.is_empty() || !is_green)
+            && (has_only_chats || brief.format != Format::Slack.as_str())
+    };
+
     let mut lines = Vec::new();
     for brief in briefs {
         let mut line = EndpointProgress::of_delivery(brief);
-        if let Some(build) = build_of(brief).filter(|_| line.can_have_build()) {
-            let can_claim = !expected.contains(&status_id(build)) && brief.format != Format::Slack.as_str();
-            if build.expected_context.is_some() || can_claim {
-                line.add_build(build, now);
-            }
+        match build_of(brief).filter(|_| line.can_have_build()) {
+            Some(build) if build.expected_context.is_some() => line.add_build(build, now),
+            Some(build) if can_claim(brief, build) && build.lack.is_some() => line.add_ignored_context(build),
+            Some(build) if can_claim(brief, build) => line.add_build(build, now),
+            _ => {}
         }
         lines.push(line);
     }

@@ -12,7 +12,7 @@
 //! | 2 | `policy` | The endpoint's settings, and what follows from them |
 //! | 3 | `usual` | What has been learned about a repository's CI servers |
 //! | 4 | `labels` | The role and the owner of each status, and the evidence of a build that they give |
-//! | 5 | `decision` | [`step`], the one sequence of the rules |
+//! | 5 | `decision` | [`step`], the one sequence of the rules, and [`judge`], the one definition of "passed" |
 //!
 //! A module imports only those before it. The deadline check, the first check in [`sample`], the benchmark and [`show`]
 //! all call [`step`]. [`unmatched`] notices a glob that matches no status.
@@ -31,9 +31,10 @@ mod usual;
 
 pub use self::decision::deadlines::{Expectation, ExpectationState};
 pub use self::decision::lessons::Lesson;
+pub use self::decision::passed::{Judgment, Lack, judge};
 pub use self::decision::queue::{AwaitedBuild, QUEUE_WAIT_MAX, Queue, QueueEntry, QueuePlace};
 pub use self::decision::rule::Rule;
-pub use self::decision::shown::{BuildState, ShownBuild, show};
+pub use self::decision::shown::{BuildState, ShownBuild, is_decided_by_own_commit, show, update_to_judge};
 pub use self::decision::step::{Decision, NeededFact, RequestedFacts, StoredBuild, UsualFacts, is_overdue, step};
 pub use self::decision::{rescue, verdict};
 pub use self::facts::ci_files::CiFile;
@@ -51,6 +52,7 @@ pub use self::labels::coverage::Coverage;
 pub use self::labels::recorded::FormerHead;
 pub use self::labels::roles::LabeledFacts;
 pub use self::policy::Policy;
+pub use self::usual::due::Due;
 pub use self::usual::memories::UsualBuilds;
 pub use self::usual::recorded_update::RecordedUpdate;
 pub use self::usual::{actions, excuses, precedent, record, stops};

@@ -123,7 +123,6 @@ fn row(visit: &Visit, event_id: Uuid, events: &[EventView], builds: &[ExpectedBu
     let change = ChangeView::of_ref(first.ref_name.clone(), Some(first.commit.clone()));
     let outcome = PushOutcome {
         result: first.result(),
-        own_result: None,
         covered_by: None,
         was_missed: false,
         is_rescued: false,

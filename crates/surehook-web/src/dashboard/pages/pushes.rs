@@ -59,7 +59,7 @@ pub(super) fn table_of_rows(rows: Markup) -> Markup {
 
 pub(super) fn badges(outcome: &PushOutcome) -> Markup {
     html! {
-        (ui::badge(style(outcome.shown()).0, ui::label(&outcome.shown().to_string())))
+        (ui::badge(style(&outcome.result).0, ui::label(&outcome.result.to_string())))
         @if outcome.is_rescued {
             span.badge.warning title="The build started only after surehook sent the webhook" { "Rescued" }
         }
@@ -98,10 +98,10 @@ impl<'a> PushRow<'a> {
 impl Render for PushRow<'_> {
     fn render(&self) -> Markup {
         let outcome = self.outcome;
-        let (tone, icon) = style(outcome.shown());
+        let (tone, icon) = style(&outcome.result);
         // The reasons for the other results are about the change, or name the build.
         let is_about_endpoint = matches!(
-            outcome.shown().known(),
+            outcome.result.known(),
             Some(
                 PushResult::Missing
                     | PushResult::Dismissed
@@ -112,7 +112,7 @@ impl Render for PushRow<'_> {
             )
         );
         let endpoint = outcome.endpoint.as_ref().filter(|_| is_about_endpoint);
-        let own_build = outcome.target_url.as_ref().filter(|_| *outcome.shown() != PushResult::Covered);
+        let own_build = outcome.target_url.as_ref().filter(|_| outcome.result != PushResult::Covered);
         html! {
             tr.push data-key=(self.event_id) {
                 td {

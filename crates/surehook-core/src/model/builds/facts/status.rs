@@ -61,6 +61,10 @@ impl Report {
 }
 
 impl CommitStatus {
+    pub(crate) fn has_failed(&self) -> bool {
+        matches!(self.state, StatusState::Failure | StatusState::Error)
+    }
+
     /// A plain status can say so only in its description, as those of Woodpecker and CircleCI do.
     pub fn awaits_approval(&self) -> bool {
         let text = self.description.as_deref().unwrap_or_default().to_ascii_lowercase();
@@ -69,8 +73,7 @@ impl CommitStatus {
 
     /// A status has no state for this, so CI servers say it in the description.
     pub fn is_cancelled(&self) -> bool {
-        matches!(self.state, StatusState::Failure | StatusState::Error)
-            && self.description.as_deref().is_some_and(describes_cancellation)
+        self.has_failed() && self.description.as_deref().is_some_and(describes_cancellation)
     }
 
     /// Like [`Self::link`], but a path without a host, as Gitea Actions reports it, leads to the repository's forge.

@@ -8,6 +8,7 @@ use std::ops::Bound;
 
 use jiff::Timestamp;
 
+use super::jobs::CommitBuild;
 use super::owners::heads_of;
 use super::roles::{LabeledFacts, Role};
 use crate::model::builds::facts::checks::{Dated, dated};
@@ -53,7 +54,7 @@ pub(crate) enum Question {
     /// Is the build still awaited? While a job of the CI server is pending, only the CI server's own failure ends it.
     Wait,
     /// Has a missing build started after all? That also takes the usual workflows, because an edit of a pull request's
-    /// description, for example, starts only a check of its title.
+    /// description, for example, starts only a check of its title, and a person can start any workflow on a branch.
     LateStart,
 }
 
@@ -112,8 +113,33 @@ impl LabeledFacts {
     /// The status with which a commit has passed, whichever ref it was built for.
     pub fn passed_for_any_ref(&self, push: &BuildTarget) -> Option<&CommitStatus> {
         let update = self.facts.update(push);
-        let build = self.proven_progress(&update, &self.statuses_of_head(&update), Question::Result)?;
-        build.has_passed().then_some(build.status)
+        let statuses = self.statuses_of_head(&update);
+        let progress = self.proven_progress(&update, &statuses, Question::Result)?;
+        let build = self.commit_build(&update, progress, self.proofs_among(&update, &statuses));
+        (progress.has_passed() && build.has_successful_job()).then_some(progress.status)
+    }
+
+    /// The build that decides the result of an update, unless a later update covers it.
+    pub(crate) fn build_of(&self, update: &Update) -> Option<CommitBuild<'_>> {
+        let builds = self.builds(update, Question::Result);
+        let of_head = self.proofs_among(update, &self.statuses_of_head(update));
+        let earlier = self.statuses_of_earlier_commit(update);
+
+        let (progress, proofs, is_accepted) = if let Some(own) = builds.own {
+            (own, self.attribution(update).own(&of_head).0, false)
+        } else if let Some(own) = self.proven_progress(update, &earlier, Question::Result) {
+            (own, self.proofs_among(update, &earlier), false)
+        } else {
+            (builds.accepted.filter(|_| !update.needs_rebuild(self.policy.shares_builds))?, of_head, true)
+        };
+        let mut build = self.commit_build(update, progress, proofs);
+        build.is_accepted = is_accepted;
+        Some(build)
+    }
+
+    /// The failure among the statuses that stand in place of an update's build.
+    pub(crate) fn failed_bystander(&self, update: &Update) -> Option<&CommitStatus> {
+        self.builds(update, Question::Result).bystander.filter(|status| status.has_failed())
     }
 
     /// The evidence that decides the state of a build.

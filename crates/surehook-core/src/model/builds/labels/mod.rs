@@ -5,10 +5,12 @@
 //!   update's own statuses.
 //! - `coverage` adds later updates and the ref's end. `unproven` has the statuses that stand in place of a build, and
 //!   `recorded` what the record keeps of an update.
+//! - `jobs` has the statuses by which a build can pass.
 
 mod attribution;
 pub(super) mod coverage;
 mod foreign_build;
+pub(super) mod jobs;
 pub(super) mod owners;
 pub(super) mod recorded;
 mod rivals;

@@ -11,6 +11,7 @@ use crate::model::builds::facts::checks::Dated;
 use crate::model::builds::facts::class::UpdateClass;
 use crate::model::builds::facts::gathered::BuildFacts;
 use crate::model::builds::facts::keys::UpdateKeys;
+use crate::model::builds::facts::reporter::is_github_workflow;
 use crate::model::builds::facts::status::{Report, StartFailure, Trigger};
 use crate::model::builds::facts::update::{BuildTarget, SkipRequest, Update};
 use crate::model::builds::policy::Policy;
@@ -95,7 +96,10 @@ impl LabeledFacts {
     /// What the record keeps of an update with these keys. `None` if it says nothing about what is usual.
     pub fn recorded_update(&self, push: &BuildTarget, keys: &UpdateKeys) -> Option<RecordedUpdate> {
         let update = self.facts.update(push);
-        let build = self.result_coverage(push).own.filter(|_| update.skip == SkipRequest::None)?;
+        let build = self.build_of(&update).filter(|build| !build.is_accepted && !build.jobs.is_empty())?;
+        if update.skip != SkipRequest::None {
+            return None;
+        }
         let statuses = self.own_statuses_of_ci(&update);
 
         // It is no sign of another CI server if the usual one skips documentation, or has built the commit for another ref.
@@ -104,7 +108,15 @@ impl LabeledFacts {
             return None;
         }
 
-        let workflows = workflows_of(&statuses);
+        // A glob can select a job without its run, and only the run has the name that the workflow's file has.
+        let mut workflows = workflows_of(&statuses);
+        for run in self.facts.statuses.get(&push.commit_sha).into_iter().flatten().map(Report::workflow) {
+            let is_run = is_github_workflow(&run.id) && !run.is_named_by_job;
+            if let Some(name) = workflows.get_mut(&run.id).filter(|_| is_run && self.policy.is_glob_chosen()) {
+                *name = recorded_name(&run.name);
+            }
+        }
+
         let directories = keys.directories().filter(|directories| directories.len() <= NAMES_PER_UPDATE_MAX);
         let unexecuted = workflows_of(&self.unexecuted_runs(&update, directories.as_ref())).into_keys();
         Some(RecordedUpdate {
@@ -117,7 +129,8 @@ impl LabeledFacts {
             workflows,
             missed: BTreeMap::new(),
             others: Some(workflows_of(&self.own_statuses_of_others(&update))),
-            has_passed: build.has_passed(),
+            stages: build.stages(),
+            has_passed: build.progress.has_passed(),
             is_documentation: update.is_documentation,
             is_from_fork: update.is_from_fork,
             directories,

@@ -2,7 +2,7 @@
 //!
 //! | Status | Role | Proves a build | Beside a proof, it |
 //! |---|---|---|---|
-//! | Outside the glob, or of a scheduled run | Ignored | No | |
+//! | Outside the glob, of a scheduled run, or of a job that has no run | Ignored | No | |
 //! | A known bot, or a known preview in a repository with a CI server | Auxiliary | No | Fails the build |
 //! | A run that executed nothing | Unexecuted | No | Fails the build |
 //! | An unknown context, or a run of `pull_request_target` or a review, where the class has a [`UsualCi`] | Bystander | No | Delays and fails the build |
@@ -19,11 +19,12 @@ use crate::model::builds::facts::checks::{self, Check, dated};
 use crate::model::builds::facts::class::UpdateClass;
 use crate::model::builds::facts::context_glob::ContextGlob;
 use crate::model::builds::facts::gathered::BuildFacts;
-use crate::model::builds::facts::reporter::Reporter;
+use crate::model::builds::facts::reporter::{CiKind, Reporter};
 use crate::model::builds::facts::status::{Report, StatusState, Trigger};
 use crate::model::builds::policy::Policy;
 use crate::model::builds::usual::memories::UsualBuilds;
 use crate::model::builds::usual::precedent::Precedents;
+use crate::model::builds::usual::retirements::Retirements;
 use crate::model::builds::usual::usual_ci::UsualCi;
 
 /// What one status means to one endpoint.
@@ -49,6 +50,9 @@ pub struct LabeledFacts {
     pub precedents: Option<Precedents>,
     /// Empty unless the endpoint chooses its contexts.
     pub(crate) usual_ci: UsualCi,
+    /// Like `usual_ci`, for any endpoint. It decides no page, only whether a build has passed.
+    pub(super) learned_ci: UsualCi,
+    pub(super) retirements: Retirements,
     pub(super) glob: ContextGlob,
     /// By the id of the status, the roles that are the same for every class of updates.
     fixed_roles: HashMap<i64, Role>,
@@ -62,7 +66,7 @@ impl Role {
 }
 
 impl BuildFacts {
-    /// `usual` matters only if the endpoint expects only usual builds.
+    /// The precedents in `usual` matter only if the endpoint expects only usual builds.
     pub fn label(mut self, policy: Policy, usual: &UsualBuilds) -> LabeledFacts {
         let glob = policy.glob();
         let usual_builder = policy.chooses_contexts().then(|| usual.precedents.builder());
@@ -74,8 +78,10 @@ impl BuildFacts {
         }
 
         let precedents = policy.expects_only_usual.then(|| usual.precedents.clone());
-        let usual_ci = if policy.chooses_contexts() { usual.record.usual_ci().clone() } else { UsualCi::default() };
-        LabeledFacts { facts: self, policy, precedents, usual_ci, glob, fixed_roles }
+        let learned_ci = usual.record.usual_ci().clone();
+        let usual_ci = if policy.chooses_contexts() { learned_ci.clone() } else { UsualCi::default() };
+        let retirements = usual.record.retirements.clone();
+        LabeledFacts { facts: self, policy, precedents, usual_ci, learned_ci, retirements, glob, fixed_roles }
     }
 }
 
@@ -127,7 +133,8 @@ fn fixed_roles_of(reports: &[Report], glob: &ContextGlob, usual_builder: Option<
     let mut relevant = Vec::new();
     for report in reports {
         let status_id = report.status.status_id;
-        if !glob.matches(&report.status.context) || report.origin.trigger == Some(Trigger::Unrelated) {
+        let is_unrelated = report.origin.trigger == Some(Trigger::Unrelated);
+        if !glob.matches(&report.status.context) || is_unrelated || has_no_run(report, reports) {
             roles.insert(status_id, Role::Ignored);
         } else if report.origin.trigger == Some(Trigger::Skipped) {
             roles.insert(status_id, Role::Skipped);
@@ -145,6 +152,17 @@ fn fixed_roles_of(reports: &[Report], glob: &ContextGlob, usual_builder: Option<
         roles.extend(auxiliary_roles(&relevant));
     }
     roles
+}
+
+/// Gitea reports a required job as skipped if a filter has excluded its workflow. A job of a real run has a link, or
+/// was pending before.
+fn has_no_run(report: &Report, of_commit: &[Report]) -> bool {
+    let was_pending = |other: &Report| other.is_pending() && other.check() == report.check();
+    report.origin.is_skipped
+        && report.status.target_url.is_none()
+        && report.origin.source.is_empty()
+        && report.ci_kind() == CiKind::Actions
+        && !of_commit.iter().any(was_pending)
 }
 
 fn auxiliary_roles(reports: &[&Report]) -> Vec<(i64, Role)> {

@@ -15,22 +15,25 @@ use crate::model::builds::usual::recorded_update::recorded_name;
 pub(super) const NAMES_PER_UPDATE_MAX: usize = 30;
 
 impl LabeledFacts {
-    /// The names of the workflows that a pull request usually gets, and that have not run although others have.
+    /// The names of the workflows that such an update usually gets, and that have not run although others have.
     ///
     /// Only a pull request has events that start some of its workflows, such as an edit. For a push, a path filter is the
-    /// likelier cause.
+    /// likelier cause, so any one of them is enough.
     pub fn absent_workflows(&self, update: &Update) -> Vec<&str> {
-        let usual = self.usual_ci.workflows.get(&update.class.to_key());
-        let Some(usual) = usual.filter(|_| update.class == UpdateClass::PullRequest) else { return Vec::new() };
+        let Some(usual) = self.usual_ci.workflows.get(&update.class.to_key()) else { return Vec::new() };
         let statuses = self.own_statuses_of_ci(update);
         // An operator has accepted such a context for a build that had none of the usual workflows.
         let is_accepted = statuses.iter().any(|dated| self.usual_ci.is_accepted(dated.report));
-        if is_accepted || update.is_documentation || !has_started_all(&statuses) {
+        if is_accepted || update.is_documentation || statuses.is_empty() {
             return Vec::new();
         }
 
         let present = workflows_of(&statuses);
-        if present.len() >= NAMES_PER_UPDATE_MAX {
+        let can_lack_workflows = match update.class {
+            UpdateClass::PullRequest => has_started_all(&statuses),
+            _ => usual.keys().all(|id| !present.contains_key(id)),
+        };
+        if !can_lack_workflows || present.len() >= NAMES_PER_UPDATE_MAX {
             return Vec::new();
         }
         // Another CI server may skip forks.

@@ -6,6 +6,7 @@
 mod actions;
 mod excuses;
 mod own_builds;
+mod passed;
 mod precedents;
 mod queues;
 mod records;

@@ -14,7 +14,7 @@ use crate::model::pushes::result::ProgressResult;
 const SNAPSHOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/model/builds/tests/verdicts.txt");
 const LEGEND: &str = "\
 The verdict on one update at an endpoint with --expect-status '*' --expect-within 5m --expect-result-within 1h --send never.
-With --expect-builds usual, the CI has built the last 20 updates of that kind. A row covers all kinds of ref, except those
+The CI has built the last 20 updates of that kind. A row covers all kinds of ref, except those
 in the indented rows below it.
 
 CI        ci/test if it is recognized, and otherwise tests
@@ -26,6 +26,8 @@ gate      a status that waits for a person: UI Review
 broken    a workflow run that executed nothing
 review    a workflow run that a review has started
 title     a workflow that checks the title, and that an edit of the description starts alone
+skipped   a second CI server whose only job was skipped
+no run    a job that Gitea reports as skipped, because a filter has excluded its workflow
 page      what is still paged after two hours
 list      the result in lists at that time
 --wait    the exit code of a status --wait that starts with the push, and when it exits
@@ -43,7 +45,7 @@ const OTHERS: [(&str, &str); 7] = [
     ("title", "Title"),
 ];
 /// The times of the deadline check in seconds, with their names.
-const CHECKS: [(i64, &str); 4] = [(20, ""), (300, " at 5 min"), (3600, " at 1 h"), (7200, " at 2 h")];
+const CHECKS: [(i64, &str); 4] = [(20, ""), (310, " at 5 min"), (3600, " at 1 h"), (7200, " at 2 h")];
 /// After the page for either deadline.
 const LATE_S: i64 = 7000;
 
@@ -125,6 +127,11 @@ fn combinations(ci: &'static str) -> Vec<Vec<Status>> {
     }
 
     let [passed, failed, pending] = in_each_state("CI", ci);
+    for (name, context) in [("skipped", "buildkite/app"), ("no run", "Tests / unit (push)")] {
+        let status = Status { name, context, word: "", state: Success, seconds: 10 };
+        combinations.extend([vec![status], vec![passed, status]]);
+    }
+
     let late = |status| Status { seconds: LATE_S, ..status };
     for before in [Some(pending), None] {
         let results = others.iter().copied().filter(|other| other.state != Pending);
@@ -148,7 +155,7 @@ fn lines(setting: Setting, statuses: &[Status]) -> String {
 
     let describe = |status: &Status| {
         let time = if status.seconds == LATE_S { "later " } else { "" };
-        format!("{time}{} {}", status.name, status.word)
+        format!("{time}{} {}", status.name, status.word).trim_end().to_owned()
     };
     let subject = Vec::from_iter(statuses.iter().map(describe)).join(", ");
     let mut text = line(if subject.is_empty() { "none" } else { &subject }, verdicts.remove(0).0);
@@ -174,17 +181,17 @@ fn update(kind: &str, Setting { is_usual, ci, .. }: Setting) -> Timeline {
     if kind == "branch of a pull request" {
         timeline = timeline.in_pull_request(0, Some("main"));
     }
-    if !is_usual {
-        return timeline;
-    }
 
     let class = timeline.update.class.clone();
-    timeline = timeline.with_precedents(std::slice::from_ref(&class));
+    if is_usual {
+        timeline = timeline.with_precedents(std::slice::from_ref(&class));
+    }
     let earlier = row("").with_precedents(&[]).status(10, "a", ci, Success);
     let recorded = earlier.labeled().recorded_update(&earlier.update.target, &UpdateKeys::unknown(class.clone()));
     for number in 0..20 {
         let mut recorded = recorded.clone().unwrap();
         recorded.commit = number.to_string();
+        recorded.pushed_at = at(number - 100);
         timeline.usual.record.add(&class, [recorded]);
     }
     timeline
@@ -193,6 +200,7 @@ fn update(kind: &str, Setting { is_usual, ci, .. }: Setting) -> Timeline {
 /// Runs the deadline check at each of the [`CHECKS`].
 fn verdict(mut timeline: Timeline, setting: Setting, statuses: &[Status]) -> [String; 4] {
     let push = timeline.update.target.clone();
+    let class = timeline.update.class.clone();
     let usual = UsualFacts {
         learned: Cow::Owned(timeline.usual.clone()),
         keys: UpdateKeys::unknown(timeline.update.class.clone()).into(),
@@ -221,8 +229,9 @@ fn verdict(mut timeline: Timeline, setting: Setting, statuses: &[Status]) -> [St
             ending = decision.coverage.ending;
         }
 
-        let shown = show(&push, &labeled, &labeled, Some(expectation), ending);
-        let result = shown.state.wait_result(false);
+        let due = labeled.usually_due(&timeline.update, &UpdateKeys::unknown(class.clone()), &timeline.usual.record);
+        let shown = show(&push, &labeled, &labeled, (Some(expectation), ending), &due, at(seconds));
+        let result = shown.state.wait_result();
         if exit.is_none() && result != ProgressResult::Pending {
             exit = Some(format!("{}{time}", u8::from(result != ProgressResult::Success)));
         }
@@ -243,6 +252,7 @@ fn report(timeline: Timeline, status: Status) -> Timeline {
     let timeline = timeline.status(status.seconds, "a", status.context, status.state);
     match status.name {
         "broken" => timeline.started_by(trigger).origin(|origin| origin.start_failure = Some(StartFailure::NoSteps)),
+        "skipped" | "no run" => timeline.skipped(),
         "title" => timeline.started_by(trigger),
         "review" => timeline.started_by(Trigger::PullRequest).origin(|origin| origin.is_incidental = true),
         _ => timeline,

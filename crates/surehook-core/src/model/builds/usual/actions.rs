@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
+use super::due::Due;
 use super::record::BuildRecord;
 pub use super::recorded_update::LastRun;
 use super::recorded_update::{RecordedUpdate, RunCause, RunSource, recorded_name};
@@ -147,6 +148,26 @@ impl ActionsHistory {
             Some(Exclusion::Paths) => ActionsOutlook::Filtered,
             Some(Exclusion::Event | Exclusion::Types | Exclusion::Refs) => ActionsOutlook::Untriggered,
             None => ActionsOutlook::Unknown,
+        }
+    }
+
+    /// Makes the workflows due that the update must start. A regular one is no longer due if a path filter excludes the
+    /// update, or its file is gone. Any other edit of its trigger excuses nothing.
+    pub fn apply_triggers(&self, due: &mut Due, judged: &JudgedFiles) {
+        let is_filtered = |file: &&JudgedWorkflow| file.verdict == TriggerVerdict::Excluded(Exclusion::Paths);
+        for (id, run) in &self.all {
+            if judged.must_start(id, run) {
+                due.add_workflow(id, &run.name, run.pushed_at);
+            } else if judged.possible_files(id, run).iter().all(is_filtered) {
+                due.workflows.remove(id);
+            }
+        }
+    }
+
+    /// Makes the workflows due that have lately built the class, while their triggers are unknown.
+    pub fn assume_triggered(&self, due: &mut Due) {
+        for (id, run) in &self.lately {
+            due.add_workflow(id, &run.name, run.pushed_at);
         }
     }
 

@@ -1,27 +1,32 @@
-//! Remembers what has built the latest updates of one repository, for an endpoint that expects only usual builds.
+//! Remembers what has built the latest updates of one repository, for an endpoint that expects builds.
 //!
-//! The record answers two questions about each class of updates:
+//! The record answers three questions about each class of updates:
 //!
 //! - Has a recognized CI server built three quarters of the last 20? Then nothing else is proof.
 //! - Has one of several workflows [stopped](super::stops)?
+//! - What is [due](Due) for a further update?
 //!
-//! An update without a build of its own is not recorded, so an outage changes neither answer.
+//! An update without a build of its own is not recorded, so an outage changes no answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::due::{Due, usual_stages};
 use super::recorded_update::{RecordedUpdate, recorded_name};
 use super::retirements::Retirements;
 use super::stops::{self, StoppedWorkflow};
 use super::usual_ci::UsualCi;
 use crate::model::builds::facts::ci_files::CiFile;
 use crate::model::builds::facts::class::UpdateClass;
-use crate::model::builds::facts::reporter::is_github_workflow;
+use crate::model::builds::facts::reporter::{is_auxiliary, is_github_workflow};
 use crate::model::builds::facts::status::Report;
 
 const UPDATES_PER_CLASS_MAX: usize = 50;
+/// Only this many of them keep their stages.
+const UPDATES_WITH_STAGES_MAX: usize = 15;
+const DISABLED_FILES_MAX: usize = 100;
 const CLASSES_MAX: usize = 10;
 /// Whoever can report statuses chooses the contexts, so the record limits them.
 const CONTEXTS_MAX: usize = 200;
@@ -35,9 +40,12 @@ pub struct BuildRecord {
     /// By [`UpdateClass::to_key`], oldest first. A class is present once its existing heads have been read.
     pub(super) classes: BTreeMap<String, Vec<RecordedUpdate>>,
     #[serde(flatten)]
-    pub(super) retirements: Retirements,
+    pub(crate) retirements: Retirements,
     pub(crate) usual_ci: UsualCi,
     stopped: Vec<StoppedWorkflow>,
+    /// The paths of the workflows that the forge had disabled when it was last asked.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    disabled_files: Vec<String>,
 }
 
 impl BuildRecord {
@@ -60,6 +68,40 @@ impl BuildRecord {
 
     pub fn stopped(&self) -> &[StoppedWorkflow] {
         &self.stopped
+    }
+
+    /// The paths of the workflows that were disabled when [`Self::note_disabled`] was last called.
+    pub fn disabled_files(&self) -> &[String] {
+        &self.disabled_files
+    }
+
+    /// Replaces the paths of the workflows that the forge has disabled.
+    pub fn note_disabled(&mut self, paths: &[String]) {
+        self.disabled_files = paths.iter().take(DISABLED_FILES_MAX).cloned().collect();
+    }
+
+    /// Whether it has no update, so that nothing is due.
+    pub fn is_empty(&self) -> bool {
+        self.classes.is_empty()
+    }
+
+    /// What the updates before this one make due for it.
+    pub(crate) fn due(&self, class: &UpdateClass, update: &RecordedUpdate) -> Due {
+        let known = self.classes.get(&class.to_key()).into_iter().flatten();
+        let is_earlier = |other: &&RecordedUpdate| other.commit != update.commit && other.pushed_at <= update.pushed_at;
+        let earlier = Vec::from_iter(known.filter(is_earlier).cloned());
+
+        let mut due = Due { stages: usual_stages(&earlier), ..Due::default() };
+        // Beside a recognized CI server, the other services are bystanders, whose success must decide nothing.
+        if !self.usual_ci.builds(class) {
+            stops::add_regular(&mut due, class, (&watched_others(class, &earlier), update), &self.retirements);
+            due.workflows.retain(|_, service| !is_auxiliary(&service.name));
+        }
+        stops::add_regular(&mut due, class, (&earlier, update), &self.retirements);
+        for stopped in &self.stopped {
+            stopped.add_if_due(&mut due, class, update);
+        }
+        due
     }
 
     /// Whether the existing heads of the class have been added.
@@ -99,8 +141,14 @@ impl BuildRecord {
         }
         known.sort_by_key(|update| update.pushed_at);
         known.drain(..known.len().saturating_sub(UPDATES_PER_CLASS_MAX));
+        for update in known.iter_mut().rev().skip(UPDATES_WITH_STAGES_MAX) {
+            update.stages.clear();
+        }
 
-        let of_others = stops::find(class, &watched_others(class, known), &self.retirements);
+        let mut of_others = stops::find(class, &watched_others(class, known), &self.retirements);
+        for service in &mut of_others {
+            service.stays_due &= !self.usual_ci.builds(class) && !is_auxiliary(&service.name);
+        }
         let missed = stops::find_missed(class, known, &self.retirements);
         for found in stops::find(class, known, &self.retirements).into_iter().chain(of_others).chain(missed) {
             if !self.stopped.iter().any(|stopped| stopped.is_same(&found)) {

@@ -31,10 +31,14 @@ pub struct RecordedUpdate {
     pub missed: BTreeMap<String, LastRun>,
     /// Like `workflows`, for the other services except known bots. `None` if release 0.10.0 has recorded it.
     pub(crate) others: Option<BTreeMap<String, String>>,
+    /// The contexts, in lowercase, of the CI server's jobs that name no event. Such a server may report them one after
+    /// another, whereas one that names the event reports all at once. Only the latest updates keep them.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) stages: BTreeSet<String>,
     /// Every workflow that it starts should have reported. A failure, for example, keeps later stages from starting.
     pub(crate) is_conclusive: bool,
     /// Its build has passed, so a deployment that waits for that should have reported.
-    pub(crate) has_passed: bool,
+    pub has_passed: bool,
     pub(crate) is_documentation: bool,
     pub(crate) is_from_fork: bool,
     /// The top-level directories that it changes, if they are known.
@@ -113,6 +117,11 @@ impl RecordedUpdate {
             others: None,
             ..self.clone()
         })
+    }
+
+    /// Whether it changes a directory such as `.github`.
+    pub(super) fn may_change_ci_files(&self) -> bool {
+        self.directories.iter().flatten().any(|directory| directory.starts_with('.'))
     }
 
     pub(super) fn is_by_ci(&self) -> bool {

@@ -17,7 +17,7 @@ const NAMES_MAX: usize = 100;
 /// It is stored, so names must not change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Retirements {
+pub(crate) struct Retirements {
     /// For all workflows: an operator has accepted their stops, or release 0.10.0 has seen the deletion of a file.
     pub(super) retired_at: Option<Timestamp>,
     /// By [`name_key`], when a workflow's file was deleted.
@@ -30,7 +30,7 @@ pub(super) struct Retirements {
 
 impl Retirements {
     /// When the workflow with this id and name was last retired.
-    pub(super) fn of(&self, id: &str, name: &str) -> Option<Timestamp> {
+    pub(crate) fn of(&self, id: &str, name: &str) -> Option<Timestamp> {
         self.retired_at.max(self.deleted_at(id, name))
     }
 
@@ -41,7 +41,7 @@ impl Retirements {
         by_kind.max(self.deleted_workflows.get(&name_key(name)).copied())
     }
 
-    pub(super) fn is_of_actions(&self, id: &str) -> bool {
+    pub(crate) fn is_of_actions(&self, id: &str) -> bool {
         is_github_workflow(id) || id.starts_with(UNNAMED_PREFIX) || self.actions.contains(id)
     }
 

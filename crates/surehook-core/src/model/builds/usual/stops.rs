@@ -21,6 +21,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::due::Due;
 use super::recorded_update::RecordedUpdate;
 use super::retirements::Retirements;
 use crate::model::builds::facts::class::UpdateClass;
@@ -51,6 +52,8 @@ pub struct StoppedWorkflow {
     pub first_missed: String,
     /// False if release 0.10.0 has found it, whose pages name only the repository.
     is_own_member: bool,
+    /// It was a regular workflow of the CI server, and so stays due after its runs have left the record.
+    pub(super) stays_due: bool,
 }
 
 /// The last runs of one workflow in a row, and the updates that have followed them.
@@ -82,7 +85,8 @@ pub(super) fn find(class: &UpdateClass, updates: &[RecordedUpdate], retirements:
             continue;
         };
 
-        stopped.push(StoppedWorkflow::new(class, (id, name), last_run.pushed_at, first_missed));
+        let found = StoppedWorkflow::new(class, (id, name), last_run.pushed_at, first_missed);
+        stopped.push(StoppedWorkflow { stays_due: streak.is_regular(), ..found });
     }
     stopped
 }
@@ -119,6 +123,32 @@ pub(crate) fn lacks_usual_workflow(known: &[RecordedUpdate], update: &RecordedUp
     absent.any(|id| Streak::of(id, &others).is_some_and(|streak| is_usual(&streak) && streak.is_missed_by(update)))
 }
 
+/// Adds the workflows that are regular in the `earlier` updates of a class, and that `update` would miss.
+pub(super) fn add_regular(
+    due: &mut Due,
+    class: &UpdateClass,
+    (earlier, update): (&[RecordedUpdate], &RecordedUpdate),
+    retirements: &Retirements,
+) {
+    for id in absent_workflows(earlier, update) {
+        let Some(streak) = Streak::of(id, earlier) else { continue };
+        let last_run = streak.runs[0];
+        let name = &last_run.workflows[id];
+        if !streak.is_regular() || !streak.is_missed_by(update) || streak.is_retired(class, retirements.of(id, name)) {
+            continue;
+        }
+
+        // One run of an unusual workflow shows no rename, unless it comes with a change of the CI's files.
+        let mut misses = streak.first_misses(class);
+        misses.push(update);
+        misses.truncate(MISSES_TO_STOP);
+        let may_be_renamed = misses.len() == MISSES_TO_STOP || misses[0].may_change_ci_files();
+        if !may_be_renamed || !streak.is_replaced_in(&misses) {
+            due.add_workflow(id, name, last_run.pushed_at);
+        }
+    }
+}
+
 impl StoppedWorkflow {
     fn new(
         class: &UpdateClass,
@@ -134,6 +164,14 @@ impl StoppedWorkflow {
             last_run_at,
             first_missed: first_missed.commit.clone(),
             is_own_member: true,
+            stays_due: false,
+        }
+    }
+
+    pub(super) fn add_if_due(&self, due: &mut Due, class: &UpdateClass, update: &RecordedUpdate) {
+        let may_skip = update.is_documentation || update.is_from_fork;
+        if self.stays_due && self.class == class.to_key() && self.last_run_at < update.pushed_at && !may_skip {
+            due.add_workflow(&self.id, &self.name, self.last_run_at);
         }
     }
 
@@ -202,7 +240,7 @@ impl<'a> Streak<'a> {
     fn may_be_filtered(&self, update: &RecordedUpdate) -> bool {
         let Some(changed) = &update.directories else { return false };
         let known = Vec::from_iter(self.runs.iter().filter_map(|run| run.directories.as_ref()));
-        if known.len() < FILTERED_RUNS_MIN || changed.iter().any(|directory| directory.starts_with('.')) {
+        if known.len() < FILTERED_RUNS_MIN || update.may_change_ci_files() {
             return false;
         }
 

@@ -77,7 +77,7 @@ pub(crate) enum BuildCommand {
         /// Accept the workflows that have stopped, instead of dismissing builds
         #[arg(long, conflicts_with_all = ["build", "event", "remember"])]
         stopped: bool,
-        /// Only the stopped workflows of this repository
+        /// Only this repository, including the workflows that its unconfirmed builds lack
         #[arg(long, value_name = "REPO", requires = "stopped", conflicts_with_all = ["build", "event", "remember"])]
         repo: Option<String>,
     },
@@ -285,7 +285,7 @@ fn reason(build: &ExpectedBuildView) -> String {
 
     let mut reasons = Vec::new();
     if let Some(outcome) = &build.outcome
-        && *outcome.shown() == PushResult::Missing
+        && outcome.result == PushResult::Missing
     {
         reasons.push(outcome.detail.clone());
     }

@@ -6,8 +6,10 @@ use std::collections::HashMap;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use clap::Args;
-use surehook_app::pushes::progress::{CommitProgress, CommitQuery, EndpointProgress, ProgressResult, PushProgress};
+use clap::{Args, ValueEnum};
+use surehook_app::pushes::progress::{
+    CommitProgress, CommitQuery, EndpointProgress, ProgressResult, ProgressState, PushProgress, STATUS_WAIT,
+};
 use surehook_app::{App, AppError, ErrorKind};
 use surehook_core::model::state::StateWord as _;
 
@@ -29,10 +31,11 @@ const PUSH_WAIT_MAX: Duration = Duration::from_secs(120);
 #[command(after_help = "Examples:\n  \
     surehook status\n  \
     git push && surehook status --wait\n  \
+    git push && surehook status --wait=delivery\n  \
     surehook status 3f2a91c --repo team/app --server https://git.example.com\n\n\
     The server, the repository and the token default to those that `git push` uses in the current directory.\n\
-    Exits with 1 if the commit has not been pushed. With --wait, exits with 0 only if every webhook was delivered \
-    and every build that has reported, or is required to (--expect-status), has passed.")]
+    Exits with 1 if the commit has not been pushed. With --wait, exits with 0 only if the build has passed and \
+    every webhook was delivered. With --wait=delivery, the webhooks are enough.")]
 pub(crate) struct StatusArgs {
     /// A commit id, or any revision of the current clone
     #[arg(value_name = "COMMIT", default_value = "HEAD")]
@@ -43,14 +46,30 @@ pub(crate) struct StatusArgs {
     /// Only the push to this branch, tag or full ref [default: every ref that has the commit]
     #[arg(long = "ref", value_name = "NAME")]
     ref_name: Option<String>,
-    /// Show progress until everything has succeeded or something has failed
-    #[arg(long)]
-    wait: bool,
+    /// Show progress until the build has passed, or something has failed
+    #[arg(long, value_name = "FOR", value_enum, num_args = 0..=1, require_equals = true, default_missing_value = "build")]
+    wait: Option<Goal>,
     /// Stop waiting after this long, and exit with 1
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_ms, requires = "wait")]
     timeout: i32,
     #[arg(skip)]
     origin: Option<Origin>,
+}
+
+/// What `--wait` waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Goal {
+    Build,
+    Delivery,
+}
+
+impl Goal {
+    fn result(self, progress: &CommitProgress) -> ProgressResult {
+        match self {
+            Self::Build => progress.result,
+            Self::Delivery => progress.delivery_result,
+        }
+    }
 }
 
 impl StatusArgs {
@@ -93,8 +112,9 @@ async fn report(client: Client<'_>, args: &StatusArgs, out: Out) -> Result<ExitC
         }
         progress => progress?,
     };
-    if args.wait {
-        progress = wait(client, progress, &query, Duration::from_millis(args.timeout.unsigned_abs().into())).await?;
+    if let Some(goal) = args.wait {
+        let timeout = Duration::from_millis(args.timeout.unsigned_abs().into());
+        progress = wait(client, progress, &query, goal, timeout).await?;
     }
     if out.is_json() || !progress.pushes.is_empty() {
         let text = || progress.pushes.iter().map(|push| push_text(&progress, push)).collect::<Vec<_>>().join("\n\n");
@@ -103,17 +123,31 @@ async fn report(client: Client<'_>, args: &StatusArgs, out: Out) -> Result<ExitC
     if progress.statuses_may_be_outdated {
         warn("The commit's statuses could not be read from the forge, so those shown may be outdated.");
     }
-    let (problem, advice) = match progress.result {
+    conclude(&progress, &query, args.wait)
+}
+
+/// The exit code. The last line of a failure has its reason.
+fn conclude(progress: &CommitProgress, query: &CommitQuery, goal: Option<Goal>) -> Result<ExitCode, CliError> {
+    let commit = progress.commit.as_str();
+    let explanation = progress.explanation.as_deref().filter(|_| goal == Some(Goal::Build)).unwrap_or_default();
+    let has_delivery = progress.pushes.iter().flat_map(|push| &push.endpoints).any(|line| line.delivery_id.is_some());
+
+    let (problem, advice) = match goal.unwrap_or(Goal::Build).result(progress) {
         ProgressResult::NotPushed if progress.predates_connection => (
             "predates the repository's connection to surehook, so no push of it is recorded",
-            "To find the existing heads on a forge that have no build, run: surehook endpoint test ENDPOINT",
+            "To find the existing heads on a forge that have no build, run: surehook endpoint test ENDPOINT".to_owned(),
         ),
-        ProgressResult::NotPushed => return Err(not_pushed(commit, &query)),
-        ProgressResult::NotSent if args.wait && has_unconfirmed_build(&progress) => ("has no build", ""),
-        ProgressResult::NotSent if args.wait => ("was sent to no endpoint", "No build will start."),
-        ProgressResult::Pending if args.wait => ("has no result yet", "Wait again, or raise --timeout."),
-        ProgressResult::Failure if args.wait => ("did not succeed at every endpoint", ""),
-        _ => return Ok(ExitCode::SUCCESS),
+        ProgressResult::NotPushed => return Err(not_pushed(commit, query)),
+        _ if goal.is_none() => return Ok(ExitCode::SUCCESS),
+        ProgressResult::Success => return Ok(ExitCode::SUCCESS),
+        ProgressResult::NotSent if goal == Some(Goal::Build) && has_delivery => {
+            ("has no build", explanation.to_owned())
+        }
+        ProgressResult::NotSent => ("was sent to no endpoint", explanation.to_owned()),
+        ProgressResult::Pending => {
+            ("has no result yet", format!("Wait again, or raise --timeout. {explanation}").trim_end().to_owned())
+        }
+        ProgressResult::Failure => ("did not succeed at every endpoint", explanation.to_owned()),
     };
     Err(CliError::new(format!("Commit {commit:.7} {problem}."), advice))
 }
@@ -123,18 +157,20 @@ async fn wait(
     client: Client<'_>,
     mut progress: CommitProgress,
     query: &CommitQuery,
+    goal: Goal,
     timeout: Duration,
 ) -> Result<CommitProgress, AppError> {
     let started = Instant::now();
     let mut shown = HashMap::new();
     let mut is_unavailable = false;
+    let mut has_named_goal = goal == Goal::Delivery;
     if progress.predates_connection {
         eprintln!("Commit {:.7} predates the connection to surehook. Waiting for a new push of it.", progress.commit);
     } else if progress.result == ProgressResult::NotPushed {
         eprintln!("Waiting for commit {:.7} to be pushed and captured.", progress.commit);
     }
     loop {
-        let limit = match progress.result {
+        let limit = match goal.result(&progress) {
             ProgressResult::NotPushed => timeout.min(PUSH_WAIT_MAX),
             ProgressResult::Pending => timeout,
             ProgressResult::NotSent | ProgressResult::Success | ProgressResult::Failure => return Ok(progress),
@@ -145,6 +181,14 @@ async fn wait(
             if shown.insert((push.event_id, line.endpoint_id), state) != Some(state) {
                 eprintln!("{}: {}", ref_cell(&push.push), cells(line).join("  ").trim_end());
             }
+        }
+        if !has_named_goal && awaits_any_status(&progress) {
+            has_named_goal = true;
+            eprintln!(
+                "No endpoint expects a build. Waiting up to {} minutes for a commit status; --wait=delivery waits only \
+                 for the webhooks.",
+                STATUS_WAIT.as_mins()
+            );
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         let Some(left) = limit.checked_sub(started.elapsed()) else { return Ok(progress) };
@@ -194,8 +238,13 @@ fn cells(line: &EndpointProgress) -> [String; 3] {
     [cell(&line.endpoint, 100), line.word().to_owned(), cell(&detail, LINE_CHARS_MAX)]
 }
 
-fn has_unconfirmed_build(progress: &CommitProgress) -> bool {
-    progress.pushes.iter().flat_map(|push| &push.endpoints).any(|line| line.is_unconfirmed)
+/// Whether the result is pending, although no endpoint has a webhook or a build to wait for.
+fn awaits_any_status(progress: &CommitProgress) -> bool {
+    let mut lines = progress.pushes.iter().flat_map(|push| &push.endpoints);
+    progress.result == ProgressResult::Pending
+        && lines.all(|line| {
+            matches!(line.state, ProgressState::Delivered | ProgressState::Filtered | ProgressState::NotSent)
+        })
 }
 
 fn not_pushed(commit: &str, query: &CommitQuery) -> CliError {

@@ -1,0 +1,87 @@
+//! The one definition of "passed", for the command, the lists, the API, the dashboard and the chat.
+//!
+//! **A build has passed if one of the CI server's own jobs ran and succeeded, no status that counts has failed or is
+//! pending, and nothing that is due is absent.**
+//!
+//! | The statuses are green, but | For one start deadline after the latest | Afterwards |
+//! |---|---|---|
+//! | All are those of bystanders, or of jobs that were skipped | A job is awaited | Unconfirmed |
+//! | A workflow that must start, or is regular, has none | It is awaited | Unconfirmed |
+//! | A stage that the last three builds had has none | It is awaited | Passed |
+//!
+//! [`step`](super::step::step) decides whether a build pages, and is more lenient: a wrong page wakes a person, whereas
+//! a wrong pass deploys untested code.
+
+use jiff::{SignedDuration, Timestamp};
+
+use crate::model::builds::facts::status::{CommitStatus, StatusState};
+use crate::model::builds::facts::update::Update;
+use crate::model::builds::labels::roles::LabeledFacts;
+use crate::model::builds::usual::due::Due;
+
+/// The outcome of [`judge`].
+#[derive(Clone, Debug)]
+pub enum Judgment<'a> {
+    Passed,
+    Failed(&'a CommitStatus),
+    Running(&'a CommitStatus),
+    /// No status can be that of its build.
+    Unbuilt,
+    /// Nothing has failed or is pending, and what it lacks is awaited until this time.
+    Awaited(Lack, Timestamp),
+    /// That time has passed. A later status still counts.
+    Unconfirmed(Lack),
+}
+
+/// What keeps a build whose statuses are green from passing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Lack {
+    /// Only bystanders have reported.
+    Job,
+    /// Each of the CI server's jobs was skipped.
+    Execution,
+    /// The names of the due workflows that have not reported.
+    Workflows(Vec<String>),
+    /// The contexts of the usual stages that have not reported.
+    Stages(Vec<String>),
+}
+
+/// Decides whether the commit of one update has passed at one endpoint. The builds of later updates do not count.
+///
+/// `due` comes from [`LabeledFacts::usually_due`] and the workflows' triggers.
+pub fn judge<'a>(labeled: &'a LabeledFacts, update: &Update, due: &Due, now: Timestamp) -> Judgment<'a> {
+    let Some(build) = labeled.build_of(update) else {
+        return labeled.failed_bystander(update).map_or(Judgment::Unbuilt, Judgment::Failed);
+    };
+    let status = build.progress.status;
+    match status.state {
+        StatusState::Failure | StatusState::Error => return Judgment::Failed(status),
+        StatusState::Pending => return Judgment::Running(status),
+        StatusState::Success => {}
+    }
+
+    let absent = labeled.absent_from(&build, due.clone());
+    let lack = if build.jobs.is_empty() {
+        Lack::Job
+    } else if !absent.workflows.is_empty() {
+        Lack::Workflows(absent.workflows.into_values().map(|workflow| workflow.name).collect())
+    } else if !build.has_successful_job() {
+        Lack::Execution
+    } else if !absent.stages.is_empty() {
+        Lack::Stages(absent.stages.into_iter().collect())
+    } else {
+        return Judgment::Passed;
+    };
+
+    // A survey asks the forge for its disabled workflows only after the deadline, and needs time for that.
+    let deadlines = if due.is_provisional && matches!(lack, Lack::Workflows(_)) { 2 } else { 1 };
+    let latest = build.jobs.iter().map(|job| job.report.status.created_at).max().unwrap_or(status.created_at);
+    let wait = SignedDuration::from_secs(deadlines * i64::from(labeled.policy.limits.0));
+    let until = latest.checked_add(wait).unwrap_or(Timestamp::MAX);
+
+    match lack {
+        _ if now < until => Judgment::Awaited(lack, until),
+        Lack::Stages(_) => Judgment::Passed,
+        Lack::Job | Lack::Execution | Lack::Workflows(_) => Judgment::Unconfirmed(lack),
+    }
+}
