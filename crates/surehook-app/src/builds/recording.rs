@@ -98,7 +98,7 @@ impl<'a> Recorder<'a> {
             }
         }
 
-        if !self.read_after_deadline(build).await? {
+        if !self.read_after_deadline(build, is_unusual).await? {
             return Ok(false);
         }
         if is_unusual {
@@ -198,10 +198,14 @@ impl<'a> Recorder<'a> {
     }
 
     /// A finished build is not read again otherwise. Returns false before its deadline, or if the read fails.
-    async fn read_after_deadline(&self, build: &ExpectedBuild) -> Result<bool, ReadError> {
+    async fn read_after_deadline(&self, build: &ExpectedBuild, is_unusual: bool) -> Result<bool, ReadError> {
         let waited = self.due.as_of.duration_since(build.expectation.counted_from);
         if waited < SignedDuration::from_secs(self.deadline.within_s.into()) {
             return Ok(false);
+        }
+        // Without a page that depends on the record, the stored statuses are enough to start it.
+        if !is_unusual && !self.deadline.expects_only_usual {
+            return Ok(true);
         }
 
         let Some(source) = status_reads::source(self.database, self.due.repository_id).await? else { return Ok(true) };
