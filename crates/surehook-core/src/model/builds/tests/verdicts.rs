@@ -47,7 +47,7 @@ const OTHERS: [(&str, &str); 7] = [
 /// The times of the deadline check in seconds, with their names.
 const CHECKS: [(i64, &str); 4] = [(20, ""), (310, " at 5 min"), (3600, " at 1 h"), (7200, " at 2 h")];
 /// After the page for either deadline.
-const LATE_S: i64 = 7000;
+const LATE_S: i64 = 6000;
 
 #[derive(Clone, Copy)]
 struct Setting {
@@ -166,7 +166,7 @@ fn lines(setting: Setting, statuses: &[Status]) -> String {
 }
 
 fn line(subject: &str, [page, list, wait, rule]: [String; 4]) -> String {
-    format!("{subject:<50}{page:<10}{list:<13}{wait:<12}{rule}\n")
+    format!("{subject:<49} {page:<10}{list:<13}{wait:<12}{rule}\n")
 }
 
 /// An update of this kind of ref, whose CI has built the earlier ones.
