@@ -93,10 +93,16 @@ impl PauseMemory {
             return self.state;
         }
         // A refresh of staging brings the home of production, whereas a switch to a copy keeps the process's own.
-        let is_copy_of_own = found.is_copy && !self.own.is_paused && found.home_hash == self.own.home_hash;
+        // The home alone is not enough, because new clusters assign the same oids.
+        let has_own_home = found.home_hash == self.own.home_hash && self.has_own_ids(&found);
+        let is_copy_of_own = found.is_copy && !self.own.is_paused && has_own_home;
         self.state = if is_copy_of_own { PauseState::Copy } else { PauseState::Replaced };
         self.recent_since = self.recent_since.clamp(found.read_at - COMMIT_DELAY_MAX, found.read_at);
         self.state
+    }
+
+    fn has_own_ids(&self, found: &PauseReading) -> bool {
+        found.installation_id == self.own.installation_id && found.pause_id == self.own.pause_id
     }
 
     fn may_send_from(&self, found: &PauseReading) -> bool {
@@ -108,7 +114,7 @@ impl PauseMemory {
         if self.own.installation_id.is_none() {
             return true;
         }
-        let is_own = found.installation_id == self.own.installation_id && found.pause_id == self.own.pause_id;
+        let is_own = self.has_own_ids(found);
         if self.own.is_paused {
             return is_own && found.resumed_at.is_some();
         }
@@ -152,6 +158,8 @@ mod tests {
             ("a switch back", vec![production, copy(production), production], Sending),
             ("a dump refreshes a paused copy", vec![copy(paused(1)), copy(production)], Replaced),
             ("a dump refreshes a resumed copy", vec![accepted(resumed(production, 50)), copy(production)], Replaced),
+            ("a dump refreshes an installation with the same oids", vec![other(50), copy(production)], Replaced),
+            ("a dump refreshes a resumed clone", vec![resumed(paused(1), 50), copy(production)], Replaced),
             ("a library's copy is accepted", vec![copy(outbox), accepted(outbox)], Sending),
             ("the binary joins a library", vec![outbox, production], Sending),
             ("a failover", vec![production, production], Sending),
