@@ -72,8 +72,12 @@ async fn read(session: &Session) -> Result<PauseReading, DatabaseError> {
                has_table_privilege(to_regclass('surehook_installation'), 'SELECT') IS TRUE AS has_installation
           FROM outbox_identity"
     );
+    // The library does not upgrade that table, which can therefore lack the columns that are read through JSON.
     statement!(
-        READ_PAUSE = "SELECT installation_id, is_paused, pause_id, resumed_at, created_at FROM surehook_installation"
+        READ_PAUSE = "
+        SELECT installation_id, is_paused, later.pause_id, later.resumed_at, later.created_at
+          FROM surehook_installation AS i,
+               jsonb_to_record(to_jsonb(i)) AS later (pause_id uuid, resumed_at timestamptz, created_at timestamptz)"
     );
 
     let row = match session.fetch_one(&READ_HOME, &[]).await {

@@ -165,6 +165,20 @@ async fn an_upgraded_outbox_is_refused_only_if_it_is_a_copy_that_was_not_accepte
     }
 }
 
+/// The library upgrades only the outbox, and not the tables that a command once added.
+#[tokio::test]
+async fn a_library_worker_starts_beside_the_server_tables_of_an_early_release() {
+    let world = World::new().await;
+    let receiver = subscribe(&world).await;
+    execute(&world, "ALTER TABLE surehook_installation DROP pause_id, DROP resumed_at, DROP created_at").await;
+    execute(&world, PUBLISH).await;
+
+    let outbox = Outbox::builder(&world.database_url).connect().await.unwrap();
+    let worker = outbox.worker().start().await.unwrap();
+    assert_eq!(payloads(&receiver.wait_for(1).await), [1]);
+    worker.stop().await;
+}
+
 /// A pooler can switch a connection to a replica, which has the worker's row.
 #[tokio::test]
 async fn a_worker_notices_a_copy_on_an_open_connection() {
