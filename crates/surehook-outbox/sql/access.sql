@@ -143,9 +143,9 @@ AS $$
     HAVING count(*) > 0
     UNION ALL
     -- A role that cannot read the endpoints could not make a dump anyway.
-    SELECT format('partitions have the row security of their table, so pg_dump fails for these roles: %s',
+    SELECT format('partitions have the row security of their table, so pg_dump fails, and logical replication misses rows, for these roles: %s',
                   string_agg(r.oid::regrole::text, ', ' ORDER BY r.rolname)),
-           'For a role that makes backups, run as a superuser: ALTER ROLE <role> BYPASSRLS;',
+           'A role for backups or replication needs membership in the tables'' owner, or from a superuser: ALTER ROLE <role> BYPASSRLS;',
            false
       FROM home, pg_roles AS r
      WHERE r.rolcanlogin AND NOT r.rolbypassrls AND NOT pg_has_role(r.oid, home.relowner, 'USAGE')

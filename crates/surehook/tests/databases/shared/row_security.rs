@@ -78,7 +78,7 @@ async fn an_upgrade_applies_row_security_and_names_the_roles_whose_dumps_fail() 
 
     let output = run(&world, 0, &["migrate"]);
     assert_sees_only_acme(&world, &backup, &partition).await;
-    assert_mentions(&output, &[&backup, "BYPASSRLS"]);
+    assert_mentions(&output, &[&backup, "BYPASSRLS", "logical replication"]);
     assert!(!output.contains(&customer), "it cannot make a dump: {output}");
     assert_mentions(&dump(1), &["row-level security"]);
 
