@@ -127,4 +127,4 @@ def operate_offline(site):
     site.cli(f"dlq replay {first['delivery_id']}")
     site.cli(f"dlq dismiss {second['delivery_id']}")
     site.cli("endpoint set rotating --end-rotation")
-    site.cli(f"endpoint add generated --repo * --url {site.receiver.url}/generated --allow-private")
+    site.cli(f"endpoint add generated --repo * --event-type * --url {site.receiver.url}/generated --allow-private")
