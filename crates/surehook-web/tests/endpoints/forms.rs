@@ -19,6 +19,7 @@ async fn each_form_stores_its_own_kind_of_events() {
         "name=application&events=on",
         "name=application-star&events=on&event_types=*",
         "name=aggregate&aggregate_id=id",
+        "name=customer&owner=acme&repository=",
         "name=ci&repository=*",
         "name=ci-both&repository=*&event_types=*",
     ] {
@@ -29,6 +30,7 @@ async fn each_form_stores_its_own_kind_of_events() {
     for (event_type, aggregate, expected) in [
         ("RepositoryPushed", "app", "ci ci-both"),
         ("order.paid", "id", "aggregate application application-star ci-both"),
+        ("order.paid", "acme/order-1", "application application-star ci-both customer"),
     ] {
         let row = test.sql.query_one(receivers, &[&event_type, &aggregate]).await.unwrap();
         assert_eq!(row.get::<_, &str>(0), expected);

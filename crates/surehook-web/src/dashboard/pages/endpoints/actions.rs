@@ -24,7 +24,8 @@ pub(super) async fn create(visit: Visit) -> PageResult {
     };
     if form.has("events") {
         select_application_events(&mut request.settings);
-    } else if !form.has("aggregate_id") {
+    } else if form.has("repository") && !form.has("aggregate_id") {
+        // Without a repository, it has its owner's default scope, which never gets pushes.
         request.default_to_pushes();
     }
     let mut saved = endpoints::create(app, request).await?;
