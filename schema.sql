@@ -103,6 +103,10 @@
 --  88. crates/surehook-outbox/migrations/m0223_one_timeout.sql
 --  89. crates/surehook-outbox/migrations/m0228_higher_tags.sql
 --  90. crates/surehook-outbox/migrations/m0229_parked_lanes.sql
+--  91. crates/surehook-outbox/migrations/m0235_copies.sql
+--  92. crates/surehook-outbox/migrations/m0238_review_refs.sql
+--  93. crates/surehook-outbox/migrations/m0244_enqueue_as_owner.sql
+--  94. crates/surehook-outbox/migrations/m0245_secret_tables.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -271,6 +275,8 @@ CREATE TABLE endpoints (
     expect_builds text NOT NULL DEFAULT 'all'::text,
     -- When it was disabled, if it has been resumed and has not caught up since.
     missed_since timestamp with time zone,
+    -- It was added before 0.12.0, when the native format sent the refs of reviews by default.
+    had_review_refs boolean NOT NULL DEFAULT false,
     CONSTRAINT endpoints_pkey PRIMARY KEY (endpoint_id),
     CONSTRAINT endpoints_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT endpoints_accept_statuses_check CHECK ((200 <= ALL (accept_statuses)) AND (599 >= ALL (accept_statuses))
@@ -700,6 +706,8 @@ CREATE TABLE outbox_identity (
     restored boolean NOT NULL,
     -- Workers may start their scans at this staged_id, so a new event needs a higher one.
     staged_floor bigint NOT NULL DEFAULT 0,
+    -- The value of outbox_location() in the database that may send this data. Any other is a copy.
+    home jsonb NOT NULL DEFAULT outbox_location(),
     CONSTRAINT outbox_identity_pkey PRIMARY KEY (singleton),
     CONSTRAINT outbox_identity_singleton_check CHECK (singleton)
 );
@@ -1255,6 +1263,11 @@ CREATE TABLE outbox_workers_lost (
     CONSTRAINT outbox_workers_lost_pkey PRIMARY KEY (worker_id)
 );
 
+-- Internal. Only its oid is used, to distinguish this database from its copies.
+-- is_marker: Always true.
+CREATE VIEW outbox_marker AS
+SELECT true AS is_marker;
+
 -- The partitions of the outbox tables. Bounds are NULL unless they are a pair of timestamps.
 CREATE VIEW outbox_partitions AS
 SELECT parent.relname::text AS parent, c.oid::regclass::text AS partition,
@@ -1318,6 +1331,21 @@ SELECT d.event_id, d.aggregate_id, e.event_type, ep.url AS webhook_url,
  WHERE NOT EXISTS (SELECT 1 FROM outbox_deliveries AS newer
                     WHERE newer.delivery_id = d.delivery_id AND newer.lane_id = d.lane_id AND newer.seq > d.seq);
 
+-- Lets workers send from this copy of a database. Does nothing in the original.
+CREATE OR REPLACE FUNCTION outbox_accept_copy()
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+BEGIN
+    -- The original may have sent any delivery that is pending here.
+    UPDATE outbox_identity SET identity = outbox_database_identity(), since = clock_timestamp(), restored = true
+     WHERE outbox_is_copy();
+    IF FOUND THEN
+        PERFORM outbox_move_home();
+    END IF;
+END $function$;
+
 -- Internal. Moves a sequence past the highest value of an indexed column, if it is behind.
 CREATE OR REPLACE FUNCTION outbox_advance_sequence(id_sequence regclass, id_table regclass, id_column text)
  RETURNS void
@@ -1353,8 +1381,8 @@ BEGIN
     END;
 END $function$;
 
--- Internal. Gives a partition the owner of its table, and its grants unless it has row security, if the caller's role
--- can. Grants that were made on the partition stay.
+-- Internal. Gives a partition the owner, row security and grants of its table, if the caller's role can. Grants that
+-- were made on the partition stay.
 CREATE OR REPLACE FUNCTION outbox_align_partition(child regclass, parent regclass)
  RETURNS void
  LANGUAGE plpgsql
@@ -1371,35 +1399,26 @@ BEGIN
     IF (SELECT relowner <> owner FROM pg_class WHERE oid = child) THEN
         EXECUTE format('ALTER TABLE %s OWNER TO %s', child, owner);
     END IF;
+    PERFORM outbox_copy_row_security(child, parent);
 
     FOR item IN
         WITH wanted AS (
-            -- The table's policies do not apply to a query that names the partition. A role for backups is exempt from them.
             SELECT DISTINCT g.grantee, g.privilege, true AS is_wanted FROM pg_class AS c, outbox_list_grants(c.relacl) AS g
              WHERE c.oid = parent AND g.grantee <> owner::text
-               AND (NOT c.relrowsecurity OR g.grantee IN (SELECT r.oid::regrole::text FROM pg_roles AS r WHERE r.rolbypassrls))
         ), held AS (
             SELECT g.grantee, g.privilege, true AS is_held FROM pg_class AS c, outbox_list_grants(c.relacl) AS g
              WHERE c.oid = child AND g.grantor = owner
-        ), by_default AS (
-            -- An administrator has asked for these on every new table.
-            SELECT DISTINCT g.grantee, g.privilege, true AS is_default
-              FROM pg_class AS c, pg_default_acl AS d, outbox_list_grants(d.defaclacl) AS g
-             WHERE c.oid = child AND d.defaclrole = owner AND d.defaclobjtype = 'r'
-               AND d.defaclnamespace IN (0, c.relnamespace)
         ), recorded AS (
             SELECT grantee, privilege, is_copy FROM outbox_partition_grants WHERE partition = child::text
         )
-        SELECT grantee, privilege, is_copy, is_wanted IS TRUE AS is_wanted, is_held IS TRUE AS is_held,
-               is_default IS TRUE AS is_default
+        SELECT grantee, privilege, is_copy, is_wanted IS TRUE AS is_wanted, is_held IS TRUE AS is_held
           FROM wanted FULL JOIN held USING (grantee, privilege) FULL JOIN recorded USING (grantee, privilege)
-          LEFT JOIN by_default USING (grantee, privilege)
     LOOP
         -- A grant without a record is an administrator's, unless the table has it too, as after GRANT ON ALL TABLES.
         -- Nobody has granted anything on a new partition, which has only the default privileges of its creator.
         follows_table := is_new OR NOT item.is_held OR coalesce(item.is_copy, item.is_wanted);
 
-        IF follows_table AND NOT item.is_wanted AND NOT (item.is_held AND item.is_default) THEN
+        IF follows_table AND NOT item.is_wanted THEN
             IF item.is_held THEN
                 EXECUTE format('REVOKE %s ON %s FROM %s CASCADE', item.privilege, child, item.grantee);
             END IF;
@@ -1422,7 +1441,7 @@ EXCEPTION WHEN insufficient_privilege THEN
     RETURN;
 END $function$;
 
--- Internal. Calls outbox_align_partition for the partitions of these tables that have grants or another owner.
+-- Internal. Secures the views, and calls outbox_align_partition for the partitions that may differ from these tables.
 CREATE OR REPLACE FUNCTION outbox_align_partitions(parents regclass[])
  RETURNS void
  LANGUAGE plpgsql
@@ -1436,6 +1455,7 @@ BEGIN
     IF NOT (SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = 'outbox_partition_grants'::regclass) THEN
         RETURN;
     END IF;
+    PERFORM outbox_secure_views();
     DELETE FROM outbox_partition_grants WHERE partition NOT IN (SELECT p.partition FROM outbox_partitions AS p);
 
     -- A new grant on every partition comes from GRANT ON ALL TABLES, even if the table's own is revoked by now.
@@ -1443,27 +1463,28 @@ BEGIN
     SELECT unnest(array_agg(DISTINCT c.oid::regclass::text)), g.grantee, g.privilege, true
       FROM pg_class AS p JOIN pg_inherits AS i ON i.inhparent = p.oid JOIN pg_class AS c ON c.oid = i.inhrelid,
            outbox_list_grants(c.relacl) AS g
-     WHERE p.oid = ANY (parents::oid[]) AND NOT p.relrowsecurity
+     WHERE p.oid = ANY (parents::oid[])
        AND NOT EXISTS (SELECT FROM outbox_partition_grants AS r
                         WHERE (r.partition, r.grantee, r.privilege) = (c.oid::regclass::text, g.grantee, g.privilege))
      GROUP BY p.oid, g.grantee, g.privilege
     HAVING count(DISTINCT c.oid) = (SELECT count(*) FROM pg_inherits WHERE inhparent = p.oid)
         ON CONFLICT DO NOTHING;
 
-    -- Waiting to change an owner blocks inserts, so those partitions come last, and the first that is in use ends this
-    -- call. The random order keeps it from ending every call.
+    -- Waiting to change an owner or row security blocks inserts, so those partitions come last, and the first that is in
+    -- use ends this call. The random order keeps it from ending every call.
     FOR child, parent IN
         SELECT c.oid, p.oid FROM pg_class AS p
           JOIN pg_inherits AS i ON i.inhparent = p.oid JOIN pg_class AS c ON c.oid = i.inhrelid
          WHERE p.oid = ANY (parents::oid[]) AND pg_has_role(c.relowner, 'USAGE')
-           AND (c.relowner <> p.relowner OR p.relacl IS NOT NULL OR c.relacl IS NOT NULL)
-         ORDER BY c.relowner <> p.relowner, random()
+           AND (c.relowner <> p.relowner OR p.relacl IS NOT NULL OR c.relacl IS NOT NULL
+                OR p.relrowsecurity OR c.relrowsecurity)
+         ORDER BY c.relowner <> p.relowner OR c.relrowsecurity <> p.relrowsecurity, random()
     LOOP
         BEGIN
             PERFORM outbox_align_partition(child, parent);
         EXCEPTION WHEN OTHERS THEN
             -- No failure here may undo the caller's work. The next call tries again, and `doctor` reports a wrong owner
-            -- and a grant that bypasses row security.
+            -- and missing row security.
             EXIT;
         END;
     END LOOP;
@@ -1603,6 +1624,30 @@ BEGIN
     END IF;
 END $function$;
 
+-- Internal. Gives a partition row security while its table has it.
+CREATE OR REPLACE FUNCTION outbox_copy_row_security(child regclass, parent regclass)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+DECLARE
+    -- This policy has no effect. It shows that the row security is a copy, and not an administrator's.
+    marker CONSTANT name := 'surehook_query_the_parent';
+    policies name[] := ARRAY(SELECT polname FROM pg_policy WHERE polrelid = child);
+    is_wanted boolean := (SELECT relrowsecurity FROM pg_class WHERE oid = parent);
+    is_enabled boolean := (SELECT relrowsecurity FROM pg_class WHERE oid = child);
+BEGIN
+    IF is_wanted AND NOT is_enabled THEN
+        EXECUTE format('ALTER TABLE %s ENABLE ROW LEVEL SECURITY', child);
+        IF marker <> ALL (policies) THEN
+            EXECUTE format('CREATE POLICY %I ON %s USING (false)', marker, child);
+        END IF;
+    ELSIF NOT is_wanted AND policies = ARRAY[marker] THEN
+        EXECUTE format('ALTER TABLE %s DISABLE ROW LEVEL SECURITY', child);
+        EXECUTE format('DROP POLICY %I ON %s', marker, child);
+    END IF;
+END $function$;
+
 -- Counts a failed request, and reports or disables its endpoint if the failures have lasted long enough. Internal.
 CREATE OR REPLACE FUNCTION outbox_count_failure(endpoint uuid, request_started_at timestamp with time zone,
     request_failed_at timestamp with time zone, request_cause text, uptime_s double precision, is_widespread boolean)
@@ -1661,7 +1706,7 @@ CREATE OR REPLACE FUNCTION outbox_count_unmatched(event_types text[], is_matched
  SET search_path TO 'public', 'pg_temp'
 AS $function$
 BEGIN
-    -- A producer that enqueues with privileges on single tables has none on this one.
+    -- A command or worker with privileges on single tables may have none on this one.
     IF has_table_privilege('outbox_unmatched_events', 'INSERT') THEN
         INSERT INTO outbox_unmatched_events (event_type, events)
         SELECT u.type, count(*) FROM unnest(event_types, is_matched) AS u (type, has_endpoint)
@@ -1767,10 +1812,12 @@ CREATE OR REPLACE FUNCTION outbox_enqueue(event_type text, aggregate_id text, pa
     event_id uuid DEFAULT NULL::uuid, ordering_key text DEFAULT NULL::text, idempotency_key text DEFAULT NULL::text)
  RETURNS uuid
  LANGUAGE sql
+ SECURITY DEFINER
  SET search_path TO 'public', 'pg_temp'
 AS $function$
     SELECT m.event_id FROM outbox_enqueue_many(ARRAY[$1], ARRAY[$2], ARRAY[$3], ARRAY[$4], NULL, ARRAY[$5], ARRAY[$6]) AS m
 $function$;
+REVOKE EXECUTE ON FUNCTION outbox_enqueue(text,text,bytea,uuid,text,text) FROM PUBLIC;
 
 -- Records events and their deliveries in the caller's transaction; returns one row per event.
 CREATE OR REPLACE FUNCTION outbox_enqueue_many(event_types text[], aggregate_ids text[], payloads bytea[],
@@ -1781,15 +1828,18 @@ CREATE OR REPLACE FUNCTION outbox_enqueue_many(event_types text[], aggregate_ids
     body_headers text[] DEFAULT NULL::text[], body_bytes bytea[] DEFAULT NULL::bytea[])
  RETURNS TABLE(event_position integer, event_id uuid, already boolean)
  LANGUAGE plpgsql
+ SECURITY DEFINER
  SET plan_cache_mode TO 'force_generic_plan'
  SET search_path TO 'public', 'pg_temp'
 AS $function$
 BEGIN
     RETURN QUERY SELECT * FROM outbox_fan_out($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, NULL);
 END $function$;
+REVOKE
+    EXECUTE ON FUNCTION outbox_enqueue_many(text[],text[],bytea[],uuid[],text[],text[],text[],text[],integer[],text[],text[],text[],bytea[]) FROM PUBLIC;
 
--- Creates missing weekly partitions and returns their number. It also gives all partitions the owner of their tables,
--- and the grants of those without row security.
+-- Creates missing weekly partitions and returns their number. It also gives all partitions the owner, grants and row
+-- security of their tables.
 CREATE OR REPLACE FUNCTION outbox_ensure_partitions(weeks_ahead integer DEFAULT 8)
  RETURNS integer
  LANGUAGE plpgsql
@@ -2418,6 +2468,16 @@ BEGIN
     END LOOP;
 END $function$;
 
+-- Internal. Whether this data was copied from another database, and has not been accepted since.
+CREATE OR REPLACE FUNCTION outbox_is_copy()
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+BEGIN
+    RETURN NOT EXISTS (SELECT FROM outbox_identity WHERE home - 'version' = outbox_location() - 'version');
+END $function$;
+
 -- Whether an element of endpoints.excluded_scopes matches an aggregate. Internal.
 CREATE OR REPLACE FUNCTION outbox_is_excluded(exclusions jsonb, aggregate_id text, aggregate_name text)
  RETURNS boolean
@@ -2447,6 +2507,18 @@ CREATE OR REPLACE FUNCTION outbox_is_repository_event(event_type text)
  IMMUTABLE
 AS $function$
     SELECT event_type = 'RepositoryPushed' OR starts_with(event_type, 'surehook.relay.')
+$function$;
+
+-- Internal. Whether the event updates the ref of a pull request or another review. Outsiders control such refs, so an
+-- endpoint receives them only if its filter includes them.
+CREATE OR REPLACE FUNCTION outbox_is_review_push(event_type text, payload bytea)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+    SELECT CASE WHEN $1 = 'RepositoryPushed'
+                THEN (outbox_push_ref($2) ~ '^refs/(pull|merge-requests|pull-requests|changes)/') IS TRUE
+                ELSE false END
 $function$;
 
 -- Internal. Whether a row of outbox_attempts withheld its delivery.
@@ -2493,6 +2565,53 @@ BEGIN
     RETURN least(events_max, ceil(comparisons_max / greatest(endpoints, 1)));
 END $function$;
 
+-- Internal. What an administrator should know about the access of other roles. With is_exposure, they can read too
+-- much.
+CREATE OR REPLACE FUNCTION outbox_list_access_notices()
+ RETURNS TABLE(problem text, remedy text, is_exposure boolean)
+ LANGUAGE sql
+ STABLE ROWS 3
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+    WITH home AS (
+        SELECT relnamespace, relowner FROM pg_class WHERE oid = 'outbox_lanes'::regclass
+    ), secured_partitions AS (
+        SELECT c.oid, c.relrowsecurity, p.oid::regclass::text AS parent
+          FROM pg_class AS p JOIN pg_inherits AS i ON i.inhparent = p.oid JOIN pg_class AS c ON c.oid = i.inhrelid
+         WHERE p.oid = ANY ('{outbox_events, outbox_bodies, outbox_deliveries, outbox_attempts}'::regclass[]::oid[])
+           AND p.relrowsecurity
+    )
+    SELECT format('default privileges do not apply to surehook''s tables with secrets (%s), so these roles have no access to them: %s',
+                  array_to_string(outbox_list_secret_tables(), ', '), string_agg(DISTINCT g.grantee, ', ' ORDER BY g.grantee)),
+           'A role that runs pg_dump needs: GRANT pg_read_all_data TO <role>; One that manages endpoints needs a grant on those tables.',
+           false
+      FROM home JOIN pg_default_acl AS d
+        ON d.defaclrole = home.relowner AND d.defaclobjtype = 'r' AND d.defaclnamespace IN (0, home.relnamespace),
+           outbox_list_grants(d.defaclacl) AS g
+     WHERE EXISTS (SELECT FROM unnest(outbox_list_secret_tables()) AS name
+                    WHERE NOT has_table_privilege(coalesce(nullif(g.grantee, 'PUBLIC')::regrole, 0), name, 'SELECT'))
+    HAVING count(*) > 0
+    UNION ALL
+    -- A role that cannot read the endpoints could not make a dump anyway.
+    SELECT format('partitions have the row security of their table, so pg_dump fails, and logical replication misses rows, for these roles: %s',
+                  string_agg(r.oid::regrole::text, ', ' ORDER BY r.rolname)),
+           'A role for backups or replication needs membership in the tables'' owner, or from a superuser: ALTER ROLE <role> BYPASSRLS;',
+           false
+      FROM home, pg_roles AS r
+     WHERE r.rolcanlogin AND NOT r.rolbypassrls AND NOT pg_has_role(r.oid, home.relowner, 'USAGE')
+       AND has_table_privilege(r.oid, 'endpoints', 'SELECT')
+       AND EXISTS (SELECT FROM secured_partitions AS p WHERE has_table_privilege(r.oid, p.oid, 'SELECT'))
+    HAVING count(*) > 0
+    UNION ALL
+    SELECT format('row security does not apply yet to %s', string_agg(name, ', ' ORDER BY name)),
+           format('A worker applies it within a minute, unless they are in use. Or run as their owner: SELECT %s.outbox_ensure_partitions();',
+                  (SELECT relnamespace::regnamespace FROM home)),
+           true
+      FROM (SELECT 'partitions of ' || parent FROM secured_partitions WHERE NOT relrowsecurity
+             UNION SELECT 'the view ' || outbox_list_unsecured_views()) AS unsecured (name)
+    HAVING count(*) > 0
+$function$;
+
 -- Internal. The grants in an access control list, except the owner's own.
 CREATE OR REPLACE FUNCTION outbox_list_grants(acl aclitem[])
  RETURNS TABLE(grantor oid, grantee text, privilege text)
@@ -2502,6 +2621,38 @@ CREATE OR REPLACE FUNCTION outbox_list_grants(acl aclitem[])
 AS $function$
     SELECT a.grantor, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END, a.privilege_type
       FROM aclexplode(acl) AS a WHERE a.grantee <> a.grantor
+$function$;
+
+-- Internal. The tables and views that contain secrets or credentials.
+CREATE OR REPLACE FUNCTION outbox_list_secret_tables()
+ RETURNS regclass[]
+ LANGUAGE sql
+ STABLE
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+    -- Without the server's tables, an application can have its own of the same names.
+    SELECT array_agg(to_regclass(name) ORDER BY name)
+      FROM (VALUES ('outbox', '{endpoints, outbox_bodies, outbox_dlq, outbox_status}'::text[]),
+                   ('repositories', '{forge_secrets, remote_secrets, tokens, dashboard_sessions, dashboard_links}'))
+           AS listed (component, names), unnest(names) AS name
+     WHERE listed.component IN (SELECT m.component FROM surehook_migrations AS m) AND to_regclass(name) IS NOT NULL
+$function$;
+
+-- Internal. The views that read a table with row security as their owner, so that its policies do not apply.
+CREATE OR REPLACE FUNCTION outbox_list_unsecured_views()
+ RETURNS SETOF regclass
+ LANGUAGE sql
+ STABLE ROWS 3
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+    SELECT DISTINCT v.oid::regclass
+      FROM pg_class AS v JOIN pg_rewrite AS r ON r.ev_class = v.oid
+      JOIN pg_depend AS d ON (d.classid, d.objid, d.refclassid) = ('pg_rewrite'::regclass, r.oid, 'pg_class'::regclass)
+      JOIN pg_class AS t ON t.oid = d.refobjid
+     WHERE v.oid IN (to_regclass('outbox_status'), to_regclass('outbox_published_events'), to_regclass('surehook_push_events'))
+       AND t.relrowsecurity
+       AND NOT EXISTS (SELECT FROM pg_options_to_table(v.reloptions)
+                        WHERE option_name = 'security_invoker' AND option_value IN ('true', 'on', 'yes', '1'))
 $function$;
 
 -- The endpoints with a list of scopes that includes an aggregate. Internal.
@@ -2529,6 +2680,19 @@ BEGIN
        AND EXISTS (SELECT FROM jsonb_array_elements(e.scopes) AS s (scope) WHERE outbox_scope_matches(s.scope, $1, $2))
        AND CASE WHEN e.scopes @> '[{"aggregate_id": "(exclusions)"}]'
                 THEN NOT outbox_is_excluded(e.excluded_scopes, $1, $2) ELSE true END;
+END $function$;
+
+-- Internal. Identifies this installation's database, and its major version.
+CREATE OR REPLACE FUNCTION outbox_location()
+ RETURNS jsonb
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+BEGIN
+    RETURN jsonb_build_object(
+        'marker', to_regclass('outbox_marker')::oid::bigint,
+        'database', (SELECT oid::bigint FROM pg_database WHERE datname = current_database()),
+        'version', current_setting('server_version_num')::integer / 10000);
 END $function$;
 
 -- Creates missing lanes. During an unsettled backfill of their endpoint they start held, unless their key is in
@@ -2590,6 +2754,8 @@ BEGIN
              CROSS JOIN LATERAL jsonb_array_elements_text(CASE
                        WHEN e.routed OR (decisions -> (i - 1)) ? e.endpoint_id::text
                        THEN coalesce(decisions #> ARRAY[(i - 1)::text, e.endpoint_id::text, 'webhooks'], '[null]')
+                       -- Without a filter, an endpoint has not asked for the ref of a review.
+                       WHEN body_names ? i::text THEN '[]'
                        WHEN e.format = 'native' THEN jsonb_build_array(alike.type)
                        WHEN e.format <> ALL (rendered_formats) THEN '[null]'
                        ELSE body_names -> concat(i, ' ', e.format) END) WITH ORDINALITY AS w (webhook_name, nth)
@@ -2668,6 +2834,24 @@ CREATE OR REPLACE FUNCTION outbox_matching_endpoints(event_type text, aggregate_
 AS $function$
     SELECT s.endpoint_id, s.format, s.ordered FROM outbox_selecting_endpoints($1, $2, $3) AS s
 $function$;
+
+-- Internal. Makes this database the one that may send its data.
+CREATE OR REPLACE FUNCTION outbox_move_home()
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+DECLARE
+    marker text;
+    table_owner regrole;
+BEGIN
+    SELECT format('%s.outbox_marker', relnamespace::regnamespace), relowner INTO marker, table_owner
+      FROM pg_class WHERE oid = 'outbox_identity'::regclass;
+    EXECUTE format('DROP VIEW IF EXISTS %s', marker);
+    EXECUTE format('CREATE VIEW %s AS SELECT true AS is_marker', marker);
+    EXECUTE format('ALTER VIEW %s OWNER TO %s', marker, table_owner);
+    UPDATE outbox_identity SET home = outbox_location();
+END $function$;
 
 -- Turns those of these staged events that still exist into events and deliveries. Internal.
 CREATE OR REPLACE FUNCTION outbox_move_staged(chosen bigint[], OUT events integer, OUT last_id bigint,
@@ -2931,6 +3115,12 @@ BEGIN
                   FROM unnest(body_positions, body_formats, body_webhook_names) WITH ORDINALITY AS b (pos, format, webhook_name, nth)
                  GROUP BY pos, format) AS g;
     END IF;
+    -- A key without a format marks an event that only a router may send.
+    IF 'RepositoryPushed' = ANY (event_types) THEN
+        SELECT coalesce(body_names, '{}') || coalesce(jsonb_object_agg(pos, '[]'::jsonb), '{}') INTO body_names
+          FROM unnest(event_types, payloads) WITH ORDINALITY AS u (type, payload, pos)
+         WHERE outbox_is_review_push(u.type, u.payload);
+    END IF;
     matched := outbox_match_events(ids, event_types, aggregate_ids, aggregate_names, ordering_keys, done, rendered_formats, body_names, decisions);
     lanes := outbox_extend_lanes(matched.endpoints, matched.keys, matched.sizes, ids, NULL, NULL, NULL);
     at := lanes.at;
@@ -3019,7 +3209,7 @@ BEGIN
             MESSAGE = format('outbox_reset_for_tests: refusing to delete all events, because %I is not a test database', current_database()),
             HINT = 'The name of a test database contains the word "test", as in test_shop or shop_test.';
     END IF;
-    -- Without --schema, a producer can have privileges on the tables.
+    -- The application's role can have privileges on the tables.
     IF NOT (SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = 'outbox_events'::regclass) THEN
         RAISE insufficient_privilege USING
             MESSAGE = format('outbox_reset_for_tests: role %I does not own surehook''s tables', current_user),
@@ -3040,6 +3230,39 @@ BEGIN
     DELETE FROM outbox_statistics;
     DELETE FROM outbox_unmatched_events;
     DELETE FROM outbox_idempotency_keys;
+END $function$;
+
+-- Internal. Revokes the grants that these tables and their partitions have from their owner's default privileges.
+CREATE OR REPLACE FUNCTION outbox_revoke_default_privileges(tables regclass[])
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+DECLARE
+    item record;
+BEGIN
+    FOR item IN
+        WITH held AS (
+            SELECT c.oid, c.relowner, a.grantee,
+                   EXISTS (SELECT FROM pg_default_acl AS d, aclexplode(d.defaclacl) AS e
+                            WHERE d.defaclrole = c.relowner AND d.defaclobjtype = 'r'
+                              AND d.defaclnamespace IN (0, c.relnamespace)
+                              AND (e.grantee, e.privilege_type) = (a.grantee, a.privilege_type)) AS is_default
+              FROM pg_class AS c, aclexplode(c.relacl) AS a
+             WHERE coalesce(pg_partition_root(c.oid), c.oid::regclass) = ANY (tables) AND a.grantee <> c.relowner
+        )
+        SELECT h.oid::regclass AS name, CASE h.grantee WHEN 0 THEN 'PUBLIC' ELSE h.grantee::regrole::text END AS role
+          FROM held AS h
+         -- A worker needs the secrets, and must not stop during an upgrade.
+         WHERE NOT EXISTS (SELECT FROM outbox_workers AS w JOIN pg_roles AS r ON r.rolname = w.role
+                            WHERE NOT pg_has_role(r.oid, h.relowner, 'USAGE')
+                              AND (h.grantee = 0 OR pg_has_role(r.oid, h.grantee, 'USAGE')))
+         GROUP BY h.oid, h.grantee
+        -- A role with further privileges has been given the table on purpose.
+        HAVING bool_and(h.is_default)
+    LOOP
+        EXECUTE format('REVOKE ALL ON %s FROM %s CASCADE', item.name, item.role);
+    END LOOP;
 END $function$;
 
 -- The key of an endpoint in endpoints_by_scope_key. Lists have the smallest key. Internal.
@@ -3100,6 +3323,26 @@ CREATE OR REPLACE FUNCTION outbox_scoped_endpoints(aggregate_id text, aggregate_
 AS $function$
     SELECT * FROM outbox_find_by_scope($1, $2, true)
 $function$;
+
+-- Internal. Makes the views of a table with row security read it with the privileges and policies of their caller.
+CREATE OR REPLACE FUNCTION outbox_secure_views()
+ RETURNS void
+ LANGUAGE plpgsql
+ SET lock_timeout TO '100ms'
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+DECLARE
+    name regclass;
+BEGIN
+    FOR name IN SELECT outbox_list_unsecured_views() LOOP
+        BEGIN
+            EXECUTE format('ALTER VIEW %s SET (security_invoker = true)', name);
+        EXCEPTION WHEN lock_not_available OR deadlock_detected OR insufficient_privilege THEN
+            -- The next call tries again, and `doctor` reports the view.
+            CONTINUE;
+        END;
+    END LOOP;
+END $function$;
 
 -- The endpoints whose scope and event types match an event, and whether each needs a router. Internal.
 CREATE OR REPLACE FUNCTION outbox_selecting_endpoints(event_type text, aggregate_id text, aggregate_name text)
@@ -3650,6 +3893,12 @@ END $function$;
 --  83. crates/surehook-store/migrations/m0212_selection_marker.sql
 --  84. crates/surehook-store/migrations/m0216_forge_push_bodies.sql
 --  85. crates/surehook-store/migrations/m0230_recapture.sql
+--  86. crates/surehook-store/migrations/m0241_view_grants.sql
+--  87. crates/surehook-store/migrations/m0242_ended_grants.sql
+--  88. crates/surehook-store/migrations/m0247_due_workflows.sql
+--  89. crates/surehook-store/migrations/m0250_run_files.sql
+--  90. crates/surehook-store/migrations/m0251_stack_bases.sql
+--  91. crates/surehook-store/migrations/m0252_recent_refs.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -4044,7 +4293,8 @@ CREATE TABLE expected_builds (
     rescued_at timestamp with time zone,
     -- Whether it has ever been missing. Releases before 0.6.0 do not set it.
     was_missed boolean NOT NULL DEFAULT false,
-    -- When to search for a precedent of its class, if the endpoint expects only usual builds. NULL: done.
+    -- When to add it to build_records, and to search for a precedent of its class if the endpoint expects only usual
+    -- builds. NULL: done.
     survey_due_at timestamp with time zone DEFAULT now(),
     -- When the statuses of all commits that can speak against its rescue were last read from the forge.
     evidence_read_at timestamp with time zone,
@@ -4071,6 +4321,10 @@ CREATE TABLE expected_builds (
     has_awaited_merge boolean NOT NULL DEFAULT false,
     -- Whether the forge had published a release of its tag at the read after its deadline. A prerelease does not count.
     has_release boolean NOT NULL DEFAULT false,
+    -- The workflows and stages that were due and absent at its last survey.
+    due jsonb NOT NULL DEFAULT '{}'::jsonb,
+    -- Whether it was missing, and then finished with green statuses without having passed.
+    is_late_result_doubtful boolean NOT NULL DEFAULT false,
     -- default_branch, tags or other. Set by a trigger when the build becomes missing.
     ref_class text,
     -- For a missing build: when the last build of its repository and endpoint began that has worked, and has expired
@@ -4835,6 +5089,8 @@ CREATE TABLE pull_request_changes (
     listed_paths text[],
     -- For an overdue head, the ids of the workflows that it need not start.
     excluded_workflows text[] NOT NULL DEFAULT '{}'::text[],
+    -- The branch that its whole stack targets. NULL: it is not known to be in a stack.
+    stack_base text,
     CONSTRAINT pull_request_changes_pkey PRIMARY KEY (event_id),
     CONSTRAINT pull_request_changes_change_check CHECK (change = ANY (ARRAY['updated'::text, 'resumed'::text,
         'draft'::text, 'closed'::text])),
@@ -5103,9 +5359,15 @@ CREATE UNIQUE INDEX repositories_path_key ON repositories (storage_id, path) WHE
     'detached'::text]);
 CREATE TRIGGER check_sequence BEFORE INSERT ON repositories FOR EACH STATEMENT
     EXECUTE FUNCTION outbox_check_sequence('repositories_number_seq', 'number');
+CREATE TRIGGER repositories_end_grants AFTER UPDATE OF state ON repositories FOR EACH ROW
+    WHEN (new.origin = 'hosted'::text AND new.state = 'deleting'::text AND (old.state <> ALL (ARRAY['creating'::text,
+    'deleting'::text]))) EXECUTE FUNCTION surehook_end_grants();
 CREATE TRIGGER repositories_moved AFTER UPDATE OF state, storage_id ON repositories FOR EACH ROW
     WHEN (new.state <> old.state OR new.storage_id IS DISTINCT FROM old.storage_id)
     EXECUTE FUNCTION surehook_notify_schedule();
+CREATE TRIGGER repositories_restore_grants AFTER UPDATE OF state ON repositories FOR EACH ROW
+    WHEN ((old.state = ANY (ARRAY['deleting'::text, 'deleted'::text])) AND (new.state <> ALL (ARRAY['deleting'::text,
+    'deleted'::text]))) EXECUTE FUNCTION surehook_restore_grants();
 
 -- The renames after which an endpoint may miss pushes. Setting its scopes deletes its rows.
 CREATE TABLE repository_departures (
@@ -5186,6 +5448,7 @@ CREATE TABLE repository_refs (
     CONSTRAINT repository_refs_seq_check CHECK (seq >= 0),
     CONSTRAINT repository_refs_value_check CHECK (octet_length(value) = ANY (ARRAY[20, 32]))
 );
+CREATE INDEX repository_refs_by_update ON repository_refs (repository_id, updated_at);
 CREATE INDEX repository_refs_hold ON repository_refs (repository_id) WHERE hold IS NOT NULL;
 
 -- Internal. The number of rows of expected_builds that have started. Triggers keep it exact, so it expires with them.
@@ -5241,6 +5504,10 @@ CREATE TABLE status_origins (
     start_failure text,
     -- Whether a release has started its run. Its trigger is then manual.
     is_release boolean NOT NULL DEFAULT false,
+    -- The event that started a workflow's run, such as merge_group. NULL: unknown.
+    event text,
+    -- The file of a workflow's run. NULL: unknown.
+    path text,
     CONSTRAINT status_origins_pkey PRIMARY KEY (status_id),
     CONSTRAINT status_origins_status_id_fkey FOREIGN KEY (status_id)
         REFERENCES commit_statuses(status_id) ON DELETE CASCADE
@@ -5359,6 +5626,24 @@ CREATE TABLE surehook_installation (
     CONSTRAINT surehook_installation_singleton_check CHECK (singleton)
 ) WITH (fillfactor=50);
 
+-- The grants that named a hosted repository when it was deleted. They permit nothing.
+CREATE TABLE token_ended_grants (
+    -- The deleted repository, whose undeletion restores the grant.
+    repository_id uuid NOT NULL,
+    -- The token.
+    token_id uuid NOT NULL,
+    -- push, read, view or status.
+    access text NOT NULL,
+    -- The repository came under the grant by a rename, so the grant follows it to no other name.
+    is_inherited boolean NOT NULL,
+    CONSTRAINT token_ended_grants_pkey PRIMARY KEY (repository_id, token_id, access),
+    CONSTRAINT token_ended_grants_repository_id_fkey FOREIGN KEY (repository_id)
+        REFERENCES repositories(repository_id) ON DELETE CASCADE,
+    CONSTRAINT token_ended_grants_token_id_fkey FOREIGN KEY (token_id) REFERENCES tokens(token_id) ON DELETE CASCADE,
+    CONSTRAINT token_ended_grants_access_check CHECK (access = ANY (ARRAY['push'::text, 'read'::text, 'view'::text,
+        'status'::text]))
+);
+
 -- The permissions of non-admin tokens.
 CREATE TABLE token_grants (
     -- The token.
@@ -5387,6 +5672,19 @@ CREATE TABLE token_status_grants (
     CONSTRAINT token_status_grants_pkey PRIMARY KEY (token_id, repository),
     CONSTRAINT token_status_grants_token_id_fkey FOREIGN KEY (token_id) REFERENCES tokens(token_id) ON DELETE CASCADE,
     CONSTRAINT token_status_grants_repository_check CHECK (repository <> ''::text)
+);
+
+-- The repositories whose results a token may view.
+CREATE TABLE token_view_grants (
+    -- The token.
+    token_id uuid NOT NULL,
+    -- A repository name, GROUP/* or *.
+    repository text NOT NULL,
+    -- As in token_grants.
+    inherited_by uuid,
+    CONSTRAINT token_view_grants_pkey PRIMARY KEY (token_id, repository),
+    CONSTRAINT token_view_grants_token_id_fkey FOREIGN KEY (token_id) REFERENCES tokens(token_id) ON DELETE CASCADE,
+    CONSTRAINT token_view_grants_repository_check CHECK (repository <> ''::text)
 );
 
 -- Access tokens. Each has 256 random bits, and only its hash is stored.
@@ -5542,6 +5840,32 @@ BEGIN
     RETURN NULL;
 END $function$;
 
+-- Internal. Ends the grants for the name of a hosted repository that is being deleted.
+CREATE OR REPLACE FUNCTION surehook_end_grants()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+BEGIN
+    -- A mirror's name belongs to its upstream, which can be recreated or followed again.
+    IF EXISTS (SELECT FROM remotes WHERE repository_id = NEW.repository_id) THEN
+        RETURN NULL;
+    END IF;
+    WITH git_grants AS (
+        DELETE FROM token_grants WHERE repository = NEW.name RETURNING token_id, access, inherited_by
+    ), view_grants AS (
+        DELETE FROM token_view_grants WHERE repository = NEW.name RETURNING token_id, inherited_by
+    ), status_grants AS (
+        DELETE FROM token_status_grants WHERE repository = NEW.name RETURNING token_id, inherited_by
+    )
+    INSERT INTO token_ended_grants (repository_id, token_id, access, is_inherited)
+    SELECT NEW.repository_id, g.token_id, g.access, (g.inherited_by = NEW.repository_id) IS TRUE
+      FROM (SELECT token_id, access, inherited_by FROM git_grants
+            UNION ALL SELECT token_id, 'view', inherited_by FROM view_grants
+            UNION ALL SELECT token_id, 'status', inherited_by FROM status_grants) AS g;
+    RETURN NULL;
+END $function$;
+
 -- Internal. Sets may_have_failed from the statuses that are already stored.
 CREATE OR REPLACE FUNCTION surehook_find_failure_of_build()
  RETURNS trigger
@@ -5609,6 +5933,34 @@ AS $function$
                 WHEN message = 'the mirror is in use by another fetch, a backup or maintenance' THEN 'mirror_locked' END
 $function$;
 
+-- Internal. Gives an undeleted repository its ended grants, under its new name.
+CREATE OR REPLACE FUNCTION surehook_restore_grants()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+BEGIN
+    WITH ended AS (
+        DELETE FROM token_ended_grants WHERE repository_id = NEW.repository_id RETURNING token_id, access, is_inherited
+    ), restored AS (
+        -- As in a rename, an inherited grant does not follow the repository to another name.
+        SELECT token_id, access, CASE WHEN is_inherited THEN NEW.repository_id END AS inherited_by
+          FROM ended WHERE NOT is_inherited OR NEW.name = OLD.name
+    ), view_grants AS (
+        INSERT INTO token_view_grants (token_id, repository, inherited_by)
+        SELECT token_id, NEW.name, inherited_by FROM restored WHERE access = 'view'
+        ON CONFLICT (token_id, repository) DO UPDATE SET inherited_by = excluded.inherited_by
+    ), status_grants AS (
+        INSERT INTO token_status_grants (token_id, repository, inherited_by)
+        SELECT token_id, NEW.name, inherited_by FROM restored WHERE access = 'status'
+        ON CONFLICT (token_id, repository) DO UPDATE SET inherited_by = excluded.inherited_by
+    )
+    INSERT INTO token_grants (token_id, access, repository, inherited_by)
+    SELECT token_id, access, NEW.name, inherited_by FROM restored WHERE access IN ('push', 'read')
+    ON CONFLICT (token_id, access, repository) DO UPDATE SET inherited_by = excluded.inherited_by;
+    RETURN NULL;
+END $function$;
+
 -- Internal. Starts the wait of a remote at a webhook, and ends it at a successful fetch.
 CREATE OR REPLACE FUNCTION surehook_track_waiting_push()
  RETURNS trigger
@@ -5647,6 +5999,7 @@ END $function$;
 --  10. crates/surehook-store/migrations/m0214_old_alerts.sql
 --  11. crates/surehook-store/migrations/m0217_result_deadlines.sql
 --  12. crates/surehook-store/migrations/m0234_page_recipients.sql
+--  13. crates/surehook-store/migrations/m0246_secret_tables.sql
 
 -- Pushes with their indexed fields. An application's own events that name a ref are indexed by commit only. Internal.
 CREATE VIEW surehook_push_events AS

@@ -38,8 +38,11 @@ BEGIN
         SELECT coalesce(array_agg(a.oid::regrole), '{}') INTO producers FROM able AS a
          WHERE NOT EXISTS (SELECT FROM able AS g WHERE g.oid <> a.oid AND pg_has_role(a.oid, g.oid, 'USAGE'));
 
-        -- This fails for a role that does not own the function, whereas REVOKE would only warn.
-        EXECUTE format('ALTER FUNCTION %s SECURITY DEFINER', signature);
+        -- For another role, REVOKE would only warn.
+        IF NOT (SELECT pg_has_role(proowner, 'USAGE') FROM pg_proc WHERE oid = signature) THEN
+            RAISE insufficient_privilege USING MESSAGE = format('must be owner of function %s', signature::regproc);
+        END IF;
+
         -- EXECUTE alone has allowed nothing, and a role can have it from a grant for all functions.
         FOR role_name IN SELECT 'PUBLIC' UNION SELECT g.grantee FROM pg_proc AS f, outbox_list_grants(f.proacl) AS g
                                                 WHERE f.oid = signature LOOP
