@@ -65,7 +65,7 @@ async fn lost_review_refs(database: &Database) -> Result<Option<Finding>, AppErr
         endpoints_text(&names)
     );
     let advice = "To confirm that only branches and tags are needed: surehook endpoint set NAME --branch '*' --tag '*'\n\
-                  If the receiver may get code from outsiders: surehook endpoint set NAME --ref 'refs/*'";
+                  Only if it is safe to build an outsider's code: surehook endpoint set NAME --ref 'refs/*'";
     Ok(Some(Finding::warn("endpoint", found, advice)))
 }
 
