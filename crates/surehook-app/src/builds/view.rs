@@ -7,8 +7,8 @@ use jiff::Timestamp;
 use surehook_core::model::alerts::message::missing_builds::{self, sentence};
 use surehook_core::model::builds::status::CommitStatus;
 use surehook_core::model::builds::{
-    BuildFacts, BuildState, BuildTarget, Due, Ending, ExpectationState, LabeledFacts, Lack, Policy, QueuePlace, Rule,
-    Update, is_decided_by_own_commit, show, update_to_judge,
+    BuildFacts, BuildState, BuildTarget, Due, Ending, ExpectationState, Judgment, LabeledFacts, Lack, Policy,
+    QueuePlace, Rule, Update, is_decided_by_own_commit, judge, show, update_to_judge,
 };
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
@@ -179,7 +179,10 @@ impl<'a> StoredBuilds<'a> {
                 let labeled = own.labeled_for(self.app, deadline).await?;
                 if is_decided_by_own_commit(labeled, push) {
                     let due = recipient.due(dues, labeled, push).await?;
-                    views.extend(self.view(push, &recipient, labeled, labeled, &due));
+                    let Some((key, mut view)) = self.view(push, &recipient, labeled, labeled, &due) else { continue };
+                    let built = recipient.unexpected_build(labeled, push);
+                    self.confirm_exempt(&mut view, endpoint_id, built, &mut own, dues).await?;
+                    views.push((key, view));
                 } else {
                     undecided.push(recipient);
                 }
@@ -215,9 +218,39 @@ impl<'a> StoredBuilds<'a> {
             if view.state == BuildState::Ended(Ending::Closed) {
                 view.passed_on_branch = any.passed_for_any_ref(push).map(|status| status.context.clone());
             }
+            let built = recipient.unexpected_build(&relevant, push);
+            self.confirm_exempt(&mut view, recipient.endpoint_id, built, &mut by_endpoint, dues).await?;
             views.push((key, view));
         }
         Ok(views)
+    }
+
+    /// An update that its endpoint's filters exempt shows any status, but passes only by those that the endpoint expects.
+    async fn confirm_exempt(
+        &self,
+        view: &mut BuildView,
+        endpoint_id: Uuid,
+        built: Option<Update>,
+        facts: &mut EndpointFacts,
+        dues: &mut DueReader<'_>,
+    ) -> Result<(), AppError> {
+        let built = built.filter(|_| view.state == BuildState::Passed);
+        let Some((update, deadline)) = built.zip(self.deadlines.get(&endpoint_id)) else { return Ok(()) };
+        let labeled = facts.labeled_for(self.app, Some(deadline)).await?;
+        let due = dues.read(labeled, &update).await?;
+
+        let lack = match judge(labeled, &update, &due, self.now) {
+            Judgment::Passed => return Ok(()),
+            Judgment::Awaited(lack, _) | Judgment::Unconfirmed(lack) => lack,
+            Judgment::Unbuilt | Judgment::Running(_) | Judgment::Failed(_) => Lack::Job,
+        };
+        if lack == Lack::Job {
+            view.ignored_context = view.status.as_ref().map(|status| status.context.clone());
+        }
+        view.state = BuildState::Incomplete;
+        view.lack = Some(lack);
+        view.covered_by = None;
+        Ok(())
     }
 
     /// `None` if there is no build to show. For `all` and `containing`, see [`show`].
@@ -282,6 +315,11 @@ struct Recipient<'a> {
 }
 
 impl Recipient<'_> {
+    /// The update whose green statuses stand for a push, unless the endpoint expects a build of that push.
+    fn unexpected_build(&self, labeled: &LabeledFacts, push: &BuildTarget) -> Option<Update> {
+        if self.deadline.is_some() { None } else { update_to_judge(labeled, push) }
+    }
+
     /// What is due for the build that stands for a push. That matters only if its statuses are green.
     async fn due(&self, dues: &mut DueReader<'_>, labeled: &LabeledFacts, push: &BuildTarget) -> Result<Due, AppError> {
         match self.deadline.and_then(|_| update_to_judge(labeled, push)) {

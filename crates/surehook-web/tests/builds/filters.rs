@@ -143,6 +143,30 @@ async fn a_status_counts_on_the_head_or_the_last_commit_that_passes_but_only_for
 }
 
 #[tokio::test]
+async fn an_exempt_push_passes_only_by_a_status_that_its_endpoint_expects() {
+    let receiver = Receiver::accepting().await;
+    let test = observed_app().await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    test.create_repository("app").await;
+    let options = json!({ "repository": "app", "skip_ci": true, "expect_status": "ci/*", "expect_within_s": 3600 });
+    test.add_endpoint("ci", &receiver.url("/"), options).await;
+    let ci = StatusClient::new(&test, json!({ "status": ["*"] })).await;
+    let work = test.checkout("app").await;
+    work.commit("src/a", "1").await;
+    work.ok(["commit", "--quiet", "--amend", "--message", "Tidy [ci-skip]"]).await;
+    let sha = work.ok(["rev-parse", "HEAD"]).await;
+    test.push(&work, "HEAD:refs/heads/main").await;
+    test.drained().await;
+    assert_eq!(check.states_after(2).await, "dismissed");
+
+    assert_eq!(ci.report("app", &sha, "success", "Review").await, 201);
+    assert_status(&test, &sha, Pending, "\"Review\" proves no build").await;
+    assert_eq!(ci.report("app", &sha, "success", "ci/test").await, 201);
+    assert_status(&test, &sha, Success, "ci passed").await;
+}
+
+#[tokio::test]
 async fn the_command_in_the_alert_excludes_a_repository_without_ci_and_resolves_the_alert() {
     let receiver = Receiver::accepting().await;
     let test = observed_app().await;
