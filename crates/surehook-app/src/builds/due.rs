@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
+use jiff::Timestamp;
 use surehook_core::model::builds::record::BuildRecord;
 use surehook_core::model::builds::{Due, LabeledFacts, Update};
 use surehook_outbox::{Database, DatabaseError};
@@ -74,8 +75,8 @@ pub(super) async fn find_absent(
     }
     let keys = keys::of_update(database, update, None).await?.head;
     let mut due = labeled.usually_due(update, &keys, record);
-    let disabled = match purpose {
-        Purpose::Survey { disabled } => disabled,
+    let (disabled, disabled_as_of) = match purpose {
+        Purpose::Survey { disabled } => (disabled, Timestamp::MAX),
         Purpose::Provisional => {
             due.is_provisional = true;
             record.disabled_files()
@@ -89,7 +90,7 @@ pub(super) async fn find_absent(
     {
         match triggers::judge(database, repository_id, &history, Some(input)).await? {
             Some(mut judged) => {
-                judged.files.retain(|file| !disabled.contains(&file.path));
+                history.remove_disabled(&mut judged, disabled, disabled_as_of);
                 history.apply_triggers(&mut due, &judged);
             }
             None if due.is_provisional => history.assume_triggered(&mut due),

@@ -110,7 +110,7 @@ impl<'a> Recorder<'a> {
         let may_be_disabled = absent.has_workflows() && triggers::history_in(&self.record, &labeled, update).is_some();
         if may_be_disabled || recorded.as_ref().is_some_and(|recorded| !recorded.missed.is_empty()) {
             let disabled = Box::pin(self.disabled_workflows()).await?;
-            self.change(|record| record.note_disabled(&disabled)).await?;
+            self.change(|record| record.note_disabled(&disabled, update.target.pushed_at)).await?;
             Box::pin(self.save_absent(build, &labeled, update, &disabled)).await?;
             recorded = Box::pin(self.to_record(build, &labeled, &keys, &disabled)).await?;
         }

@@ -3,7 +3,7 @@
 use jiff::SignedDuration;
 use serde_json::json;
 use surehook_app::builds::{self, CheckExtent};
-use surehook_app::pushes::progress::ProgressResult::{Failure, NotSent};
+use surehook_app::pushes::progress::ProgressResult::{Failure, NotSent, Pending, Success};
 use surehook_test_app::{DeadlineCheck, ForgeSite, view};
 use surehook_testkit::forge::{Dialect, Fault, PullRequest, Run, RunOutcome};
 use surehook_testkit::receiver::{MockResponse, Receiver};
@@ -151,6 +151,34 @@ async fn one_of_two_workflows_is_missed_at_once_unless_a_person_has_disabled_it(
     run(&site, &push(&site, &[("api/b.c", "")]).await, "Api", ("push", "main"));
     settle(&site, &mut check).await;
     assert_cleared(&site.test, "workflow_stopped").await;
+}
+
+#[tokio::test]
+async fn a_disabled_workflow_is_not_due_until_it_has_run_again() {
+    let receiver = Receiver::accepting().await;
+    let site = watch(&receiver, "push").await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+    let set_state =
+        |state: &str| site.mock.update(APP, |repository| drop(repository.workflows.insert("Api".into(), state.into())));
+    let push_with_runs = async |text: &str, workflows: &[&str]| {
+        let sha = push(&site, &[("api/a.c", text), ("web/a.js", text)]).await;
+        for workflow in workflows {
+            run(&site, &sha, workflow, ("push", "main"));
+        }
+        sha
+    };
+
+    set_state("disabled_manually");
+    push_with_runs("1", &["Web"]).await;
+    settle(&site, &mut check).await;
+    assert_status(&site.test, &push_with_runs("2", &["Web"]).await, Success, "ci passed").await;
+    settle(&site, &mut check).await;
+
+    set_state("active");
+    push_with_runs("3", &["Web", "Api"]).await;
+    settle(&site, &mut check).await;
+    assert_status(&site.test, &push_with_runs("4", &["Web"]).await, Pending, "no status from \"Api\"").await;
 }
 
 #[tokio::test]

@@ -151,6 +151,14 @@ impl ActionsHistory {
         }
     }
 
+    /// Removes the files that were disabled at this time. One whose workflow has run since has been enabled again.
+    pub fn remove_disabled(&self, judged: &mut JudgedFiles, disabled: &[String], as_of: Timestamp) {
+        let later_runs = self.all.iter().filter(|(_, run)| run.pushed_at > as_of);
+        let enabled = later_runs.flat_map(|(id, run)| judged.own_files(id, run));
+        let enabled = BTreeSet::from_iter(enabled.map(|file| file.path.clone()));
+        judged.files.retain(|file| !disabled.contains(&file.path) || enabled.contains(&file.path));
+    }
+
     /// Makes the workflows due that the update must start. A regular one is no longer due if a path filter excludes the
     /// update, or its file is gone. Any other edit of its trigger excuses nothing.
     pub fn apply_triggers(&self, due: &mut Due, judged: &JudgedFiles) {

@@ -46,6 +46,9 @@ pub struct BuildRecord {
     /// The paths of the workflows that the forge had disabled when it was last asked.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     disabled_files: Vec<String>,
+    /// The time of the update for which it was asked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    disabled_as_of: Option<Timestamp>,
 }
 
 impl BuildRecord {
@@ -70,13 +73,14 @@ impl BuildRecord {
         &self.stopped
     }
 
-    /// The paths of the workflows that were disabled when [`Self::note_disabled`] was last called.
-    pub fn disabled_files(&self) -> &[String] {
-        &self.disabled_files
+    /// What [`Self::note_disabled`] was last given.
+    pub fn disabled_files(&self) -> (&[String], Timestamp) {
+        (&self.disabled_files, self.disabled_as_of.unwrap_or(Timestamp::MIN))
     }
 
-    /// Replaces the paths of the workflows that the forge has disabled.
-    pub fn note_disabled(&mut self, paths: &[String]) {
+    /// Replaces the paths of the workflows that the forge has disabled, as it said for an update of this time.
+    pub fn note_disabled(&mut self, paths: &[String], pushed_at: Timestamp) {
+        self.disabled_as_of = (!paths.is_empty()).then_some(pushed_at);
         self.disabled_files = paths.iter().take(DISABLED_FILES_MAX).cloned().collect();
     }
 
