@@ -13,7 +13,8 @@ fn suggested_commands_parse() {
         for rest in source.split(": surehook ").skip(1) {
             let arguments = rest.split(['"', '\\']).next().unwrap().replace("{token_id}", TOKEN_ID);
             let command = format!("surehook {arguments}").replace(['{', '}'], "");
-            Cli::try_parse_from(command.split_whitespace()).unwrap_or_else(|error| panic!("{command}: {error}"));
+            let words = command.split_whitespace().map(|word| word.trim_matches('\''));
+            Cli::try_parse_from(words).unwrap_or_else(|error| panic!("{command}: {error}"));
             checked += 1;
         }
     }

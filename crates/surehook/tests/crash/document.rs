@@ -26,7 +26,8 @@ fn points_in(directory: &Path, found: &mut BTreeSet<String>) {
             points_in(&path, found);
         } else {
             let text = std::fs::read_to_string(&path).unwrap();
-            let names = text.split("point(\"").skip(1).filter_map(|rest| rest.split_once("\")"));
+            let calls = [" point(\"", "::point(\""].into_iter().flat_map(|call| text.split(call).skip(1));
+            let names = calls.filter_map(|rest| rest.split_once("\")"));
             found.extend(names.map(|(name, _)| name.to_owned()));
         }
     }

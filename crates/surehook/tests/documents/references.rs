@@ -64,6 +64,7 @@ pub(super) fn unknown_word(arguments: &str) -> Option<&str> {
     for word in arguments.split_whitespace().take_while(|word| !["#", "|"].contains(word)) {
         let word = word.trim_end_matches([',', '.', ':', ';', ')', '`']);
         if let Some(option) = word.strip_prefix("--") {
+            let option = option.split_once('=').map_or(option, |(name, _)| name);
             seen_option = true;
             let accepts = |command: &Command| command.get_arguments().any(|known| known.get_long() == Some(option));
             if !(["help", "version"].contains(&option) || accepts(command) || accepts(&root)) {

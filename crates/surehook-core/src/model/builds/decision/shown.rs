@@ -13,6 +13,7 @@ use super::passed::{Judgment, Lack, judge};
 use super::rule::Rule;
 use super::step::{Decision, RequestedFacts, StoredBuild, step};
 use crate::model::builds::facts::ending::Ending;
+use crate::model::builds::facts::progress::Progress;
 use crate::model::builds::facts::status::{CommitStatus, StatusState};
 use crate::model::builds::facts::update::{BuildTarget, Update};
 use crate::model::builds::labels::coverage::Coverage;
@@ -153,7 +154,7 @@ pub fn update_to_judge(labeled: &LabeledFacts, push: &BuildTarget) -> Option<Upd
 
 /// Whether later pushes cannot change what [`show`] returns.
 pub fn is_decided_by_own_commit(labeled: &LabeledFacts, push: &BuildTarget) -> bool {
-    let Some(own) = labeled.coverage(push).own.filter(|own| own.has_result()) else { return false };
+    let Some(own) = labeled.coverage(push).own.filter(Progress::has_result) else { return false };
     !own.status.is_cancelled() && !is_empty_success(labeled, push, own.status)
 }
 
