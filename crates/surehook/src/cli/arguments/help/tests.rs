@@ -23,7 +23,7 @@ fn check(parser: &mut Command, command: &Command, path: &[&str]) {
     assert!(command.has_subcommands() || long.contains("Example"), "{path:?} has no example:\n{long}");
     let options = command.get_arguments().filter(|option| !option.is_hide_set()).filter_map(clap::Arg::get_long);
     let is_listed = |name: &str| {
-        let mut flags = long.lines().filter_map(|line| line.get(FLAG_COLUMN..)?.split(' ').next());
+        let mut flags = long.lines().filter_map(|line| line.get(FLAG_COLUMN..)?.split([' ', '[']).next());
         flags.any(|flag| flag.strip_prefix("--") == Some(name))
     };
     for name in options {
