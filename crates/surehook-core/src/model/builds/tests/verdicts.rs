@@ -9,7 +9,7 @@ use crate::model::builds::keys::UpdateKeys;
 use crate::model::builds::status::StatusState::{self, Failure, Pending, Success};
 use crate::model::builds::status::{StartFailure, Trigger};
 use crate::model::builds::{ExpectationState, Queue, RequestedFacts, StoredBuild, UpdateClass, UsualFacts, show, step};
-use crate::model::pushes::result::ProgressResult;
+use crate::model::pushes::result::{ProgressResult, PushResult};
 
 const SNAPSHOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/model/builds/tests/verdicts.txt");
 const LEGEND: &str = "\
@@ -30,7 +30,8 @@ skipped   a second CI server whose only job was skipped
 no run    a job that Gitea reports as skipped, because a filter has excluded its workflow
 page      what is still paged after two hours
 list      the result in lists at that time
---wait    the exit code of a status --wait that starts with the push, and when it exits
+--wait    the exit code of a status --wait that starts with the push, and when it exits;
+          after \"then\", that of one that starts after two hours, if it differs
 ";
 
 const REFS: [&str; 5] = ["main", "tag", "branch", "branch of a pull request", "pull request"];
@@ -166,7 +167,7 @@ fn lines(setting: Setting, statuses: &[Status]) -> String {
 }
 
 fn line(subject: &str, [page, list, wait, rule]: [String; 4]) -> String {
-    format!("{subject:<49} {page:<10}{list:<13}{wait:<12}{rule}\n")
+    format!("{subject:<49} {page:<10}{list:<13}{wait:<20}{rule}\n")
 }
 
 /// An update of this kind of ref, whose CI has built the earlier ones.
@@ -233,9 +234,9 @@ fn verdict(mut timeline: Timeline, setting: Setting, statuses: &[Status]) -> [St
         let shown = show(&push, &labeled, &labeled, (Some(expectation), ending), &due, at(seconds));
         let result = shown.state.wait_result();
         if exit.is_none() && result != ProgressResult::Pending {
-            exit = Some(format!("{}{time}", u8::from(result != ProgressResult::Success)));
+            exit = Some((u8::from(result != ProgressResult::Success), time));
         }
-        shown_last = Some((shown.state.result(), shown.rule.unwrap()));
+        shown_last = Some((shown.state.result(), result, shown.rule.unwrap()));
     }
 
     let page = match (expectation.state, expectation.started_at) {
@@ -243,8 +244,16 @@ fn verdict(mut timeline: Timeline, setting: Setting, statuses: &[Status]) -> [St
         (ExpectationState::Missing, Some(_)) => "stuck",
         _ => "-",
     };
-    let (result, rule) = shown_last.unwrap();
-    [page.into(), result.to_string(), exit.unwrap_or("waits".into()), rule.to_string()]
+    let (result, last_wait, rule) = shown_last.unwrap();
+    assert_eq!(result == PushResult::Passed, last_wait == ProgressResult::Success, "the lists and the command agree");
+    let last_code = u8::from(last_wait != ProgressResult::Success);
+    let wait = match exit {
+        None => "waits".into(),
+        Some((code, time)) if last_wait == ProgressResult::Pending => format!("{code}{time}, then waits"),
+        Some((code, time)) if code != last_code => format!("{code}{time}, then {last_code}"),
+        Some((code, time)) => format!("{code}{time}"),
+    };
+    [page.into(), result.to_string(), wait, rule.to_string()]
 }
 
 fn report(timeline: Timeline, status: Status) -> Timeline {
