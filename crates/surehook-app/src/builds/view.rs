@@ -180,6 +180,11 @@ impl<'a> StoredBuilds<'a> {
                 if is_decided_by_own_commit(labeled, push) {
                     let due = recipient.due(dues, labeled, push).await?;
                     let Some((key, mut view)) = self.view(push, &recipient, labeled, labeled, &due) else { continue };
+                    // A later build can have them.
+                    if matches!(view.lack, Some(Lack::Workflows(_))) {
+                        undecided.push(recipient);
+                        continue;
+                    }
                     let built = recipient.unexpected_build(labeled, push);
                     self.confirm_exempt(&mut view, endpoint_id, built, &mut own, dues).await?;
                     views.push((key, view));

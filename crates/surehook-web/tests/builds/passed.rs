@@ -91,6 +91,53 @@ async fn an_endpoint_that_expects_no_build_does_not_let_an_unconfirmed_one_pass(
 }
 
 #[tokio::test]
+async fn an_endpoint_that_expects_no_build_does_not_let_a_push_pass_that_the_expecting_one_filters() {
+    let receiver = Receiver::accepting().await;
+    let (site, _) = prepare(Dialect::Gitea, &receiver, json!({ "branches": ["stable"] })).await;
+    let test = &site.test;
+    test.add_endpoint("archive", &receiver.url("/"), json!({ "repository": "*" })).await;
+    let _worker = test.start_worker();
+
+    let sha = push(&site, "main").await;
+    site.mock.add_status_with(APP, &sha, "Review", "success", json!({}));
+    assert_status(test, &sha, NotSent, "only ci can confirm a build").await;
+    assert_eq!(progress_of(test, &sha).await.pushes[0].outcome.as_ref().unwrap().to_string(), "delivered");
+
+    test.execute("UPDATE endpoints SET expect_status = NULL, expect_within_s = NULL WHERE name = 'ci'").await;
+    assert_status(test, &sha, Success, "archive passed").await;
+}
+
+#[tokio::test]
+async fn a_workflow_that_has_never_run_is_awaited_until_a_later_build_has_it() {
+    let receiver = Receiver::accepting().await;
+    let (site, _) = prepare(Dialect::Github, &receiver, json!({ "expect_builds": "all" })).await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let run = |sha: &str, workflow| {
+        site.mock.add_run(APP, sha, Run { workflow, event: "push", branch: "main" }, RunOutcome::Passed);
+    };
+
+    let first = push_workflows(&site, &["Lint"]).await;
+    run(&first, "Lint");
+    assert_status(test, &first, Success, "ci passed").await;
+    check.states_after(2).await;
+    deliver(&site).await;
+    test.execute("UPDATE expected_builds SET survey_due_at = now() WHERE survey_due_at IS NOT NULL").await;
+    check.states_after(2).await;
+
+    let partial = push_workflows(&site, &["Lint", "Tests"]).await;
+    run(&partial, "Lint");
+    assert_status(test, &partial, Pending, "no status from \"Tests\"").await;
+
+    let complete = push_workflows(&site, &["Lint", "Tests"]).await;
+    run(&complete, "Lint");
+    run(&complete, "Tests");
+    assert_status(test, &complete, Success, "ci passed").await;
+    assert_status(test, &partial, Success, "on the later commit").await;
+}
+
+#[tokio::test]
 async fn a_job_that_gitea_reports_as_skipped_without_a_run_is_a_missing_build() {
     let receiver = Receiver::accepting().await;
     let (site, _) = prepare(Dialect::Gitea, &receiver, json!({ "send": "never" })).await;

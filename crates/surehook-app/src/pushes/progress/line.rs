@@ -211,6 +211,13 @@ impl EndpointProgress {
             Some(if build.can_accept_context { Remedy::AcceptContext(context) } else { Remedy::NameContext(context) });
     }
 
+    /// Says why green statuses are no pass here. `judge` is an endpoint that expects builds, and has no delivery.
+    pub(super) fn add_absent_judge(&mut self, judge: &str) {
+        let webhook = self.detail.split("; ").next().unwrap_or_default();
+        self.detail = format!("{webhook}; only {judge} can confirm a build, and it has no webhook for this change");
+        self.awaits_status = false;
+    }
+
     /// The detail as people are shown it.
     pub fn description(&self) -> String {
         match self.detail.strip_prefix(LEFT_TO_FORGE) {

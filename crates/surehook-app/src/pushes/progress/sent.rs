@@ -5,10 +5,12 @@ use std::collections::{HashMap, HashSet};
 use jiff::Timestamp;
 use surehook_capture::payload::formats::Format;
 use surehook_core::model::builds::status::StatusState;
-use surehook_outbox::internal::{admission, event_webhooks};
+use surehook_outbox::internal::bodies::find_event;
+use surehook_outbox::internal::{admission, endpoints, event_webhooks};
+use surehook_outbox::store::operate::audience;
 use uuid::Uuid;
 
-use super::EndpointProgress;
+use super::{EndpointProgress, ProgressResult};
 use crate::builds::{BuildView, Recipients, builds_of};
 use crate::diagnosis::brief::{self, Brief};
 use crate::{App, AppError, time};
@@ -51,7 +53,49 @@ async fn read_batch(app: &App, delivery_ids: &[Uuid]) -> Result<Vec<(Uuid, Vec<E
     }
     let builds = builds_of(app, &recipients).await?;
     let now = time::now(app).await?;
-    Ok(by_event.into_iter().map(|(event_id, briefs)| (event_id, lines_of_event(&briefs, &builds, now))).collect())
+    let mut events =
+        Vec::from_iter(by_event.iter().map(|(event_id, briefs)| (*event_id, lines_of_event(briefs, &builds, now))));
+    Box::pin(withdraw_unjudged_passes(app, &by_event, &mut events)).await?;
+    Ok(events)
+}
+
+/// An endpoint that expects no build cannot let a push pass beside one that does, even if that has no delivery of it.
+/// The lines of each event are in the order of its briefs.
+async fn withdraw_unjudged_passes(
+    app: &App,
+    briefs: &HashMap<Uuid, Vec<Brief>>,
+    events: &mut [(Uuid, Vec<EndpointProgress>)],
+) -> Result<(), AppError> {
+    let is_unjudged = |line: &EndpointProgress| !line.expects_build && line.result() == ProgressResult::Success;
+    if !events.iter().flat_map(|(_, lines)| lines).any(is_unjudged) {
+        return Ok(());
+    }
+    let deadlines = endpoints::build_deadlines(&app.database).await?;
+    let expecting: HashSet<Uuid> = deadlines.iter().map(|deadline| deadline.endpoint_id).collect();
+    if expecting.is_empty() {
+        return Ok(());
+    }
+
+    // An endpoint that expects builds has judged its own line, also for an exempt push.
+    let is_doubtful = |line: &EndpointProgress| is_unjudged(line) && !expecting.contains(&line.endpoint_id);
+    for (event_id, lines) in events {
+        if !lines.iter().any(is_doubtful) {
+            continue;
+        }
+        let Some(event) = find_event(&app.database, *event_id).await? else { continue };
+        let mut audience = audience::endpoint_matches(&app.database.session().await?, &event).await?;
+        audience.retain(|endpoint| endpoint.is_in_scope && endpoint.is_subscribed && !endpoint.is_newer);
+        audience.retain(|endpoint| endpoint.deliveries.is_empty() && expecting.contains(&endpoint.endpoint_id));
+        let Some(judge) = audience.first() else { continue };
+
+        for (line, brief) in lines.iter_mut().zip(briefs.get(event_id).into_iter().flatten()) {
+            if is_doubtful(line) {
+                *line = EndpointProgress::of_delivery(brief);
+                line.add_absent_judge(&judge.name);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// A status does not name its endpoint. One without `expect_status` gets a status only if no other endpoint expects it.

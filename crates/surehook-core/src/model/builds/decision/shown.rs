@@ -139,6 +139,10 @@ pub fn show<'a>(
             shown.state = BuildState::Failed;
         } else if status.state == StatusState::Success {
             let update = update_built_with(containing, push, status);
+            if let Some(later) = completing_status(containing, &update, due, now) {
+                let (state, status) = (BuildState::Passed, Some(later));
+                return ShownBuild { state, status, is_later_commit: true, covered_by: status, ..shown };
+            }
             shown.ignored_context = containing.ignored_context(&update);
             shown.apply(judge(containing, &update, due, now), coverage.ending);
         }
@@ -152,7 +156,7 @@ pub fn update_to_judge(labeled: &LabeledFacts, push: &BuildTarget) -> Option<Upd
     (status.state == StatusState::Success).then(|| update_built_with(labeled, push, status))
 }
 
-/// Whether later pushes cannot change what [`show`] returns.
+/// Whether later pushes cannot change what [`show`] returns, unless the build [lacks workflows](Lack::Workflows).
 pub fn is_decided_by_own_commit(labeled: &LabeledFacts, push: &BuildTarget) -> bool {
     let Some(own) = labeled.coverage(push).own.filter(Progress::has_result) else { return false };
     !own.status.is_cancelled() && !is_empty_success(labeled, push, own.status)
@@ -279,6 +283,35 @@ fn standing<'a>(labeled: &'a LabeledFacts, push: &BuildTarget) -> Option<Standin
     let covering = telling.iter().rfind(|(_, is_later_commit)| *is_later_commit);
     let (status, is_later_commit) = own.or(covering).copied().or(first)?;
     Some(Standing { status, is_later_commit, covered_by: covering.map(|(status, _)| *status) })
+}
+
+/// If a build lacks workflows, the status of a later build that has passed with those and with all of its own. The search
+/// ends at a failure, because a build that follows one may have passed only through a fix.
+fn completing_status<'a>(
+    labeled: &'a LabeledFacts,
+    update: &Update,
+    due: &Due,
+    now: Timestamp,
+) -> Option<&'a CommitStatus> {
+    let build = labeled.build_of(update)?;
+    let mut required = labeled.absent_from(&build, due.clone());
+    if !required.has_workflows() {
+        return None;
+    }
+    for (id, name) in build.workflows() {
+        required.add_workflow(&id, &name, Timestamp::MAX);
+    }
+
+    for later in labeled.facts.later.values().filter(|later| later.target.order() > update.target.order()) {
+        // Nothing is due for an accepted build, so its judgment says nothing about these workflows.
+        let Some(build) = labeled.build_of(later).filter(|build| !build.is_accepted) else { continue };
+        match judge(labeled, later, &required, now) {
+            Judgment::Passed => return Some(build.progress.status),
+            Judgment::Failed(status) if !status.is_cancelled() => break,
+            _ => {}
+        }
+    }
+    None
 }
 
 /// Whether it is the success of a build in which no job of the CI server ran.

@@ -3,7 +3,7 @@
 //! [Roles](super::roles) decide whether a build pages, and know bystanders only if the endpoint chooses its contexts.
 //! A build passes only by the CI server's own job, whatever the endpoint's settings.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::owners::heads_of;
 use super::roles::{LabeledFacts, Role};
@@ -16,7 +16,7 @@ use crate::model::builds::facts::status::{Report, StatusState};
 use crate::model::builds::facts::update::Update;
 use crate::model::builds::usual::due::Due;
 use crate::model::builds::usual::record::BuildRecord;
-use crate::model::builds::usual::recorded_update::{RecordedUpdate, recorded_name};
+use crate::model::builds::usual::recorded_update::{RecordedUpdate, RunSource, recorded_name};
 
 /// The build of one update's commit.
 pub(crate) struct CommitBuild<'a> {
@@ -27,12 +27,17 @@ pub(crate) struct CommitBuild<'a> {
     /// Those, and the statuses of previews and bots that the glob selects.
     reported: Vec<Dated<'a>>,
     /// It was made for another update, whose workflows can differ.
-    pub(super) is_accepted: bool,
+    pub(crate) is_accepted: bool,
 }
 
 impl CommitBuild<'_> {
     pub(crate) fn has_successful_job(&self) -> bool {
         self.jobs.iter().any(|job| job.report.status.state == StatusState::Success && !job.report.origin.is_skipped)
+    }
+
+    /// The names of the workflows of its jobs, by id.
+    pub(crate) fn workflows(&self) -> BTreeMap<String, String> {
+        workflows_of(&self.jobs)
     }
 
     /// See [`RecordedUpdate::stages`].
@@ -80,13 +85,14 @@ impl LabeledFacts {
         }
 
         let present = Vec::from_iter(build.reported.iter().map(|dated| dated.report.workflow()));
+        let paths = BTreeSet::from_iter(build.reported.iter().filter_map(|dated| RunSource::of(dated.report).path));
         due.workflows.retain(|id, workflow| {
             // A file that is renamed gets another id.
             let is_present = present.iter().any(|other| {
                 recorded_name(&other.id) == *id
                     || (!other.is_named_by_job && recorded_name(&other.name) == workflow.name)
             });
-            !is_present && Some(workflow.last_run_at) > self.retirements.of(id, &workflow.name)
+            !is_present && !paths.contains(id) && Some(workflow.last_run_at) > self.retirements.of(id, &workflow.name)
         });
         for job in &build.jobs {
             due.stages.remove(&stage_of(job.report));

@@ -174,6 +174,9 @@ fn a_later_build_covers_a_push_only_if_it_has_passed() {
         (&["codecov/patch"], &["ci/lint", "ci/test"], BuildState::Passed),
         (&[], &["ci/lint"], BuildState::Incomplete),
         (&[], &["codecov/patch"], BuildState::Incomplete),
+        (&["ci/lint"], &["ci/lint", "ci/test"], BuildState::Passed),
+        (&["ci/lint"], &["ci/lint"], BuildState::Incomplete),
+        (&["ci/lint"], &["ci/test"], BuildState::Incomplete),
     ] {
         let pushed = green(after("*", false, &[(20, &["ci/lint", "ci/test"])]), own).push(5, "b");
         let timeline = later.iter().fold(pushed, |timeline, context| timeline.status(20, "b", context, Success));
@@ -188,6 +191,65 @@ fn a_later_build_covers_a_push_only_if_it_has_passed() {
         let shown = show(push, &labeled, &labeled, (None, None), &due, at(1000));
         assert_eq!(shown.state, expected, "{own:?} {later:?}");
         assert_eq!(shown.covered_by.is_some(), expected == BuildState::Passed, "{own:?} {later:?}");
+    }
+}
+
+#[test]
+fn a_build_that_passes_after_a_failure_does_not_supply_an_absent_workflow() {
+    let mut timeline = green(after("*", false, &[(20, &["ci/lint", "ci/test"])]), &["ci/lint"]);
+    for (seconds, commit, state) in [(20, "b", Failure), (30, "c", Success)] {
+        timeline = timeline.push(seconds, commit).status(seconds + 5, commit, "ci/lint", Success);
+        timeline = timeline.status(seconds + 5, commit, "ci/test", state);
+    }
+    let labeled = timeline.labeled();
+    let shown = show(&timeline.update.target, &labeled, &labeled, (None, None), &due_of(&timeline), at(1000));
+    assert_eq!(shown.state, BuildState::Incomplete);
+}
+
+#[test]
+fn a_workflow_on_github_that_must_start_is_due_before_its_first_run() {
+    let with_runs = |glob: &str, names: &[&str]| {
+        names.iter().zip(1..).fold(endpoint(glob, false), |timeline, (name, id)| {
+            timeline.status(10, "a", &format!("Run {id}"), Success).started_by(Trigger::Push).origin(|origin| {
+                origin.source = format!("run of workflow {id} for a ref");
+                origin.path = Some(format!("{name}.yml"));
+            })
+        })
+    };
+    let file = |name: &str, verdict| JudgedWorkflow {
+        path: format!("{name}.yml"),
+        names: vec![name.into()],
+        has_run_name: false,
+        is_dispatched: false,
+        verdict,
+    };
+    let starts = TriggerVerdict::Starts;
+    for (glob, runs, verdict, disabled, expected) in [
+        ("*", &["lint"][..], starts, "", "awaited unconfirmed"),
+        ("*", &["lint", "tests"], starts, "", "passed passed"),
+        ("*", &["lint"], starts, "tests.yml", "passed passed"),
+        ("*", &["lint"], TriggerVerdict::Unknown, "", "passed passed"),
+        ("*", &["lint"], TriggerVerdict::Excluded(Exclusion::Paths), "", "passed passed"),
+        // A reusable workflow has no trigger for a push.
+        ("*", &["lint"], TriggerVerdict::Excluded(Exclusion::Event), "", "passed passed"),
+        ("Run*", &["lint"], starts, "", "passed passed"),
+    ] {
+        let earlier = with_runs(glob, &["lint"]);
+        let mut timeline = with_runs(glob, runs);
+        timeline.usual.record = BuildRecord::default().for_glob(glob);
+        let recorded = earlier.labeled().recorded_update(&earlier.update.target, &UpdateKeys::unknown(main()));
+        timeline.usual.record.add(&main(), recorded);
+
+        let history = timeline.usual.record.actions_history(&main(), &[]).unwrap();
+        let files = vec![file("lint", starts), file("tests", verdict)];
+        let mut judged = JudgedFiles { files, ..JudgedFiles::default() };
+        history.remove_disabled(&mut judged, &[disabled.into()], at(20));
+        let mut due = Due::default();
+        history.apply_triggers(&mut due, &judged);
+        assert_eq!(judgments(&timeline, &due), expected, "{glob} {runs:?} {verdict:?} {disabled}");
+
+        timeline.usual.record.retire(at(20));
+        assert_eq!(judgments(&timeline, &due), "passed passed", "{glob} {runs:?} {verdict:?} {disabled}");
     }
 }
 
@@ -228,6 +290,15 @@ fn result_at(timeline: &Timeline, expects_build: bool, seconds: i64) -> Endpoint
     EndpointResult { shown, wait, expects_build, has_ended: false, awaits_status: shown == PushResult::Delivered }
 }
 
+/// The result at an endpoint that expects builds, and whose filters exclude the push.
+const WITHOUT_DELIVERY: EndpointResult = EndpointResult {
+    shown: PushResult::NotSent,
+    wait: ProgressResult::NotSent,
+    expects_build: true,
+    has_ended: false,
+    awaits_status: false,
+};
+
 /// Whether lists show the push as passed, and whether `status --wait` succeeds.
 fn passes(results: &[EndpointResult]) -> [bool; 2] {
     let shown = results[EndpointResult::decisive(results).unwrap()].shown;
@@ -250,7 +321,7 @@ proptest! {
     /// `PROPTEST_RNG_SEED` repeats a run.
     #[test]
     fn neither_a_bystanders_success_nor_an_endpoint_without_expectations_lets_a_push_pass(
-        endpoints in prop::collection::vec(0..ENDPOINTS.len(), 1..3),
+        endpoints in prop::collection::vec((0..ENDPOINTS.len(), prop::bool::weighted(0.7)), 1..3),
         statuses in prop::collection::vec(
             (
                 prop::sample::select(vec!["ci/lint", "ci/test", "buildkite/app", "deploy", "security/snyk"]),
@@ -271,7 +342,12 @@ proptest! {
         };
         let results = |extra: &[&str], has_plain_endpoint: bool| {
             let mut results = Vec::new();
-            for (glob, is_usual, record) in endpoints.iter().map(|index| &ENDPOINTS[*index]) {
+            for &(index, has_delivery) in &endpoints {
+                if !has_delivery {
+                    results.push(WITHOUT_DELIVERY);
+                    continue;
+                }
+                let (glob, is_usual, record) = &ENDPOINTS[index];
                 let mut timeline = endpoint(glob, *is_usual);
                 timeline.usual.record = record.clone();
                 results.push(result_at(&report(timeline, extra), true, seconds));

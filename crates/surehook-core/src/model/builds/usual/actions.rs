@@ -22,6 +22,7 @@ use super::recorded_update::{RecordedUpdate, RunCause, RunSource, recorded_name}
 use super::retirements::name_key;
 use super::usual_ci::companions;
 use crate::model::builds::facts::class::UpdateClass;
+use crate::model::builds::facts::context_glob::ANY_CONTEXT;
 use crate::model::builds::facts::reporter::{CiKind, Workflow, is_github_workflow};
 use crate::model::builds::facts::status::Report;
 use crate::model::builds::facts::triggers::{
@@ -43,6 +44,8 @@ pub struct ActionsHistory {
     retired: BTreeSet<String>,
     /// Those that have lately built one class. Empty if another CI server is usual too.
     lately: BTreeMap<String, LastRun>,
+    /// The endpoint's glob selects the statuses of every workflow.
+    selects_all: bool,
 }
 
 /// The verdicts about one update.
@@ -90,7 +93,7 @@ impl BuildRecord {
             if has_other_ci || may_lack_other_ci(latest, reports) { BTreeMap::new() } else { last_runs(latest) };
 
         let dialect = if is_on_github { ActionsDialect::Github } else { ActionsDialect::Gitea };
-        Some(ActionsHistory { dialect, all, retired, lately })
+        Some(ActionsHistory { dialect, all, retired, lately, selects_all: self.glob() == ANY_CONTEXT })
     }
 }
 
@@ -170,6 +173,23 @@ impl ActionsHistory {
                 due.workflows.remove(id);
             }
         }
+        for file in self.awaiting_first_run(judged) {
+            let name = file.names.first().unwrap_or(&file.path);
+            // Every retirement follows this time, so an operator's acceptance also holds for later updates.
+            due.add_workflow(&recorded_name(&file.path), &recorded_name(name), Timestamp::MIN);
+        }
+    }
+
+    /// The files that the update must start, and that have never run. Empty unless their absence is telling: a chosen glob
+    /// may not select their jobs, and Forgejo and older releases of Gitea do not say which workflows are disabled.
+    fn awaiting_first_run<'f>(&self, judged: &'f JudgedFiles) -> Vec<&'f JudgedWorkflow> {
+        if !self.selects_all || self.dialect != ActionsDialect::Github {
+            return Vec::new();
+        }
+        let known = self.all.iter().flat_map(|(id, run)| judged.possible_files(id, run));
+        let known = BTreeSet::from_iter(known.map(|file| &file.path));
+        let starting = judged.files.iter().filter(|file| file.verdict == TriggerVerdict::Starts);
+        starting.filter(|file| !known.contains(&file.path)).take(WORKFLOWS_MAX).collect()
     }
 
     /// Makes the workflows due that have lately built the class, while their triggers are unknown.

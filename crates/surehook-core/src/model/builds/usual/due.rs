@@ -15,6 +15,7 @@ const STAGE_BUILDS: usize = 3;
 #[serde(default)]
 pub struct Due {
     /// By id, the workflows that must start, and those that are [regular](super::stops).
+    /// The path of its file stands for the id of one that has never run.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) workflows: BTreeMap<String, DueWorkflow>,
     /// See [`RecordedUpdate::stages`].
@@ -44,7 +45,7 @@ impl Due {
         !self.workflows.is_empty()
     }
 
-    pub(super) fn add_workflow(&mut self, id: &str, name: &str, last_run_at: Timestamp) {
+    pub(crate) fn add_workflow(&mut self, id: &str, name: &str, last_run_at: Timestamp) {
         self.workflows.insert(id.to_owned(), DueWorkflow { name: name.to_owned(), last_run_at });
     }
 }
