@@ -117,6 +117,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0250_run_files",
     "m0251_stack_bases",
     "m0252_recent_refs",
+    "m0253_push_pages",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

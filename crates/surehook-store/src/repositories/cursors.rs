@@ -55,6 +55,7 @@ pub async fn read_named_refs(
     repository_id: Uuid,
     names: &[Vec<u8>],
 ) -> Result<BTreeMap<Vec<u8>, RefRow>, DatabaseError> {
+    // The condition on `updated_at` is that of the index.
     statement!(
         READ_NAMED_REFS = "
         SELECT {REF_COLUMNS}
@@ -63,7 +64,7 @@ pub async fn read_named_refs(
          UNION ALL
        (SELECT {REF_COLUMNS}
           FROM repository_refs
-         WHERE repository_id = $1
+         WHERE repository_id = $1 AND updated_at > '-infinity'
          ORDER BY updated_at DESC LIMIT {RECENT_REFS_MAX})",
         REF_COLUMNS,
         RECENT_REFS_MAX
