@@ -102,6 +102,7 @@ async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
         "outbox_ignores_case",
         "outbox_is_gone",
         "outbox_is_repository_event",
+        "outbox_is_review_push",
         "outbox_is_withheld",
         "outbox_matching_endpoints",
         "outbox_ref_class",
