@@ -3899,6 +3899,7 @@ END $function$;
 --  89. crates/surehook-store/migrations/m0250_run_files.sql
 --  90. crates/surehook-store/migrations/m0251_stack_bases.sql
 --  91. crates/surehook-store/migrations/m0252_recent_refs.sql
+--  92. crates/surehook-store/migrations/m0253_push_pages.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -5122,7 +5123,7 @@ CREATE TABLE pushes (
     CONSTRAINT pushes_pkey PRIMARY KEY (push_id),
     CONSTRAINT pushes_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
     CONSTRAINT pushes_check CHECK (cardinality(ids) = cardinality(refs))
-);
+) WITH (vacuum_truncate=false);
 CREATE INDEX pushes_by_repository ON pushes (repository_id, noted_at);
 
 -- What the listings of a forge say about the activity in each repository.
@@ -5448,7 +5449,8 @@ CREATE TABLE repository_refs (
     CONSTRAINT repository_refs_seq_check CHECK (seq >= 0),
     CONSTRAINT repository_refs_value_check CHECK (octet_length(value) = ANY (ARRAY[20, 32]))
 );
-CREATE INDEX repository_refs_by_update ON repository_refs (repository_id, updated_at);
+CREATE INDEX repository_refs_by_update ON repository_refs (repository_id, updated_at)
+    WHERE updated_at > '-infinity'::timestamp with time zone;
 CREATE INDEX repository_refs_hold ON repository_refs (repository_id) WHERE hold IS NOT NULL;
 
 -- Internal. The number of rows of expected_builds that have started. Triggers keep it exact, so it expires with them.
