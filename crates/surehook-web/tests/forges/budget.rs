@@ -199,13 +199,14 @@ async fn a_used_up_allowance_of_githubs_api_does_not_hold_git() {
 
 #[tokio::test]
 async fn a_failed_look_up_of_one_repository_affects_no_other() {
-    for (status, followed) in [(403, 3), (451, 3), (500, 4)] {
+    // A refusal ends `acme/a`. After a server's error, it stays, and the fork waits for its parent instead.
+    for status in [403, 451, 500] {
         let site = connected(Dialect::Github, json!({})).await;
         site.mock.update("acme/a", |repository| repository.is_listed = false);
         site.mock.fail(Fault::Route("/repositories/", MockResponse::status(status)));
         site.create("acme/new", &[]);
         site.mock.fork("acme/b", "acme/fork");
-        assert_eq!(site.sync().await["repositories"], followed, "{status}");
+        assert_eq!(site.sync().await["repositories"], 3, "{status}");
         assert!(site.events().await.contains(&"acme/new created main".to_owned()), "{status}");
         let pruned = site.test.sync_forge("acme", json!({ "prune": true })).await.unwrap();
         assert_eq!(pruned["gone"], json!(["acme/a"]), "{status}");
