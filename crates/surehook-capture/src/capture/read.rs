@@ -212,7 +212,7 @@ impl Run<'_> {
     ) -> Result<Recorded, CaptureError> {
         let id = self.repository.repository_id;
         let (rows, deletions) = match names {
-            Some(names) => (store::read_named_refs(client, id, names).await?, Arc::default()),
+            Some(names) => (store::read_named_and_recent_refs(client, id, names).await?, Arc::default()),
             None => (store::read_refs(client, id).await?, self.read_push_records(client).await?.into_deletions()),
         };
         let aside = rows.iter().filter(|(_, row)| row.set_aside.is_some()).map(|(name, _)| name.clone()).collect();

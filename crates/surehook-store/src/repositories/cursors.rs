@@ -49,15 +49,28 @@ pub async fn read_refs(client: &impl Sql, repository_id: Uuid) -> Result<BTreeMa
     from_rows(client.fetch_all(&READ_REFS, &[&repository_id]).await?)
 }
 
-/// The cursors of these refs, and of the most recently updated ones, whose commits a push may merge.
+/// The cursors of these refs.
 pub async fn read_named_refs(
+    client: &impl Sql,
+    repository_id: Uuid,
+    names: &[Vec<u8>],
+) -> Result<BTreeMap<Vec<u8>, RefRow>, DatabaseError> {
+    statement!(
+        READ_NAMED_REFS = "SELECT {REF_COLUMNS} FROM repository_refs WHERE repository_id = $1 AND ref = ANY ($2)",
+        REF_COLUMNS
+    );
+    from_rows(client.fetch_all(&READ_NAMED_REFS, &[&repository_id, &names]).await?)
+}
+
+/// The cursors of these refs, and of the most recently updated ones, whose commits a push may merge.
+pub async fn read_named_and_recent_refs(
     client: &impl Sql,
     repository_id: Uuid,
     names: &[Vec<u8>],
 ) -> Result<BTreeMap<Vec<u8>, RefRow>, DatabaseError> {
     // The condition on `updated_at` is that of the index.
     statement!(
-        READ_NAMED_REFS = "
+        READ_NAMED_AND_RECENT_REFS = "
         SELECT {REF_COLUMNS}
           FROM repository_refs
          WHERE repository_id = $1 AND ref = ANY ($2)
@@ -69,7 +82,7 @@ pub async fn read_named_refs(
         REF_COLUMNS,
         RECENT_REFS_MAX
     );
-    from_rows(client.fetch_all(&READ_NAMED_REFS, &[&repository_id, &names]).await?)
+    from_rows(client.fetch_all(&READ_NAMED_AND_RECENT_REFS, &[&repository_id, &names]).await?)
 }
 
 /// The name of a ref and the columns of its [`RefRow`], from `repository_refs`.
