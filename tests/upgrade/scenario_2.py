@@ -86,7 +86,7 @@ def add_routed_endpoints(site):
     add_endpoint(site, "github", "--repo * --format github --branch main --event-type push --event-type create")
     add_endpoint(site, "gitea", "--repo forge/* --format gitea --path *.txt --skip-ci")
     add_endpoint(site, "gitlab", "--repo * --format gitlab --branch !uncaptured --accept-status 404")
-    add_endpoint(site, "slack", "--repo * --format slack --branch main --signature-prefix sha256=")
+    add_endpoint(site, "slack", "--repo * --event-type * --format slack --branch main --signature-prefix sha256=")
     url = site.receiver.url.replace("//", "//user:password@") + "/template/{{ref_name}}?token=url-token&at={{after}}"
     body = '{"repository":{"name":{{repository.name}}},"ref":{{ref}},"after":{{after}}}'
     site.cli(f"endpoint add template --repo * --url {url} --template {body} --secret {SECRET} --allow-private")
