@@ -540,8 +540,6 @@ CREATE TABLE outbox_dlq (
     CONSTRAINT outbox_dlq_attempts_check CHECK (attempts >= 0),
     CONSTRAINT outbox_dlq_body CHECK (body IS NOT NULL OR reason = 'row_missing'::text OR is_erased),
     CONSTRAINT outbox_dlq_headers_check CHECK (jsonb_typeof(headers) = 'object'::text),
-    CONSTRAINT outbox_dlq_reason_check CHECK (reason = ANY (ARRAY['max_attempts'::text, 'max_unanswered'::text,
-        'max_age'::text, 'row_missing'::text, 'crashed_worker'::text, 'outdated'::text])) NOT VALID,
     CONSTRAINT outbox_dlq_replaced CHECK ((replaced_by IS NOT NULL) = (state = 'replaced'::text)),
     CONSTRAINT outbox_dlq_replays_check CHECK (replays >= 0),
     CONSTRAINT outbox_dlq_state_check CHECK (state = ANY (ARRAY['dead'::text, 'replaying'::text, 'delivered'::text,
@@ -562,6 +560,8 @@ CREATE INDEX outbox_dlq_in_order ON outbox_dlq (event_created_at, lane_id, seq, 
 CREATE INDEX outbox_dlq_of_endpoint ON outbox_dlq (endpoint_id, failed_at) INCLUDE (reason) WHERE state = 'dead'::text;
 CREATE INDEX outbox_dlq_replaying ON outbox_dlq (endpoint_id) WHERE state = 'replaying'::text;
 CREATE INDEX outbox_dlq_settled ON outbox_dlq (updated_at) WHERE state <> ALL (ARRAY['dead'::text, 'replaying'::text]);
+ALTER TABLE outbox_dlq ADD CONSTRAINT outbox_dlq_reason_check CHECK (reason = ANY (ARRAY['max_attempts'::text,
+    'max_unanswered'::text, 'max_age'::text, 'row_missing'::text, 'crashed_worker'::text, 'outdated'::text])) NOT VALID;
 CREATE TRIGGER outbox_dlq_describe BEFORE INSERT OR UPDATE OF failed_at, reason, last_status_code,
     last_error ON outbox_dlq FOR EACH ROW EXECUTE FUNCTION outbox_describe_dead_letter();
 

@@ -23,7 +23,8 @@ def load(database: Database, schema: str) -> None:
     """Repeats until nothing changes: schema.sql is ordered for reading, so it has forward references."""
     previous = None
     while (current := database.dump()) != previous:
-        database.execute(schema, stop_on_error=False)
+        # A function can read surehook_migrations, which schema.sql does not show.
+        database.execute("SET check_function_bodies = off;\n" + schema, stop_on_error=False)
         previous = current
 
 

@@ -25,13 +25,16 @@ WITH columns AS (
                'columns', columns.list,
                -- PostgreSQL 18 also stores NOT NULL as constraints.
                'constraints', ARRAY(SELECT format('CONSTRAINT %I %s', conname, pg_get_constraintdef(k.oid, true)) FROM pg_constraint AS k
-                                     WHERE conrelid = c.oid AND contype <> 'n' ORDER BY contype <> 'p', contype = 'c', conname),
+                                     WHERE conrelid = c.oid AND contype <> 'n' AND convalidated ORDER BY contype <> 'p', contype = 'c', conname),
                'partition_key', pg_get_partkeydef(c.oid),
                'options', reloptions || ARRAY(SELECT 'toast.' || unnest(t.reloptions) FROM pg_class AS t WHERE t.oid = c.reltoastrelid),
                'statements',
                    ARRAY(SELECT regexp_replace(pg_get_indexdef(indexrelid, 0, true), ' ONLY| USING btree', '', 'g') FROM pg_index
                           WHERE indrelid = c.oid AND NOT EXISTS (SELECT FROM pg_constraint WHERE (conrelid, conindid) = (indrelid, indexrelid))
                           ORDER BY 1)
+                   -- CREATE TABLE ignores NOT VALID.
+                   || ARRAY(SELECT format('ALTER TABLE %I ADD CONSTRAINT %I %s', relname, conname, pg_get_constraintdef(k.oid, true))
+                              FROM pg_constraint AS k WHERE conrelid = c.oid AND NOT convalidated ORDER BY 1)
                    || ARRAY(SELECT pg_get_triggerdef(t.oid, true) FROM pg_trigger AS t WHERE tgrelid = c.oid AND NOT tgisinternal ORDER BY 1)
                    || ARRAY(SELECT format('ALTER TABLE %I REPLICA IDENTITY FULL', relname) WHERE relreplident = 'f')) AS object
       FROM pg_class AS c JOIN columns USING (oid)
