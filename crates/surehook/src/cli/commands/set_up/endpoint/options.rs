@@ -58,9 +58,9 @@ pub(crate) struct OptionArgs {
     /// A custom request header, "Name: value". May be repeated; replaces all existing headers, but "Name: ***" keeps one
     #[arg(long = "header", value_name = "HEADER", value_parser = parse_header, help_heading = "Requests and responses")]
     headers: Vec<(String, String)>,
-    /// Only events of this type or glob, such as 'order.*', or '?*' for all of an application's. May be repeated
+    /// Only events of this type or glob, such as 'order.*'. May be repeated
     ///
-    /// For Git: push; also create and delete (github, gitea) or tag_push (gitlab); or one that a forge connection relays, such as pull_request. It replaces the list
+    /// For Git: push; also create and delete (github, gitea) or tag_push (gitlab); or one that a forge connection relays, such as pull_request. '?*' selects all of an application's events. It replaces the list
     #[arg(long = "event-type", value_name = "TYPE", help_heading = "Filters")]
     event_types: Vec<String>,
     /// Allow only these private addresses, such as 10.1.0.0/16, instead of --allow-private. Replaces the list; none clears it
