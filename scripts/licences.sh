@@ -43,4 +43,4 @@ cargo tree --locked --workspace --all-features --edges normal,build --prefix non
             print seen " crates, " bad + 0 " with a license that deny.toml does not allow"
             exit bad > 0
         }
-    ' deny.toml -
+    ' scripts/deny.toml -

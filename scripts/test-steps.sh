@@ -61,12 +61,12 @@ drill() {
 
 step_format() {
     cargo fmt --all --check
-    cargo fmt --manifest-path fuzz/Cargo.toml --check
+    cargo fmt --manifest-path tests/fuzz/Cargo.toml --check
 }
 
 step_clippy() {
     workspace clippy --quiet --all-targets -- -D warnings
-    cargo clippy --locked --quiet --manifest-path fuzz/Cargo.toml --target-dir "$target" --no-default-features -- -D warnings
+    cargo clippy --locked --quiet --manifest-path tests/fuzz/Cargo.toml --target-dir "$target" --no-default-features -- -D warnings
 }
 
 step_lint_scripts() {
@@ -74,7 +74,7 @@ step_lint_scripts() {
         shellcheck --external-sources test run .ci/run scripts/rust-tests.sh scripts/test-steps.sh scripts/tools.sh \
             crates/surehook-git/src/protection.sh docs/guides/*.sh scripts/site/build \
             packaging/build packaging/check-units packaging/debian/post* tests/container/run tests/install/run \
-            tests/browser/run tests/failover/run tests/interop/run tests/upgrade/rolling benches/run fuzz/run
+            tests/browser/run tests/failover/run tests/interop/run tests/upgrade/rolling benches/run tests/fuzz/run
     else
         skip shellcheck shellcheck
     fi
@@ -113,19 +113,20 @@ step_units() {
 # crates whose tests `cargo test` would omit, and those whose tests would compile a dependency again with other features.
 step_dependencies() {
     sed -n '/^\[workspace.dependencies]/,/^\[/s/^\([a-z0-9_-]*\) = .*/\1/p' Cargo.toml | while read -r name; do
-        if ! grep -lE "^$name(\.workspace| = \{ workspace)" crates/*/Cargo.toml | grep -qv surehook-test-features; then
+        if ! grep -lE "^$name(\.workspace| = \{ workspace)" crates/*/Cargo.toml tests/surehook-*/Cargo.toml |
+            grep -qv surehook-test-features; then
             echo "no crate uses the workspace dependency $name"
             exit 1
         fi
     done
     selected_features --workspace --all-features >"$target/workspace-features.txt"
-    for directory in crates/*; do
+    for directory in crates/* tests/surehook-*; do
         if grep -rqE '#\[(tokio::)?test' "$directory" && ! grep -qxF "    \"$directory\"," Cargo.toml; then
             echo "$directory has tests, and is not in default-members"
             exit 1
         fi
-        if selected_features --package "${directory#crates/}" | grep -vxFf "$target/workspace-features.txt"; then
-            echo "the tests of $directory compile these packages again; see crates/surehook-test-features"
+        if selected_features --package "${directory##*/}" | grep -vxFf "$target/workspace-features.txt"; then
+            echo "the tests of $directory compile these packages again; see tests/surehook-test-features"
             exit 1
         fi
     done
@@ -138,7 +139,7 @@ selected_features() {
 
 step_licences() {
     if cargo deny --version >/dev/null 2>&1; then
-        cargo deny --locked check licenses bans sources
+        cargo deny --locked check --config scripts/deny.toml licenses bans sources
     else
         sh scripts/licences.sh
     fi
@@ -294,7 +295,7 @@ step_properties() {
 }
 
 step_fuzz() {
-    fuzz/run "${FUZZ_SECONDS:-300}"
+    tests/fuzz/run "${FUZZ_SECONDS:-300}"
 }
 
 # Repetition exposes faults that depend on the moment of a kill.

@@ -18,7 +18,8 @@ jobs:
           persist-credentials: false
       - uses: EmbarkStudios/cargo-deny-action@v2
         with:
-          command: check advisories
+          command: check
+          command-arguments: --config scripts/deny.toml advisories
 
   build:
     strategy:

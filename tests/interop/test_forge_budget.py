@@ -18,7 +18,7 @@ REPOSITORIES = 1000
 HOUR_S = 3600
 # A step makes polls late by its length, and a health check at that moment must not find them two minutes overdue.
 STEP_MAX_S = 90
-PASS_TIME = Path(__file__).parents[2] / "crates/surehook-test-app/src/pass_time.sql"
+PASS_TIME = Path(__file__).parents[2] / "tests/surehook-test-app/src/pass_time.sql"
 # Whether the server has run everything that is due, or has been refused by the budget since the last step.
 IS_SETTLED = """
     SELECT next_listing_at > now()

@@ -21,7 +21,7 @@ fn function_name(step: &impl std::fmt::Debug) -> String {
 }
 
 fn assert_function_exists(function: &str, file: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates").join(file);
     let text = std::fs::read_to_string(&path).unwrap_or_default();
     let begins = [format!("fn {function}("), format!("fn {function}<")];
     assert!(begins.iter().any(|begin| text.contains(begin)), "there is no function {function} in {file}");

@@ -1,9 +1,9 @@
 //! What a pusher can make the reader spend. These tests count steps and allocated bytes.
 
-#[path = "../../../../../../../../fuzz/src/properties/patterns.rs"]
+#[path = "../../../../../../../../tests/fuzz/src/properties/patterns.rs"]
 #[expect(unreachable_pub, reason = "the fuzz target calls it")]
 mod patterns;
-#[path = "../../../../../../../../fuzz/src/properties/workflow.rs"]
+#[path = "../../../../../../../../tests/fuzz/src/properties/workflow.rs"]
 #[expect(unreachable_pub, reason = "the fuzz target calls it")]
 mod workflow;
 
@@ -19,7 +19,7 @@ fn peak_bytes(work: impl FnOnce()) -> u64 {
 }
 
 fn seeds(target: &str) -> Vec<Vec<u8>> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/seeds").join(target);
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fuzz/seeds").join(target);
     let seeds =
         Vec::from_iter(directory.read_dir().unwrap().map(|entry| std::fs::read(entry.unwrap().path()).unwrap()));
     assert!(!seeds.is_empty());
