@@ -135,6 +135,19 @@ fn pages_named_in_source_exist() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
+/// A user of the binary has no checkout, so the help gives each page's directory too.
+#[test]
+fn the_help_locates_each_page_that_it_names() {
+    fn all_help(command: &mut Command) -> String {
+        let own = command.render_long_help().to_string();
+        command.get_subcommands_mut().fold(own, |text, subcommand| text + &all_help(subcommand))
+    }
+    let help = all_help(&mut Cli::command());
+    assert!(help.contains("/docs/guides/apply.md"));
+    let mut words = help.split(|c: char| !(c.is_alphanumeric() || "/._-".contains(c)));
+    assert_eq!(words.find(|word| word.starts_with("docs/") && word.contains(".md")), None);
+}
+
 /// `relative_links_resolve` then checks that they exist.
 #[test]
 fn paths_in_the_architecture_are_links() {

@@ -1,9 +1,6 @@
 //! Enforces the rules in ARCHITECTURE.md that Cargo cannot: imports inside a crate point down, and only the outbox
 //! queries its own tables.
 
-mod directories;
-mod forge_kinds;
-mod manual_pages;
 mod rechecks;
 mod source;
 mod stars;

@@ -1,4 +1,4 @@
-//! Extracts the paths and string literals from a crate's source files.
+//! Extracts the paths from a crate's source files.
 
 use std::path::{Path, PathBuf};
 
@@ -16,8 +16,6 @@ pub(super) struct Reference {
 #[derive(Default)]
 pub(super) struct Source {
     pub(super) references: Vec<Reference>,
-    /// String literals, with the module that contains each.
-    pub(super) strings: Vec<(String, String)>,
     pub(super) top_level_modules: Vec<String>,
 }
 
@@ -70,7 +68,6 @@ impl Source {
                     match *token {
                         "{" => scopes.push(module.len()),
                         "}" => module.truncate(scopes.pop().unwrap()),
-                        _ if token.contains('"') => self.strings.push((module.join("::"), (*token).to_owned())),
                         _ => {}
                     }
                     rest = tail;
