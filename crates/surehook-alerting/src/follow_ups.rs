@@ -1,6 +1,8 @@
 //! Keeps the chat informed about single builds, which pages combine.
 //!
 //! This file reads the facts and stores the result. `reported` decides.
+//!
+//! A follow-up has its own event type, which keeps it from the receivers for which any further message is a new page.
 
 mod reported;
 #[cfg(test)]

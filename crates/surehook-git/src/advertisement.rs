@@ -2,6 +2,9 @@
 //!
 //! The capabilities depend only on the executable and the configuration, so Git is asked once for each combination.
 //! Anything unusual is left to Git: hidden, symbolic or damaged refs, alternates, and shallow history.
+//!
+//! The system configuration is looked for in `/etc/gitconfig` and under Git's prefix. If a build of Git reads another
+//! file, the refs that it hides there can be listed to those who may push.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};

@@ -2,6 +2,9 @@
 //!
 //! The exclusive repository lock proves that no push through surehook is running. Other Git processes ignore that lock,
 //! so `/proc` is searched too. A file that is unchanged across a search that finds no process is stale.
+//!
+//! A process of another account that cannot be inspected is ignored, unless it is named like Git. It can therefore lose
+//! a lock, as can a process in another container.
 
 use std::fs::{self, Metadata};
 use std::io;

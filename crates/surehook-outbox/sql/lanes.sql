@@ -101,6 +101,8 @@ COMMENT ON FUNCTION outbox_insert_deliveries IS
     'Inserts deliveries under the numbers that outbox_extend_lanes reserved. Returns whether there were any. '
     'Internal.';
 
+-- The id is derived, so that it survives a second capture after a restore. It is a version 8 UUID, because version 5
+-- needs SHA-1, which PostgreSQL offers only through extensions.
 CREATE OR REPLACE FUNCTION outbox_delivery_id(endpoint_id uuid, event_id uuid, webhook_name text)
 RETURNS uuid
 LANGUAGE sql IMMUTABLE PARALLEL SAFE STRICT

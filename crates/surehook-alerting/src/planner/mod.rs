@@ -5,6 +5,12 @@
 //! 3. Members with one kind, cause and scope share a page. While that is open, further pages for them are spaced.
 //! 4. A page resolves when all that its message named has recovered. A member that flaps must first stay quiet.
 //! 5. Dead letters that an open page covers are sent as its updates.
+//!
+//! An alert that is sent only when it opens hides every later fault of its subject, and sending every change floods the
+//! pager. Flapping delays the resolve and not the page, because a late resolve costs less than silence during a fault.
+//!
+//! A `dedup_key` ends in a number that all processes share. Random keys would give each process its own page, and one
+//! fixed key would let a late resolve close the next page.
 
 mod dead_letters;
 mod explanation;

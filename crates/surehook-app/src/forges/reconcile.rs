@@ -2,6 +2,9 @@
 //! repository, and its name follows.
 //!
 //! Each repository is changed on its own, so a failure affects no other, and the next listing completes an interrupted one.
+//!
+//! A listing only writes rows, and the first poll clones each repository. Cloning here would need its own limits,
+//! retries and recovery, and one slow clone would delay the others.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::os::unix::ffi::OsStrExt as _;

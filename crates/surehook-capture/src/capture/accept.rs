@@ -1,4 +1,7 @@
 //! Writes ref updates in one transaction: their events and deliveries, the cursors, and the repository's row.
+//!
+//! A small push can render to gigabytes, because each ref repeats its commits and each format repeats the event. The
+//! events are therefore rendered first, and a transaction takes only as many as fit into its limit.
 
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_core::model::repositories::cursor::{HighWater, Position};

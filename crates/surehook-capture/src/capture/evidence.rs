@@ -3,6 +3,10 @@
 //!
 //! [`surehook_core::model::repositories::unproven`] compares this with the other places that decide whether a ref
 //! was pushed.
+//!
+//! Only a hook record or a reflog line proves a push. A file's time cannot, because a migration writes refs that look
+//! new, and `git gc` renews their times. A ref without evidence gets a cursor at its current value and is marked as
+//! held, so its later pushes need no special case.
 
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,8 @@
 //! Determines who made a ref update and with which options: from this server's push records, then from the records of
 //! hooks, then from the reflog. For a mirror, only the forge's webhook can say. Pure.
+//!
+//! A reflog has no push options and no token, so the server stores them before Git updates a ref. If they were only in
+//! memory, a crash would lose them, and a push with `ci.skip` would be built.
 
 use std::sync::Arc;
 

@@ -2,6 +2,10 @@
 //!
 //! A line is `<old> <new> <name> <email> <seconds> <zone>\t<message>\n`. Apart from the ids, its encoding is unknown. A
 //! final line without a newline is still being written and is ignored. A malformed line is skipped.
+//!
+//! A cursor also stores the hash of the reflog's first line. If the cursor's own line is gone, that hash tells a ref
+//! that was deleted and created again from a reflog that gc has shortened. Size and inode cannot, because gc rewrites
+//! the file.
 
 use std::io;
 

@@ -1,5 +1,8 @@
 //! The internal repository of the self-check. It exists on disk for one round, and in the database only in a
 //! transaction that is rolled back.
+//!
+//! The transaction takes the locks and fires the triggers of the real tables. No other process sees its rows, so no
+//! list or statistic needs a filter for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;

@@ -2,6 +2,9 @@
 //!
 //! A notification contains only a repository id, gets no response and may be lost, because the periodic scan finds the
 //! same changes. So the hook never blocks, and a sender can do no more than trigger a scan.
+//!
+//! A hook that wrote the events itself would give every pusher the database's password, and would make pushes depend on
+//! the database.
 
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;

@@ -1,5 +1,9 @@
 //! Enables and withdraws the reflogs of an imported repository. `state` has the rule, and `set_aside` handles the
 //! files that remain after a withdrawal.
+//!
+//! surehook grants no access to reflogs, and refuses no repository because of them. A default ACL would ignore `chgrp`
+//! and outlive a detach, and `core.sharedRepository` would also widen the modes of objects and refs. Hooks alone would
+//! combine the updates that run no hook.
 
 mod set_aside;
 mod state;

@@ -1,6 +1,9 @@
 //! The retry rules that depend on how long a delivery has been failing. Pure.
 //!
 //! A page must describe the present, so a delivery gets a fresh attempt shortly before it would cause one.
+//!
+//! A failure counts toward a dead letter only if its whole wait has passed. That one rule covers the fresh attempt,
+//! tests, changed settings and requested retries.
 
 use std::time::Duration;
 

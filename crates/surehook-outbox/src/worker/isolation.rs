@@ -1,5 +1,8 @@
 //! Schedules suspect lanes, which were active when workers crashed. Each runs alone, so that another crash is not
 //! counted against other lanes.
+//!
+//! A lane is suspect after two crashes, and the third makes its head a dead letter. The waits for the other lanes and
+//! for the suspect one are limited, because a receiver can hang for an hour.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,6 @@
 //! The limiter: tracks each endpoint's active lanes, [`Concurrency`] and request rate within this worker.
+//!
+//! The limits apply to each worker, because a shared limit would be a contended row.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -4,6 +4,9 @@
 //! Its tasks are the fan-out loop, the poller, the claim loop and its helper for contended lanes, one task per active
 //! lane, the feed, the recorder, the check of settings, the tracking of failing endpoints and the heartbeat.
 //! [`Worker::stop`] joins them all.
+//!
+//! Every queue and pool has a total limit, because limits for each endpoint multiply with the number of customers. Each
+//! also has a rule that keeps one receiver from using it up.
 
 mod assess;
 mod bodies;

@@ -6,6 +6,8 @@
 //!
 //! The poller cannot do this, because its interval is a setting, and it pauses after a slow poll. Nor can the heartbeat,
 //! because a lock on `endpoints` must not make the worker look dead.
+//!
+//! Notifications cannot do it either, because they can be lost, and a pooler does not deliver them.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,8 @@
 //! In-process subscribers: handlers that receive events with the same ordering, retries, dead letters and takeover as
 //! HTTP endpoints.
+//!
+//! A subscriber is an endpoint with the URL `subscriber:NAME`. A worker claims its lanes only if it has a handler of
+//! that name. A loopback webhook would need a port and a secret, and a channel in memory would lose events in a crash.
 
 use std::collections::HashMap;
 use std::fmt;

@@ -3,6 +3,8 @@
 //!
 //! The failure counts as a crash, because its cause is unknown. A delivery that keeps making a loop panic is therefore
 //! isolated, and dead-lettered after the third time.
+//!
+//! The worker is replaced as a whole, because its loops share state that a panic may have corrupted.
 
 use std::time::Duration;
 

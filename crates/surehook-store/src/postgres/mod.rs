@@ -20,6 +20,9 @@
 //!
 //! **Access.** The socket's directory has mode 0700, so only the server's account and root can connect. Both can read
 //! the cluster's files anyway, so there is no password. Under root, the server runs as an unprivileged account.
+//!
+//! **Alternatives.** A second storage engine would duplicate the locking, the ordering and their tests. Downloading
+//! PostgreSQL at run time would fail offline and bypass security updates.
 
 mod account;
 mod binaries;

@@ -2,6 +2,10 @@
 //!
 //! The statuses are read and stored like those of a survey. The check expects no build and stores no precedent, so it
 //! cannot rescue. `kept` follows its findings, of which only the recent ones can page.
+//!
+//! The check is a request of its own after a save, so a slow forge cannot fail the save. It leaves out dormant and
+//! archived repositories, which would use up the rate limit that all of a person's tools share. Its findings are no
+//! expected builds, because those need an event and a delivery.
 
 mod kept;
 mod passes;

@@ -3,6 +3,9 @@
 //! The copy must never contain a ref without its objects. Git writes objects first and refs last, so the copy uses the
 //! reverse order: loose refs, packed refs (a ref that is being packed is in one or the other), reflogs, then everything
 //! else. Objects that arrive meanwhile are harmless. The repository's lock keeps maintenance from deleting files.
+//!
+//! The database is dumped before the copy, because capture handles refs that are newer than their cursors. The opposite
+//! order would restore events whose commits are missing.
 
 pub mod coverage;
 mod source;

@@ -4,6 +4,8 @@
 //! It handles one repository at a time under its exclusive lock, so never during a push, and yields when a push
 //! arrives. Any step can be killed safely, because git writes new packs and refs before it removes old ones. Imported
 //! repositories are not maintained.
+//!
+//! `git gc` is disabled, because it expires reflog lines whether or not they were captured.
 
 mod plan;
 mod preemption;

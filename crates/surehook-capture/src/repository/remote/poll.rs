@@ -1,4 +1,7 @@
 //! One poll of a followed repository: compare, fetch, capture, and record the outcome. Safe to cancel at any point.
+//!
+//! Each Git request costs a forge a token check and a process. So one `git fetch --dry-run` lists the refs and
+//! downloads their objects, and surehook then updates the refs itself.
 
 use std::convert::Infallible;
 use std::sync::Arc;

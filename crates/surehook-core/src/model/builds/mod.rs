@@ -18,6 +18,7 @@
 //! all call [`step`]. [`unmatched`] notices a glob that matches no status.
 //!
 //! `tests/verdicts.txt` lists the verdict for each combination of statuses. Read its diff when you change a rule.
+//! A new rule must also improve the figures of `benches/run alerts`, because each trades false pages for silent losses.
 
 mod decision;
 mod facts;

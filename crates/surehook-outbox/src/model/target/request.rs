@@ -9,6 +9,10 @@
 //! | Another version | [`PathState::Outdated`] |
 //! | None, and its event is newer than the URL | [`PathState::Current`] |
 //! | None, and its event is older than the URL | [`PathState::Unverified`] |
+//!
+//! A request that mixes two rows, or two versions of the settings, is still correctly signed, and the receiver may
+//! accept it. Rendering all paths again when the URL changes is not enough: that command can be killed, and a push can
+//! commit after it.
 
 use bytes::Bytes;
 

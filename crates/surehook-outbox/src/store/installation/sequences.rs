@@ -1,6 +1,9 @@
 //! Advances the sequences that are behind their tables, as after a move by logical replication.
 //!
 //! Each table's trigger `check_sequence` does so before an insert, but a serializable transaction skips most of that check.
+//!
+//! A repeated lane id would send events to the wrong endpoint, and a low `staged_id` would reorder them. A check at
+//! startup would come too late, because applications publish while surehook is stopped.
 
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Session};

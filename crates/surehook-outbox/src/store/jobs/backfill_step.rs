@@ -14,7 +14,7 @@
 //! job: it also holds the lanes that lack those events. The job is done when it is settled and no lane is held.
 //!
 //! A lane is complete if no event is missing while it is locked. Every producer that found it held has taken and
-//! released that lock, so their events are visible. See docs/adr/0020.
+//! released that lock, so their events are visible.
 
 use jiff::Timestamp;
 use tokio_postgres::Row;

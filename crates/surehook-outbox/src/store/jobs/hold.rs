@@ -1,4 +1,7 @@
 //! Finds and holds the lanes in which live events must wait for backfilled ones.
+//!
+//! Holding the whole endpoint would delay unaffected repositories. A lane cannot be renumbered instead, because workers
+//! may have read its deliveries, and a second lane would have no order with the first.
 
 use jiff::Timestamp;
 use uuid::Uuid;

@@ -1,4 +1,7 @@
 //! Runs one step of the next due job.
+//!
+//! A step makes no HTTP request, so the lock on the job's row is enough, and no lease is needed. It locks the job, then
+//! a lane, then a dead letter. Workers use the same order, which prevents deadlocks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

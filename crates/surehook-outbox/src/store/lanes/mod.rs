@@ -11,6 +11,13 @@
 //! The others serve special cases: `failing_lanes` a head that keeps failing, `contention` a lane that a producer has
 //! locked, `shared_lanes` duplicate ids, and `unsent` deliveries that are no longer needed.
 //! `concurrency` and `worker_records` show the workers' state to operators.
+//!
+//! A long transaction, such as a dump, keeps every old version of a lane's row, and a lookup by key would visit them
+//! all. So the keys are in `outbox_lane_keys`, which is never updated, and `outbox_lanes` has no primary key. A lane is
+//! found by `(lane_id, turn)` from the highest `turn`, which about thirty versions share, and is updated by its `ctid`.
+//!
+//! A delivery stores its event's `ctid` in `event_place`, which saves a claim the lookup by id. That is only a hint: a
+//! restore moves the event, and the worker then reads it by id. Code that creates deliveries must set the column.
 
 pub(crate) mod body_keys;
 pub mod claim;

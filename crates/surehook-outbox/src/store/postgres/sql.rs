@@ -1,5 +1,9 @@
 //! Declares SQL and runs it. The methods here accept only declared statements, which a test prepares against the schema.
 //! Those of [`Sql`] accept any text, and are for applications.
+//!
+//! The SQL is plain text for tokio-postgres. The checked macros of sqlx would need a database for each build, and an
+//! ORM would hide `LATERAL` and `SKIP LOCKED`. The test does not check the Rust types of parameters, or the names by
+//! which a row is read; the tests of each feature do.
 #![expect(clippy::disallowed_methods, reason = "declared statements reach the driver here")]
 
 use std::future::Future;

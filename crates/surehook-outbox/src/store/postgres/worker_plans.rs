@@ -4,6 +4,10 @@
 //! A plan made for empty, vacuumed tables keeps scanning them in full until they are analyzed. Connections therefore
 //! check for such tables, often when new and less often later, and discard their plans if one has grown. They do not
 //! replan otherwise, because that delays the next event by several milliseconds.
+//!
+//! Without these settings, PostgreSQL plans every call on a partitioned table, which costs more than running it. A new
+//! statement of the worker therefore needs an index and a plan test. Commands, jobs and retention keep the default
+//! planner, because they sometimes read whole partitions.
 
 use std::time::{Duration, Instant};
 

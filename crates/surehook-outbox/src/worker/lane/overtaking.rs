@@ -4,6 +4,10 @@
 //! delivery. The former head is then tried again, because the receiver may have recovered between the two requests.
 //!
 //! Withheld deliveries pass too, because the deadlines of their builds begin only when they are recorded.
+//!
+//! A 404 can come from a proxy whose receiver is stopped, or from a receiver that refuses one branch. Only another push
+//! tells them apart: some formats have no ping, and a repeated push can deploy an old commit. Nothing overtakes a
+//! timeout or a 503, because that would risk the order in every outage.
 
 use std::time::Duration;
 

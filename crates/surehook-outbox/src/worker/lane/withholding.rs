@@ -1,4 +1,8 @@
 //! Finds the deliveries that the endpoint's `send` withholds.
+//!
+//! A withheld delivery ends as `skipped`, with the cause `withheld`, and a rescue is its redelivery. Leaving it pending
+//! until the build's deadline would block its lane. Creating no delivery would need a second path for filters,
+//! rendering and retention.
 
 use super::LaneRun;
 use crate::model::delivery::Delivery;

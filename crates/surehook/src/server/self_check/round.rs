@@ -1,4 +1,7 @@
 //! One round of the self-check: sends one event through the whole path of this process, step by step.
+//!
+//! Each other alert detects one known failure. A real push also finds those that nobody has listed. It does not run a
+//! worker's loops or use its connections to receivers; liveness and the alerts about endpoints cover those.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,7 @@
 //! Runs the discovery passes of watched directories, and passes their repositories to the ref monitor.
+//!
+//! Changes are detected with inotify, and hooks only add the pusher and evidence. Gitea deletes branches and creates
+//! tags without running `post-receive`, and a forge in a container cannot reach the hook socket.
 
 mod inotify;
 mod refs;

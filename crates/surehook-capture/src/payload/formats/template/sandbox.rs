@@ -2,6 +2,9 @@
 //!
 //! MiniJinja counts instructions, but one instruction can allocate or compute without limit, and a failed allocation or
 //! a stack overflow aborts a process. One child serves all renderings in turn, so its limit is also their total.
+//!
+//! If the child dies, the job is repeated in a new one, because earlier jobs used up part of the limits. Checking sizes
+//! inside the engine would mean rewriting every operator and filter with each MiniJinja release.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};

@@ -7,6 +7,8 @@
 //!   so that a backfill renders them as the monitor did.
 //!
 //! `tests/messages.txt` shows the opening and the closing message of every kind.
+//!
+//! This is in core because the router, the monitor and the watchdog all render alerts.
 
 pub mod details;
 pub mod ended_builds;

@@ -4,7 +4,7 @@
 //! For example, `main` always has `test` and `deploy`. Somebody starts `topic` at its head, which then gets only `test`.
 //! If the CI server builds ordinary branches, that is taken for the build of `topic`. Otherwise `main` has skipped a job.
 //!
-//! These rules are frozen: see docs/adr/0109-shared-commits.md.
+//! These rules are frozen; the parent module says why.
 
 use std::collections::BTreeMap;
 

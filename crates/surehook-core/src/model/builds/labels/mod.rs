@@ -6,6 +6,11 @@
 //! - `coverage` adds later updates and the ref's end. `unproven` has the statuses that stand in place of a build, and
 //!   `recorded` what the record keeps of an update.
 //! - `jobs` has the statuses by which a build can pass.
+//!
+//! The rules about commits that two refs share are frozen, because some cases cannot be decided. If `main` usually has
+//! `test` and `deploy`, and a commit that a new branch shares gets only `test`, `main` has either lost its webhook or
+//! skipped a job. A rule that finds the loss also pages for the skipped job. A change needs a new fact from the forge,
+//! or a gain that is measured on real histories.
 
 mod attribution;
 pub(super) mod coverage;

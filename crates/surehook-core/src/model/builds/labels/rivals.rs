@@ -7,7 +7,7 @@
 //! they are *rivals*. The check `test`, which `main` usually has, passes once. That build goes to `main`, and `v1.0`
 //! still awaits its own. A second build of `test` goes to the tag.
 //!
-//! These rules are frozen: see docs/adr/0109-shared-commits.md.
+//! These rules are frozen; the parent module says why.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 

@@ -10,6 +10,9 @@
 //! | Changes the branch in the trigger of `API` | None | No trigger matches, and that excuses nothing |
 //!
 //! A run is matched with its file by its path. A status of Gitea has none, so there the workflow's name decides.
+//!
+//! Only a path filter excuses an update, because an edit that stops a workflow looks like a filter on events or refs. A
+//! mistyped path filter is therefore silent. The triggers never cause a rescue.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -15,6 +15,8 @@
 //! A key that alone has started three builds is *proven*: its misses show a broken workflow rather than a path filter, so
 //! only an operator can excuse it. The builds of all people count together, and after a key's first, so do the lone
 //! builds of its whole directory. A missed key stores the count that applied to it.
+//!
+//! A committer's name is not authenticated, so whoever can push can avoid an alert, as with `[skip ci]`.
 
 use std::collections::BTreeMap;
 

@@ -7,6 +7,9 @@
 //! - What is [due](Due) for a further update?
 //!
 //! An update without a build of its own is not recorded, so an outage changes no answer.
+//!
+//! The record recognizes CI servers instead of bots, because no list of bots is complete, and most lost builds still
+//! get a bot's status. None of its rules starts a rescue.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,6 +2,9 @@
 //!
 //! Each request uses up its share of an hour. The shares that the clock has not yet caught up with are the [`Backlog`].
 //! A poll starts only while the backlog is below the limit of its [`Priority`], so less urgent polls leave room.
+//!
+//! Git's requests count too, as they do on gitlab.com, and are estimated from its commands. A sweep polls every
+//! repository regardless of the listing, because not every push changes the time of activity there.
 
 #[cfg(test)]
 mod tests;

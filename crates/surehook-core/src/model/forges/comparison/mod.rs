@@ -1,4 +1,8 @@
 //! Decides which event of a pull request is missing, and whether a forge's late webhook is still relayed. Pure.
+//!
+//! Gitea and GitLab do not repeat a lost webhook, and `refs/pull/*` shows neither the state nor the body that a CI
+//! needs. So the state that was last relayed is stored, and compared with the forge's. A receiver then gets the final
+//! state, and not every step.
 
 #[cfg(test)]
 mod tests;

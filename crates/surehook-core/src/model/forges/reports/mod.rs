@@ -2,6 +2,9 @@
 //!
 //! A *report* is a signed `push`, `create` or `delete` webhook. The reports that lead from a ref's captured value to
 //! its fetched one are sent. A *gap* is a part of that way for which no report arrives in time.
+//!
+//! A fetch alone would overtake the webhooks that the forge still has queued, and combine quick pushes. A gap is never
+//! split, because that would name a value that the ref may never have had.
 
 mod route;
 #[cfg(test)]

@@ -2,6 +2,13 @@
 //!
 //! The database records which key is in use, and a foreign key ties every secret to that record. A process therefore
 //! cannot store a secret unencrypted or with another key, whatever its configuration.
+//!
+//! The row's identity is the associated data. An endpoint's URL, headers and secrets are one value, so its credentials
+//! cannot be redirected to another host without the key. There is no intermediate data key, because an old master key
+//! and an old backup would reveal one that is still in use.
+//!
+//! Rendered URLs are too many to convert at each rotation, so their keys are stored with the encrypted template. Each
+//! new template gets a new key, so that an old backup reveals no later token.
 
 mod cipher;
 mod endpoint;

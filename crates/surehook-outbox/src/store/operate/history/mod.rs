@@ -2,6 +2,9 @@
 //!
 //! The queries are correct on any installation, but fast only with the time indexes that `surehook migrate` adds.
 //! Without those, use the lists in [`operate`](super).
+//!
+//! The indexes are on the history itself. A separate search table would lag behind, and would need its own backfill and
+//! retention. BRIN indexes would be smaller, but yield no order, which pages and the feed need.
 
 mod candidates;
 pub(crate) mod deliveries;
