@@ -74,10 +74,13 @@ impl LoopHealth {
         let down = self.loops.down().into_iter().map(|(name, _)| fault(name, "loop", "is down"));
         let stalled =
             self.stalled().into_iter().chain(self.runner.overdue()).map(|name| fault(name, "loop", "is stalled"));
-        let failing = self.liveness.failures().into_iter().map(|failure| failure.name).chain(self.runner.failing());
+        let (slow, failing): (Vec<_>, Vec<_>) =
+            self.liveness.failures().into_iter().partition(|failure| failure.is_slow);
+        let slow = slow.into_iter().map(|failure| ("the slow database".to_owned(), failure.cause));
+        let failing = failing.into_iter().map(|failure| failure.name).chain(self.runner.failing());
         let failing = failing.map(|name| fault(name, "loop", "keeps failing"));
         let checks = self.failing_checks.lock().clone().into_iter();
         let checks = checks.map(|name| fault(name, "health check", "keeps failing"));
-        down.chain(stalled).chain(failing).chain(checks).collect()
+        slow.chain(down).chain(stalled).chain(failing).chain(checks).collect()
     }
 }

@@ -319,3 +319,20 @@ async fn worker_recovers_from_a_ten_second_network_partition() {
 async fn worker_recovers_from_a_two_minute_network_partition() {
     recovers_from_partition(Duration::from_secs(120)).await;
 }
+
+/// A confirmation ages while its statement runs, so one check at a time would leave gaps on a slow database.
+#[tokio::test]
+async fn a_check_of_the_settings_does_not_wait_for_the_previous_one() {
+    let outbox = Outbox::new().await;
+    let receiver = Receiver::start(|_| MockResponse::status(200).after(DEADLINE)).await;
+    outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 120000").await;
+    outbox.record_without_wake("key", b"{}").await;
+    let url = outbox.test_database.url();
+    let proxy = Proxy::start(socket(url), "SELECT id, (SELECT updated_at FROM endpoints", 3);
+    proxy.link.lock().unwrap().held = Some(CancellationToken::new());
+    let sessions = Sessions::with_worker(16).answering_within(DEADLINE * 2);
+    let database = Database::connect(&proxy.url(name(url)), "proxied", sessions).unwrap();
+
+    let _worker = Worker::start(database, settings(), outbox.wake.clone());
+    eventually(DEADLINE, async || (proxy.broken.load(Ordering::SeqCst) == 3).then_some(())).await;
+}

@@ -109,13 +109,15 @@ async fn ready(State(health): State<Health>) -> Response {
         with_timeout(gauges::ping(&session)).await
     };
     let (ping, storage) = tokio::join!(ping, check_storage(health.storage.clone()));
+    let (slow, failures): (Vec<_>, Vec<_>) =
+        health.loops.liveness.failures().into_iter().partition(|failure| failure.is_slow);
     let mut reasons = Vec::new();
     if let Err(reason) = ping {
         reasons.push(reason);
     } else {
         let stalled = health.loops.stalled().into_iter();
         reasons.extend(stalled.map(|name| format!("the {name} loop is stalled")));
-        let failures = health.loops.liveness.failures().into_iter();
+        let failures = failures.iter();
         reasons.extend(failures.map(|failure| format!("the {} loop keeps failing: {}", failure.name, failure.cause)));
     }
     let storage_subject = health.storage.as_ref().map(|(storage_id, _)| storage_id.to_string());
@@ -131,7 +133,12 @@ async fn ready(State(health): State<Health>) -> Response {
         reasons.push(format!("{}: the storage cannot be used", Kind::SelfCheckFailing.name()));
     }
     let down = health.loops.loops.down();
-    let is_ready = reasons.is_empty() && !down.iter().any(|(name, _)| ESSENTIAL_LOOPS.contains(name));
+    // A server still accepts pushes on a slow database, and a load balancer would otherwise drop all servers at once.
+    let is_server = health.lease.is_some();
+    let is_ready = reasons.is_empty()
+        && (is_server || slow.is_empty())
+        && !down.iter().any(|(name, _)| ESSENTIAL_LOOPS.contains(name));
+    reasons.extend(slow.into_iter().map(|failure| failure.cause));
     reasons.extend(down.iter().map(|(name, _)| format!("{name} is down and restarting")));
     if health.lease.as_ref().is_some_and(|lease| !lease.is_active()) {
         reasons.push(STANDBY.to_owned());

@@ -11,6 +11,8 @@ use parking_lot::Mutex;
 
 /// The minimum time between two compared reads of a counter.
 pub(super) const PRESUMED_ALIVE: Duration = Duration::from_secs(3);
+/// If heartbeats take longer, the fence closes before the next one is acknowledged.
+pub(super) const HEARTBEAT_TIME_MAX: Duration = Duration::from_millis(1500);
 
 /// Increases each time this worker is declared dead. Claims from an earlier generation are void.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
 use super::Shared;
-use super::fence::FenceChange;
+use super::fence::{FenceChange, HEARTBEAT_TIME_MAX};
 use super::observations::Observations;
 use crate::error::error_chain;
 use crate::model::pause::PauseState;
@@ -73,12 +73,14 @@ async fn watch(
     // A takeover runs in its own task. With many due lanes it is slow, and concurrent takeovers wait for each other.
     let mut taking_over = JoinSet::new();
     let mut busy_at = Instant::now();
+    let mut delays = shared.settings.pulse.track_failures("sending");
     loop {
         let sent = Instant::now();
         shared.progress.heartbeat.mark_busy();
         let Beat { count, started_at, is_copy, others } =
             tracker.record(workers::beat(&session, shared.id, &shared.settings.node, stalled(shared)).await)?;
         shared.liveness.heartbeat.beat();
+        delays.record_delay(sent.elapsed(), HEARTBEAT_TIME_MAX);
         // A restore can replace the tables under an open connection. The new ones have no row of this worker.
         // A pooler can also switch that connection to a copy, which has the row.
         let is_in_doubt = count == 1 || is_copy || pause::last_state(&shared.database) != PauseState::Sending;
@@ -99,8 +101,9 @@ async fn watch(
             observations.forget(dead.worker_id);
             taking_over.spawn(take_over(Arc::clone(shared), dead));
         }
+        let next_at = sent + interval(busy_at.elapsed(), shared.database.response_timeout());
         tokio::select! {
-            () = tokio::time::sleep(interval(busy_at.elapsed(), shared.database.response_timeout())) => {}
+            () = tokio::time::sleep_until(next_at.into()) => {}
             () = shared.stops.recorder.cancelled() => return Ok(()),
             () = shared.stops.give_up.cancelled() => return Ok(()),
         }

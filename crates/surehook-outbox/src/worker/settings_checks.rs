@@ -4,6 +4,9 @@
 //! statement for all active lanes repeats the check twice a second. A lane starts no request on an older confirmation
 //! than [`CONFIRMED_FOR`].
 //!
+//! A confirmation ages while its statement runs, so checks overlap on a slow database. At 1.2 s a statement, each arrives
+//! with 0.6 s left, and the next one follows after 0.5 s.
+//!
 //! The poller cannot do this, because its interval is a setting, and it pauses after a slow poll. Nor can the heartbeat,
 //! because a lock on `endpoints` must not make the worker look dead.
 //!
@@ -13,8 +16,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use jiff::Timestamp;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
+use tokio::time::MissedTickBehavior;
 use uuid::Uuid;
 
 use super::Shared;
@@ -24,7 +30,9 @@ use crate::store::lanes::claim;
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// Counted from the start of the statement that confirmed the settings. The guarantee is two seconds.
-const CONFIRMED_FOR: Duration = Duration::from_millis(1500);
+const CONFIRMED_FOR: Duration = Duration::from_millis(1800);
+/// More checks at a time would confirm nothing, because they would arrive too late.
+const RUNNING_MAX: usize = 3;
 /// How long a lane waits for a check before it is released.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
@@ -74,6 +82,15 @@ impl SettingsChecks {
         let is_decided = |check: &Check| check.state(settings, Instant::now()) != SettingsState::Unconfirmed;
         let _ = tokio::time::timeout(WAIT_MAX, checks.wait_for(is_decided)).await;
     }
+
+    /// Overlapping checks can end in any order.
+    fn record(&self, check: Check) {
+        self.0.send_modify(|last| {
+            if check.started_at > last.started_at {
+                *last = check;
+            }
+        });
+    }
 }
 
 impl Check {
@@ -89,28 +106,40 @@ impl Check {
 }
 
 pub(super) async fn run(shared: Arc<Shared>) {
+    let worker_turn = Mutex::new(());
     let checks = async {
+        let mut ticks = tokio::time::interval(CHECK_EVERY);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut running = FuturesUnordered::new();
         loop {
-            tokio::time::sleep(CHECK_EVERY).await;
-            // After a failure, each lane sends for as long as its claim confirms. The poller reports the database.
-            if let Err(error) = check(&shared).await {
-                tracing::debug!(error = %error_chain(&error), "cannot check the settings of active lanes");
+            tokio::select! {
+                _ = ticks.tick(), if running.len() < RUNNING_MAX => {
+                    running.push(tokio::time::timeout(shared.database.response_timeout(), check(&shared, &worker_turn)));
+                }
+                // After a failure, each lane sends for as long as its claim confirms. The poller reports the database.
+                Some(ended) = running.next() => if let Ok(Err(error)) = ended {
+                    tracing::debug!(error = %error_chain(&error), "cannot check the settings of active lanes");
+                },
             }
         }
     };
     shared.stops.graceful.run_until_cancelled(checks).await;
 }
 
-async fn check(shared: &Shared) -> Result<(), DatabaseError> {
+async fn check(shared: &Shared, worker_turn: &Mutex<()>) -> Result<(), DatabaseError> {
     if shared.limiter.active() == 0 {
         return Ok(());
     }
-    let session = shared.database.worker_session().await?;
+
+    // The worker's other loops need the rest of its connections, so an overlapping check uses the general pool.
+    let turn = worker_turn.try_lock();
+    let session =
+        if turn.is_ok() { shared.database.worker_session().await? } else { shared.database.session().await? };
     let endpoint_ids = shared.limiter.in_use(Duration::ZERO, 0);
 
     let started_at = Instant::now();
     let versions = claim::active_versions(&session, &endpoint_ids).await?;
-    shared.settings_checks.0.send_replace(Check { started_at, versions });
+    shared.settings_checks.record(Check { started_at, versions });
     Ok(())
 }
 
@@ -138,5 +167,17 @@ mod tests {
             let versions = HashMap::from_iter(found.map(|found| (endpoint_id, found)));
             assert_eq!(Check { started_at: at(check_ms), versions }.state(settings, at(now_ms)), expected, "{case}");
         }
+    }
+
+    #[test]
+    fn a_late_result_of_an_earlier_check_does_not_hide_a_pause() {
+        let checks = SettingsChecks::default();
+        let claimed_at = Instant::now();
+        let settings = ClaimedSettings { endpoint_id: Uuid::nil(), updated_at: Timestamp::UNIX_EPOCH, claimed_at };
+        for (after_ms, version) in [(2, None), (1, Some(settings.updated_at))] {
+            let started_at = claimed_at + Duration::from_millis(after_ms);
+            checks.record(Check { started_at, versions: HashMap::from([(settings.endpoint_id, version)]) });
+        }
+        assert_eq!(checks.state(settings), Changed);
     }
 }

@@ -93,6 +93,32 @@ async fn a_read_only_database_is_reported_once_in_every_format() {
 }
 
 #[tokio::test]
+async fn a_slow_database_pages_and_makes_only_a_worker_unready() {
+    const REASON: &str = "deliveries wait, because the database takes";
+    let world = World::new().await;
+    let ops = Receiver::accepting().await;
+    add_alert_endpoint(&world, "ops", &ops.url("/"), &[]);
+    let (server, worker) = (serve(&world, ""), world.worker());
+    world.until("both run", "SELECT count(*) - 1 FROM outbox_workers").await;
+
+    // Such a heartbeat never opens the fence, so only the watchdog can send the page.
+    let delay = "
+        CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(3); RETURN NEW; END';
+        CREATE TRIGGER delay BEFORE UPDATE OF heartbeat ON outbox_workers FOR EACH ROW EXECUTE FUNCTION delay()";
+    world.sql.batch_execute(delay).await.unwrap();
+    for (process, expected) in [(&server, 200), (&worker, 503)] {
+        let explained = async || Some(process.get("/readyz").await).filter(|(_, text)| text.contains(REASON));
+        assert_eq!(eventually(DEADLINE, explained).await.0, expected);
+    }
+    let requests = ops.wait_for(1).await;
+    assert_eq!(changes(&requests[..1]), ["loop_failing open"]);
+    assert!(requests[0].text().contains(REASON), "{}", requests[0].text());
+
+    world.sql.batch_execute("DROP TRIGGER delay ON outbox_workers").await.unwrap();
+    eventually(DEADLINE, async || (worker.get("/readyz").await.0 == 200).then_some(())).await;
+}
+
+#[tokio::test]
 async fn a_push_that_a_short_outage_refuses_opens_no_alert() {
     let mut world = World::new().await;
     let cluster = Cluster::start(Settings::default()).await;

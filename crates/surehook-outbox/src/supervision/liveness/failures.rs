@@ -20,6 +20,8 @@ pub struct Failure {
     pub cause: String,
     /// Whether the server was reachable, but rejected a statement or returned unusable data.
     pub(crate) is_rejection: bool,
+    /// The statements succeed, but too late. That usually affects every process at once.
+    pub is_slow: bool,
 }
 
 type Slot = Mutex<Option<Failure>>;
@@ -82,6 +84,20 @@ impl Tracker {
         result
     }
 
+    /// Counts a statement that took longer than `limit` as a failure.
+    pub(crate) fn record_delay(&mut self, took: Duration, limit: Duration) {
+        let now = Instant::now();
+        if took <= limit {
+            self.record_success(true, now);
+        } else if now - *self.failing_since.get_or_insert(now) >= REPORT_AFTER {
+            let (took, limit) = (took.as_secs_f64(), limit.as_secs_f64());
+            let cause = format!(
+                "deliveries wait, because the database takes {took:.1} s for a statement (the limit is {limit} s)"
+            );
+            *self.slot.lock() = Some(Failure { name: self.name, cause, is_rejection: false, is_slow: true });
+        }
+    }
+
     fn record_success(&mut self, has_written: bool, now: Instant) {
         let is_conclusive = has_written || self.rejected_at.is_none_or(|at| now - at >= REPORT_AFTER);
         if is_conclusive && self.failing_since.take().is_some() {
@@ -104,7 +120,7 @@ impl Tracker {
         let problem =
             if is_rejection { error.to_string() } else { "no usable database connection; see the log".into() };
         let cause = format!("{problem}. {}", error.remedy().unwrap_or_default()).trim_end().to_owned();
-        *self.slot.lock() = Some(Failure { name: self.name, cause, is_rejection });
+        *self.slot.lock() = Some(Failure { name: self.name, cause, is_rejection, is_slow: false });
     }
 }
 

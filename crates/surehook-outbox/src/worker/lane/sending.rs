@@ -19,7 +19,7 @@ use futures_util::FutureExt;
 use super::LaneRun;
 use crate::crash::point;
 use crate::http::{Details, Sent};
-use crate::model::delivery::Delivery;
+use crate::model::delivery::{DATABASE_IS_SLOW, Delivery};
 use crate::model::endpoint::subscriber_name;
 use crate::model::retry::{AttemptResponse, DeathReason, Head};
 use crate::model::target::request::{CheckedRequest, Obstacle, PathState};
@@ -98,6 +98,10 @@ impl LaneRun {
         let request = CheckedRequest::new(&target, delivery)?;
 
         if !self.may_send().await {
+            let is_database_slow = self.shared.settings.pulse.failures().iter().any(|failure| failure.is_slow);
+            if is_database_slow {
+                return Err(NotSent::Waiting(DATABASE_IS_SLOW, Release::Now));
+            }
             return Err(NotSent::Postponed(Release::Now));
         }
         point("send.ready");
