@@ -165,14 +165,14 @@ def requests() -> Rows:
 
 
 def statuses() -> Rows:
-    unlisted = f"{count('store/builds/unknown_statuses.rs:NEWEST_MAX')} per repository"
+    unlisted = f"{count('app/builds/sql/unknown_statuses.rs:NEWEST_MAX')} per repository"
     return [
         ("Status body", size("web/github/mod.rs:BODY_LIMIT.bytes_max"), "413"),
         ("Status context", count("app/builds/statuses.rs:CONTEXT_CHARS_MAX", "characters"), REJECTED),
         ("Status target URL", size("app/builds/statuses.rs:URL_BYTES_MAX"), REJECTED),
         ("Status description", count("app/builds/statuses.rs:TEXT_CHARS_MAX", "characters"), "Cut"),
-        ("Statuses per commit and context", count("store/builds/statuses.rs:PER_CONTEXT_MAX"), REJECTED),
-        ("Contexts per commit", count("store/builds/statuses.rs:CONTEXTS_MAX"), REJECTED),
+        ("Statuses per commit and context", count("app/builds/sql/statuses.rs:PER_CONTEXT_MAX"), REJECTED),
+        ("Contexts per commit", count("app/builds/sql/statuses.rs:CONTEXTS_MAX"), REJECTED),
         ("Statuses of commits that no push lists", unlisted, "Older ones are deleted"),
         ("Listed findings of checks", count("app/builds/unbuilt_heads.rs:HEADS_LISTED_MAX"), "Omitted"),
         ("Statuses per page", count("web/github/route.rs:PER_PAGE_MAX"), "Cut"),

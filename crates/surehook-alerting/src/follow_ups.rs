@@ -8,13 +8,13 @@ mod reported;
 #[cfg(test)]
 mod tests;
 
+use surehook_app::builds::sql::outcomes;
 use surehook_core::model::alerts::builds::MissingRef;
 use surehook_core::model::alerts::message::ended_builds;
 use surehook_core::model::alerts::problem::page::{Page, PageMessage};
 use surehook_core::model::alerts::problem::{Kind, subject_id};
 use surehook_outbox::{DatabaseError, Transaction};
 use surehook_store::alerts::pages;
-use surehook_store::builds::outcomes;
 
 use self::reported::ReportedBuilds;
 use crate::planner::{Facts, Plan};

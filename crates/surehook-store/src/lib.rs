@@ -7,11 +7,9 @@
 
 pub mod access;
 pub mod alerts;
-pub mod builds;
 pub mod conditions;
 pub mod endpoints;
 pub mod forges;
-pub mod health;
 pub mod ids;
 pub mod installation;
 pub mod json;

@@ -3,10 +3,10 @@
 use surehook_core::model::builds::Policy;
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::expected::ExpectedBuild;
-use surehook_store::builds::facts;
 
 use super::label;
+use super::sql::expected::ExpectedBuild;
+use super::sql::facts;
 
 /// A sentence without a final period, with the command that makes the other build count.
 /// `None` if the build would still be missing after that command.

@@ -11,9 +11,6 @@ use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::internal::feed_cursor_at;
 use surehook_outbox::store::operate::history::{self, FeedPage, RecordedAttempt};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::deadline_checks::{self, BuildCheck};
-use surehook_store::builds::expected::{self, Delivered, ExpectedBuild};
-use surehook_store::builds::{excuses, facts, records, rescues, status_reads};
 use uuid::Uuid;
 
 use super::declines::is_declined;
@@ -22,6 +19,9 @@ use super::heads::read_heads;
 use super::queues::Queues;
 use super::read_labeled;
 use super::rescue::Rescues;
+use super::sql::deadline_checks::{self, BuildCheck};
+use super::sql::expected::{self, Delivered, ExpectedBuild};
+use super::sql::{excuses, facts, records, rescues, status_reads};
 use crate::diagnosis::attempts::{has_delivered, has_withheld};
 
 /// A row can commit this long after its timestamp and still be noticed before the deadline.

@@ -5,7 +5,8 @@ use surehook_outbox::internal::event_webhooks;
 use surehook_outbox::store::operate;
 use surehook_outbox::store::operate::history::RecordedAttempt;
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::demands;
+
+use super::sql::demands;
 
 /// Woodpecker's response if a pipeline's conditions, a skip marker or a missing pipeline file leave nothing to build.
 const WOODPECKER_HEADER: &str = "pipeline-filtered: true";

@@ -8,13 +8,13 @@ use surehook_core::model::builds::keys::MissedUpdate;
 use surehook_core::model::builds::record::BuildRecord;
 use surehook_outbox::internal::endpoints::{BuildDeadline, StoredEndpoint, build_deadlines};
 use surehook_store::alerts;
-use surehook_store::builds::expected::{self, ExpectedBuild};
-use surehook_store::builds::{excuses, keys, missing, records, unbuilt_heads};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::read_labeled;
 use super::recording::reconsider;
+use super::sql::expected::{self, ExpectedBuild};
+use super::sql::{excuses, keys, missing, records, unbuilt_heads};
 use crate::lookup::filters;
 use crate::wording::count;
 use crate::{App, AppError, endpoints, time};

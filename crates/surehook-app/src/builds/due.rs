@@ -7,9 +7,9 @@ use jiff::Timestamp;
 use surehook_core::model::builds::record::BuildRecord;
 use surehook_core::model::builds::{Due, LabeledFacts, Update};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::{due, keys, records, status_reads};
 use uuid::Uuid;
 
+use super::sql::{due, keys, records, status_reads};
 use super::triggers;
 
 /// Who asks, which decides what an unknown fact means.

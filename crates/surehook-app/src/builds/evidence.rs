@@ -7,10 +7,10 @@ use surehook_capture::repository::heads;
 use surehook_core::model::builds::Update;
 use surehook_core::model::builds::rescue::{AuthorHistory, RescueEvidence};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::expected::ExpectedBuild;
-use surehook_store::builds::rescues;
 
 use super::heads::read_repository;
+use super::sql::expected::ExpectedBuild;
+use super::sql::rescues;
 
 /// A rollback is noticed if it goes back by up to this many commits, pushes or tags.
 const ROLLBACK_DEPTH_MAX: usize = 10;

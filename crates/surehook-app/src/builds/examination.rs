@@ -10,12 +10,12 @@ use surehook_core::model::builds::{
 };
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::deadline_checks::BuildCheck;
-use surehook_store::builds::expected::{self, ExpectedBuild};
-use surehook_store::builds::{due, excuses, keys, list, precedents, queues};
 
 use super::due::DueReader;
 use super::rescue::Rescues;
+use super::sql::deadline_checks::BuildCheck;
+use super::sql::expected::{self, ExpectedBuild};
+use super::sql::{due, excuses, keys, list, precedents, queues};
 use super::{learning, read_usual, triggers};
 
 /// One build in one run of the deadline check.

@@ -11,9 +11,6 @@ use surehook_core::model::builds::{self, ExpectationState, LabeledFacts, Policy,
 use surehook_forge::{Client, ForkBuild};
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::forge_statuses::{self, DueRead};
-use surehook_store::builds::status_reads::{self, ForgeSource};
-use surehook_store::builds::{demands, expected, facts, rescues};
 use surehook_store::{forges, installation};
 use uuid::Uuid;
 
@@ -22,6 +19,9 @@ use super::reader::{
     read_head_now, read_now,
 };
 use super::rescue::may_be_rescued;
+use super::sql::forge_statuses::{self, DueRead};
+use super::sql::status_reads::{self, ForgeSource};
+use super::sql::{demands, expected, facts, rescues};
 use super::{check, evidence, read_labeled, survey};
 
 /// One failure may concern one repository. After this many repositories in a row, the remaining reads fail without a request.

@@ -8,10 +8,11 @@ use surehook_core::model::builds::Policy;
 use surehook_core::model::endpoints::filter::has_skip_marker;
 use surehook_outbox::internal::endpoints::{BuildDeadline, with_filters};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::expected::ExpectedBuild;
-use surehook_store::builds::pull_request_changes;
 use surehook_store::installation::storages;
 use uuid::Uuid;
+
+use super::sql::expected::ExpectedBuild;
+use super::sql::pull_request_changes;
 
 /// Runs a blocking read with a repository's directory and id. `None` if this server cannot read the repository.
 pub(super) async fn read_repository<T: Send + 'static>(

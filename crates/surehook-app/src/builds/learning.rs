@@ -4,8 +4,9 @@ use surehook_core::model::builds::excuses::Excuses;
 use surehook_core::model::builds::keys::UpdateKeys;
 use surehook_core::model::builds::{Lesson, Update};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::expected::ExpectedBuild;
-use surehook_store::builds::{excuses, keys};
+
+use super::sql::expected::ExpectedBuild;
+use super::sql::{excuses, keys};
 
 /// Idempotent.
 pub(super) async fn learn(

@@ -16,11 +16,11 @@ use surehook_outbox::internal::bodies::inspect_payloads;
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
 use surehook_outbox::model::target::NATIVE;
 use surehook_outbox::store::operate;
-use surehook_store::builds::expected::{self, ExpectedBuild};
-use surehook_store::builds::{facts, forge_statuses, missing};
 use surehook_store::forges;
 use url::Url;
 
+use super::sql::expected::{self, ExpectedBuild};
+use super::sql::{facts, forge_statuses, missing};
 use super::statuses::plain;
 use super::{built_elsewhere, former_name, offers_remembering, read_labeled, without_ci};
 use crate::AppError;

@@ -27,14 +27,18 @@ mod forge;
 mod heads;
 mod learning;
 pub(crate) mod missing_facts;
+pub(crate) mod missing_problems;
 pub(crate) mod queues;
 mod reader;
 mod recording;
 mod redelivery;
 mod relayed;
 mod rescue;
+pub mod sql;
 pub mod statuses;
+pub(crate) mod stopped_workflows;
 mod survey;
+pub mod tasks;
 mod triggers;
 pub mod unbuilt_heads;
 mod view;
@@ -46,7 +50,6 @@ use surehook_core::model::builds::record::BuildRecord;
 use surehook_core::model::builds::{BuildFacts, BuildTarget, LabeledFacts, Policy, UsualBuilds};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::{facts, precedents, records};
 use uuid::Uuid;
 
 pub use self::check::{BuildCheck, CheckExtent, CheckProgress, check, check_to_extent};
@@ -58,6 +61,7 @@ pub(crate) use self::forge::refresh;
 pub(crate) use self::reader::ExtraRead;
 pub(crate) use self::redelivery::{former_name, prepare_redelivery};
 pub(crate) use self::relayed::note_relayed;
+use self::sql::{facts, precedents, records};
 pub(crate) use self::view::{BuildView, Recipients, builds_of, missing_build_notes};
 
 /// Reads the facts about these pushes to one ref, and labels them for one endpoint.

@@ -7,9 +7,10 @@ use surehook_core::model::builds::{ExpectationState, Policy, Queue, QueuePlace};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::store::operate::database_time;
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::expected::ExpectedBuild;
-use surehook_store::builds::queues;
 use uuid::Uuid;
+
+use super::sql::expected::ExpectedBuild;
+use super::sql::queues;
 
 /// One queue for each host.
 pub(super) struct Queues<'a> {

@@ -10,13 +10,13 @@ use surehook_core::model::builds::{ContextGlob, LabeledFacts, Update};
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
 use surehook_forge::{ChangeSet, Client, ForkBuild, LatestRuns, PullDetails, if_visible};
 use surehook_outbox::{Database, DatabaseError, error_chain};
-use surehook_store::builds::forge_statuses::{self, DueRead, ReadStatus};
-use surehook_store::builds::status_reads::{self, ForgeSource, ReadPermit};
-use surehook_store::builds::statuses::{CONTEXTS_MAX, NewStatus};
-use surehook_store::builds::{expected, missing, pull_request_changes};
 use surehook_store::forges;
 use uuid::Uuid;
 
+use super::sql::forge_statuses::{self, DueRead, ReadStatus};
+use super::sql::status_reads::{self, ForgeSource, ReadPermit};
+use super::sql::statuses::{CONTEXTS_MAX, NewStatus};
+use super::sql::{expected, missing, pull_request_changes};
 use super::statuses::{CONTEXT_CHARS_MAX, plain};
 use super::triggers;
 

@@ -12,14 +12,14 @@ use surehook_core::model::builds::{
 };
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::expected::{self, ExpectedBuild};
-use surehook_store::builds::precedents::DueSurvey;
-use surehook_store::builds::{due, facts, keys, records, status_reads};
 use uuid::Uuid;
 
 use super::due::{Purpose, find_absent};
 use super::heads::read_repository;
 use super::reader::{ExtraRead, ReadError, client_of, read_now};
+use super::sql::expected::{self, ExpectedBuild};
+use super::sql::precedents::DueSurvey;
+use super::sql::{due, facts, keys, records, status_reads};
 use super::{read_labeled, triggers};
 
 /// The most deleted files of one push whose workflows are identified.

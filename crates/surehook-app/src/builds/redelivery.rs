@@ -7,9 +7,9 @@ use surehook_outbox::internal::event_webhooks;
 use surehook_outbox::model::routing::Decision;
 use surehook_outbox::store::operate::{self, DeliveryStatus, Event};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::expected::{self, ExpectedBuild};
 use uuid::Uuid;
 
+use super::sql::expected::{self, ExpectedBuild};
 use crate::AppError;
 use crate::endpoints::sending::lacks_url;
 

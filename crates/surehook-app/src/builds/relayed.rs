@@ -5,7 +5,8 @@ use surehook_core::model::forges::ForgeKind;
 use surehook_forge::hooks::{build_change, built_commit};
 use surehook_outbox::store::publishing::enqueue::NewEvent;
 use surehook_outbox::{DatabaseError, Sql};
-use surehook_store::builds::{pull_request_changes, status_reads};
+
+use super::sql::{pull_request_changes, status_reads};
 
 /// Stores the change of a pull request, or requests a read of the commit whose build an event reports on. Call it in the
 /// transaction that stores the event. It ignores the events of a repository that has no mirror yet.

@@ -9,14 +9,14 @@ use surehook_outbox::internal::event_webhooks::{self, EventWebhook};
 use surehook_outbox::store::Sql;
 use surehook_outbox::store::operate::{self, DeliveryStatus, LaneStatus, ReplaySettings, Replayed};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::deadline_checks::BuildCheck;
-use surehook_store::builds::expected::{self, ExpectedBuild};
-use surehook_store::builds::facts;
-use surehook_store::builds::rescues::{self, RescueState};
 use surehook_store::forges::remotes::polls;
 
 use super::evidence;
 use super::redelivery::use_current_name;
+use super::sql::deadline_checks::BuildCheck;
+use super::sql::expected::{self, ExpectedBuild};
+use super::sql::facts;
+use super::sql::rescues::{self, RescueState};
 
 /// A rescue starts only within this time after a poll and a read of the forge's statuses.
 const EVIDENCE_AGE_MAX: SignedDuration = SignedDuration::from_secs(30);

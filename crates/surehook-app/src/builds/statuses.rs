@@ -9,13 +9,13 @@ use surehook_core::blocking;
 pub use surehook_core::model::builds::status::{CommitStatus, StatusState};
 use surehook_outbox::internal::admission::MemoryRefusal;
 use surehook_outbox::store::operate::history::EventSelection;
-pub use surehook_store::builds::statuses::StatusRepository;
-use surehook_store::builds::statuses::{self, CONTEXTS_MAX, NewStatus, PER_CONTEXT_MAX};
 use surehook_store::pushes::search::{self, PushFilter};
 use surehook_store::repositories;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
+pub use super::sql::statuses::StatusRepository;
+use super::sql::statuses::{self, CONTEXTS_MAX, NewStatus, PER_CONTEXT_MAX};
 use crate::access::{Actor, authenticate_any};
 use crate::{App, AppError};
 
@@ -116,7 +116,7 @@ impl Reporter {
         let description = description.as_deref();
         let status = NewStatus { sha: &sha, state: report.state, context, description, target_url, creator: &creator };
 
-        surehook_store::builds::unknown_statuses::make_room(&self.app.database, repository.repository_id).await?;
+        super::sql::unknown_statuses::make_room(&self.app.database, repository.repository_id).await?;
         statuses::insert(&self.app.database, repository.repository_id, &status).await?.ok_or_else(|| {
             AppError::invalid(format!(
                 "A commit can have at most {CONTEXTS_MAX} contexts, each with at most {PER_CONTEXT_MAX} statuses."

@@ -21,15 +21,15 @@ use surehook_core::model::builds::{
 use surehook_forge::{LatestPulls, ListedPull};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::facts;
-use surehook_store::builds::precedents::{self, DueSurvey, SurveyOutcome};
-use surehook_store::builds::status_reads::{self, ForgeSource};
 use uuid::Uuid;
 
 use super::heads::read_repository;
 use super::read_usual;
 use super::reader::{ExtraRead, READ_TIME_MAX, ReadError, client_of, read_now};
 use super::recording::Recorder;
+use super::sql::facts;
+use super::sql::precedents::{self, DueSurvey, SurveyOutcome};
+use super::sql::status_reads::{self, ForgeSource};
 
 /// One survey of one repository.
 struct Survey<'a> {

@@ -8,11 +8,11 @@ use surehook_core::model::builds::record::BuildRecord;
 use surehook_core::model::builds::triggers::TriggerInput;
 use surehook_core::model::builds::{LabeledFacts, Report, Update};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::expected::ExpectedBuild;
-use surehook_store::builds::{pull_request_changes, records};
 use uuid::Uuid;
 
 use super::heads::read_repository;
+use super::sql::expected::ExpectedBuild;
+use super::sql::{pull_request_changes, records};
 
 /// What the triggers mean for an overdue build. For a pull request, it also stores which workflows to await.
 pub(super) async fn examine_overdue(

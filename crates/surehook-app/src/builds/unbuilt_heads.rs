@@ -10,11 +10,11 @@ use surehook_core::model::builds::{ExpectationState, short_ref_name};
 use surehook_core::model::wording::truncate;
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints::{BuildDeadline, build_deadlines};
-use surehook_store::builds::statuses;
-use surehook_store::builds::unbuilt_heads::{self, KeptHead};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use super::sql::statuses;
+use super::sql::unbuilt_heads::{self, KeptHead};
 use crate::lookup::links;
 use crate::views::mask::Mask;
 use crate::{App, AppError};

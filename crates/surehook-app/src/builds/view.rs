@@ -12,14 +12,14 @@ use surehook_core::model::builds::{
 };
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
-use surehook_store::builds::expected::{self, ExpectedBuild};
-use surehook_store::builds::{deadline_checks, facts, list, rescues};
 use url::Url;
 use uuid::Uuid;
 
 use super::checker::COMMIT_DELAY_MAX;
 use super::due::DueReader;
 use super::missing_facts::MissingBuild;
+use super::sql::expected::{self, ExpectedBuild};
+use super::sql::{deadline_checks, facts, list, rescues};
 use super::{label, queues};
 use crate::lookup::links;
 use crate::{App, AppError};

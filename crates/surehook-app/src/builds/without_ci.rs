@@ -2,10 +2,10 @@
 
 use surehook_outbox::internal::endpoints::{self, EndpointColumns, SCOPES_MAX, Selector, SendMode};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::expected::ExpectedBuild;
-use surehook_store::builds::statuses;
 use surehook_store::endpoints::scopes;
 
+use super::sql::expected::ExpectedBuild;
+use super::sql::statuses;
 use crate::wording::shell_quote;
 
 /// A sentence without a final period, with the command that excludes a build's repository from its endpoint.

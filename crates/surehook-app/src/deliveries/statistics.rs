@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use surehook_outbox::store::operate::history::statistics::{self, Series};
-use surehook_store::builds::counts;
-pub use surehook_store::builds::counts::{BuildCounts, RepositoryBuilds};
-use surehook_store::builds::start_times::{self, BuildStarts};
 use utoipa::ToSchema;
 
+use crate::builds::sql::counts;
+pub use crate::builds::sql::counts::{BuildCounts, RepositoryBuilds};
+use crate::builds::sql::start_times::{self, BuildStarts};
 use crate::lookup::filters;
 use crate::{App, AppError, time};
 

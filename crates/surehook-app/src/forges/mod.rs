@@ -45,7 +45,6 @@ use surehook_core::model::forges::{ForgeError, ForgeKind, ForgeSettings};
 use surehook_core::model::message::{Message, Setting, Warning};
 use surehook_forge::{Client, Credential, Profile};
 use surehook_outbox::internal::admission;
-use surehook_store::builds::forge_statuses;
 use surehook_store::forges::{
     self, Forge, SecretKind, Unfollowed, budgets, credentials, members, remotes as remote_rows, silence,
 };
@@ -65,6 +64,7 @@ pub(crate) use self::views::SkippedRepository;
 pub use self::views::{ForgeHealth, ForgeView, RemovedForge, ReplacedBody, SavedForge};
 use super::repositories::lifecycle::{self, DeleteRepository};
 use super::{App, AppError, WithWarnings};
+use crate::builds::sql::forge_statuses;
 use crate::views::warnings::{dropped_exclusion, dropped_inclusion};
 
 /// The first fetches that a command runs at a time.

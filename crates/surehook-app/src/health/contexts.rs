@@ -6,8 +6,9 @@ use surehook_core::model::alerts::problem::Problem;
 use surehook_core::model::builds::unmatched;
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::store::{DatabaseError, Sql};
-use surehook_store::builds::contexts;
 use uuid::Uuid;
+
+use crate::builds::sql::contexts;
 
 /// The builds whose contexts an endpoint's details list, and the most contexts there.
 const LISTED_MAX: usize = 20;

@@ -10,9 +10,9 @@ use surehook_outbox::internal::endpoints::{SendMode, build_deadlines};
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::monitoring::monitor::Backlog;
 use surehook_store::endpoints::scopes::{self, UnmatchedEndpoint};
-use surehook_store::health as stored;
 use uuid::Uuid;
 
+use super::sql;
 use super::{Assessment, HealthState, Undelivered, alert_problem, builds_problem, contexts, missing_builds, rescues};
 use crate::{App, AppError, time};
 
@@ -50,7 +50,7 @@ impl EndpointProblems {
             }
         }
         let subjects = Vec::from_iter(ids.iter().map(Uuid::to_string));
-        for alert in stored::open_alerts(&session, &subjects).await? {
+        for alert in sql::open_alerts(&session, &subjects).await? {
             found.alerts.entry(subject_id(&alert.subject).unwrap_or_default()).or_default().push(alert);
         }
         for scope in scopes::unmatched(&session, endpoints).await? {

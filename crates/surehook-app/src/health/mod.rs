@@ -8,6 +8,7 @@ pub(crate) mod contexts;
 mod endpoints;
 mod repositories;
 pub(crate) mod rescues;
+mod sql;
 #[cfg(test)]
 mod tests;
 
@@ -17,12 +18,12 @@ use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::problem::{Kind, Problem, Severity};
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints::build_deadlines;
-use surehook_store::health::{self as stored, MissingBuilds};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 pub(crate) use self::endpoints::EndpointProblems;
 pub(crate) use self::repositories::of_repositories;
+use self::sql::MissingBuilds;
 use crate::AppError;
 use crate::wording::count;
 
@@ -179,7 +180,7 @@ impl Undelivered<'_> {
 /// The missing builds of these endpoints or repositories, each with the name of its endpoint. As in `doctor`, only
 /// endpoints that still have a deadline count.
 async fn missing_builds(database: &Database, ids: &[Uuid]) -> Result<Vec<(MissingBuilds, String)>, AppError> {
-    let missing = stored::missing_builds(&database.session().await?, ids).await?;
+    let missing = sql::missing_builds(&database.session().await?, ids).await?;
     if missing.is_empty() {
         return Ok(Vec::new());
     }

@@ -7,10 +7,10 @@ use surehook_core::model::alerts::problem::{Kind, Problem, subject_id};
 use surehook_core::model::forges::remote::RemoteProblem;
 use surehook_core::model::forges::schedule::Work;
 use surehook_outbox::internal::failures::aggregate_backlogs;
-use surehook_store::health::{self as stored, RepositorySource};
 use surehook_store::repositories::{Repository, RepositoryState};
 use uuid::Uuid;
 
+use super::sql::{self, RepositorySource};
 use super::{Assessment, HealthState, Undelivered, alert_problem, builds_problem, missing_builds};
 use crate::{App, AppError, time};
 
@@ -40,13 +40,13 @@ pub(crate) async fn of_repositories(app: &App, repositories: &[Repository]) -> R
         problems.entry(missing.repository_id).or_default().push(builds_problem(&endpoint, missing.builds));
     }
     let session = app.database.session().await?;
-    let sources = stored::repository_sources(&session, &ids).await?;
+    let sources = sql::repository_sources(&session, &ids).await?;
     let mut subjects = aggregate_ids;
     subjects.extend(
         BTreeSet::from_iter(sources.iter().flat_map(|source| &source.depends_on)).iter().map(ToString::to_string),
     );
     subjects.push(POLLS_SUBJECT.to_owned());
-    let alerts = stored::open_alerts(&session, &subjects).await?;
+    let alerts = sql::open_alerts(&session, &subjects).await?;
     let mut paused = BTreeSet::new();
     for source in &sources {
         problems.entry(source.repository_id).or_default().extend(source_problems(source, &alerts));

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::store::{DatabaseError, Sql};
-use surehook_store::builds::rescues::{self, BuiltCommit};
 use uuid::Uuid;
+
+use crate::builds::sql::rescues::{self, BuiltCommit};
 
 /// This many rescues in a row are no coincidence.
 const RESCUES_MIN: usize = 10;

@@ -8,13 +8,13 @@ use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_forge::hooks::PullRequestHeading;
 use surehook_outbox::internal::bodies::inspect_payloads;
-use surehook_store::builds::pull_request_changes;
 use surehook_store::pushes::list::{self, PushKey};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::events::{self, EventQuery, EventView};
 use super::labels::{PushSummary, first_line, parse_commit};
+use crate::builds::sql::pull_request_changes;
 use crate::lookup::{filters, links};
 use crate::{App, AppError, Page, PageRequest, time};
 

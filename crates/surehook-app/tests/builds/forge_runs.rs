@@ -2,9 +2,9 @@
 
 use jiff::SignedDuration;
 use serde_json::{Value, json};
+use surehook_app::builds::sql::facts;
 use surehook_app::pushes::progress::{self, CommitQuery, ProgressResult};
 use surehook_core::model::builds::status::{StartFailure, StatusOrigin};
-use surehook_store::builds::facts;
 use surehook_test_app::ForgeSite;
 use surehook_testkit::forge::RunOutcome::{Failed, InvalidFile, NoSteps, Passed, Queued, Skipped};
 use surehook_testkit::forge::{Dialect, Fault, Run, TokenKind};

@@ -1,9 +1,9 @@
 //! Statuses that are read from a forge are stored once.
 
 use jiff::Timestamp;
+use surehook_app::builds::sql::forge_statuses::{self, ReadStatus};
+use surehook_app::builds::sql::statuses::NewStatus;
 use surehook_core::model::builds::status::{StatusOrigin, StatusState};
-use surehook_store::builds::forge_statuses::{self, ReadStatus};
-use surehook_store::builds::statuses::NewStatus;
 use surehook_test_app::TestApp;
 
 #[tokio::test]

@@ -307,7 +307,7 @@ pub(crate) const ALL_GRANTS: &str = "(SELECT token_id, access, repository, inher
     UNION ALL SELECT token_id, 'view', repository, inherited_by FROM token_view_grants
     UNION ALL SELECT token_id, 'status', repository, inherited_by FROM token_status_grants)";
 /// A condition on a grant `g` and a repository `r`.
-pub(crate) const GRANT_COVERS_REPOSITORY: &str = "(g.repository IN ('*', r.name)
+pub const GRANT_COVERS_REPOSITORY: &str = "(g.repository IN ('*', r.name)
     OR (right(g.repository, 2) = '/*' AND starts_with(r.name, left(g.repository, -1))))";
 /// A condition on a token `t`.
 pub(crate) const IS_VALID: &str =

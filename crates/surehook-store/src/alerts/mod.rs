@@ -50,9 +50,9 @@ pub struct StoredAlert {
 }
 
 /// The columns of `alerts` that [`read_alert`] needs.
-pub(super) const ALERT_COLUMNS: &str = "alert_id, kind, subject, name, details, opened_at, resolved_at";
+pub const ALERT_COLUMNS: &str = "alert_id, kind, subject, name, details, opened_at, resolved_at";
 
-pub(super) fn read_alert(row: &tokio_postgres::Row) -> Result<Alert, DatabaseError> {
+pub fn read_alert(row: &tokio_postgres::Row) -> Result<Alert, DatabaseError> {
     Ok(read_row!(row => Alert { alert_id, kind, subject, name, details, opened_at, resolved_at }))
 }
 

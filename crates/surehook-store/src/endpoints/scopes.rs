@@ -19,14 +19,14 @@ use crate::access::tokens::ALL_GRANTS;
 pub(crate) const PUSH_EVENT_TYPES: [&str; 6] = ["RepositoryPushed", "push", "tag_push", "create", "delete", "*"];
 
 /// The CTE `matches`: the repositories in each scope of `$1`, which [`distinct_scopes`] builds.
-pub(crate) const MATCHES: Fragment = fragment!(include_str!("sql/scopes_matches.sql"));
+pub const MATCHES: Fragment = fragment!(include_str!("sql/scopes_matches.sql"));
 
 /// The most globs without a match that are reported for one endpoint. The reports of all endpoints are held together,
 /// and each repeats its glob.
 const EMPTY_GLOBS_MAX: usize = 10;
 
 /// A scope that is not an exclusion, with the id of its endpoint, whose exclusions apply to it.
-pub(crate) type ScopeKey<'a> = (Uuid, &'a Selector);
+pub type ScopeKey<'a> = (Uuid, &'a Selector);
 
 /// A scope of an endpoint that no push can reach.
 #[derive(Clone, Debug)]
@@ -361,7 +361,7 @@ pub(crate) fn inclusions(endpoint: &StoredEndpoint) -> impl Iterator<Item = Scop
 
 /// The distinct [`inclusions`] of these endpoints as JSON, and the position of each in its array `scopes`. The field
 /// `except` of a scope is a position in the array `exclusions`, so that a long list is not repeated for each scope.
-pub(crate) fn distinct_scopes<'a>(endpoints: &[&'a StoredEndpoint]) -> (HashMap<ScopeKey<'a>, i64>, String) {
+pub fn distinct_scopes<'a>(endpoints: &[&'a StoredEndpoint]) -> (HashMap<ScopeKey<'a>, i64>, String) {
     let mut ids = HashMap::new();
     let mut scopes = Vec::new();
     let mut positions = HashMap::new();

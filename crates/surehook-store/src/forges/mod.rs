@@ -22,7 +22,7 @@ pub mod pull_requests;
 pub mod relay;
 pub mod remotes;
 pub mod reports;
-pub(crate) mod schedule;
+pub mod schedule;
 pub mod silence;
 pub mod site_headers;
 pub mod unselected_hooks;

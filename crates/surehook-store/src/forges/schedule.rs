@@ -4,7 +4,7 @@
 use surehook_core::model::forges::schedule::{Rules, Work};
 
 /// The regular wait of a small connection, as an interval.
-pub(crate) fn interval(work: Work, interval_s: &str) -> String {
+pub fn interval(work: Work, interval_s: &str) -> String {
     let Rules { intervals, interval_min, interval_max, .. } = work.rules();
     let [min_s, max_s] = [interval_min.as_secs(), interval_max.as_secs()];
     format!("(least(greatest({intervals} * {interval_s}, {min_s}), {max_s}) * interval '1 second')")

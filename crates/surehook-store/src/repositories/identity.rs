@@ -17,10 +17,10 @@ use super::Repository;
 pub const FALLBACK_ACCOUNT: &str = "surehook";
 
 /// The address of `serve` without options. Applies until a server records its own.
-pub(crate) const DEFAULT_PUBLIC_URL: &str = "http://127.0.0.1:8080";
+pub const DEFAULT_PUBLIC_URL: &str = "http://127.0.0.1:8080";
 
 /// Reads the identity, state and numbering of the repository `{REPOSITORY_ID}`. `$2` is [`DEFAULT_PUBLIC_URL`].
-pub(crate) const SELECT_IDENTITY: Fragment = fragment!(include_str!("sql/identity_select.sql"));
+pub const SELECT_IDENTITY: Fragment = fragment!(include_str!("sql/identity_select.sql"));
 
 /// A repository's identity, with defaults applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -48,7 +48,7 @@ impl RepositoryIdentity {
     }
 
     /// The values that a forge's body must have to be passed on.
-    pub(crate) fn addresses<'a>(&'a self, fetch_url: Option<&'a str>) -> RepositoryAddresses<'a> {
+    pub fn addresses<'a>(&'a self, fetch_url: Option<&'a str>) -> RepositoryAddresses<'a> {
         RepositoryAddresses {
             forge_id: self.forge_id,
             full_name: self.full_name(),
@@ -114,7 +114,7 @@ pub async fn home_pages(
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
-pub(crate) fn from_row(row: &Row) -> Result<RepositoryIdentity, DatabaseError> {
+pub fn from_row(row: &Row) -> Result<RepositoryIdentity, DatabaseError> {
     Ok(read_row!(row => RepositoryIdentity { name, web_url, clone_url, ssh_url, forge_id, created_at }))
 }
 

@@ -2,8 +2,8 @@
 
 use jiff::SignedDuration;
 use serde_json::json;
+use surehook_app::builds::sql::deadline_checks;
 use surehook_outbox::maintenance::retention::{self, RetentionSettings};
-use surehook_store::builds::deadline_checks;
 use surehook_test_app::{ForgeSite, TestApp};
 use surehook_testkit::forge::{Dialect, PullRequest};
 use surehook_testkit::receiver::{MockResponse, Receiver};

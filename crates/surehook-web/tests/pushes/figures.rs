@@ -1,9 +1,9 @@
 //! The figures about builds: their lists, their retention, the page of an endpoint that only alerts, and who sees them.
 
 use serde_json::{Value, json};
+use surehook_app::builds::sql::deadline_checks;
 use surehook_app::deliveries::statistics;
 use surehook_app::endpoints;
-use surehook_store::builds::deadline_checks;
 use surehook_test_app::{TestApp, request, view};
 use surehook_testkit::receiver::Receiver;
 

@@ -9,6 +9,7 @@ use surehook_alerting::heartbeat::HeartbeatTask;
 use surehook_alerting::loops::LoopHealth;
 use surehook_alerting::restarts::RestartCheck;
 use surehook_app::App;
+use surehook_app::builds::tasks::{DeadlineChecks, ForgeStatusReads};
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::repository::hosted::{DatabaseComparison, Storage, StorageCleanup};
 use surehook_capture::repository::maintenance::{Maintenance, MaintenanceService, Preemption};
@@ -29,7 +30,6 @@ use surehook_outbox::{Database, Wake};
 use surehook_store::conditions::HAS_FORGES;
 
 use super::alert_retention::AlertRetention;
-use super::builds::{DeadlineChecks, ForgeStatusReads};
 use super::capture_delays::CaptureDelays;
 use super::clock::ClockCorrection;
 use super::comparisons::PullRequestComparisons;
@@ -147,8 +147,11 @@ impl StorageContext {
         start(runner, self, WebhookRecovery::new);
         start(runner, self, RecoveryBeat::new);
         start(runner, self, PullRequestComparisons::new);
-        start(runner, self, DeadlineChecks::new);
-        start(runner, self, ForgeStatusReads::new);
+        start(runner, self, |context| {
+            let retention_days = context.config.retention.published_days;
+            DeadlineChecks::new(&context.database, context.storage.storage_id, retention_days)
+        });
+        start(runner, self, |context| ForgeStatusReads::new(&context.database, context.storage.storage_id));
         let found = SharedTargets::default();
         let monitored = found.clone();
         start(runner, self, move |context| Discoverer::new(context, found.clone()));

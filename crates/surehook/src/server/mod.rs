@@ -23,7 +23,6 @@
 
 mod alert_retention;
 mod backend;
-mod builds;
 mod capture_delays;
 mod clock;
 mod comparisons;

@@ -43,8 +43,7 @@ const APP: Layers = &[
 ];
 
 const STORE: Layers = &[
-    &["health", "manifest", "postgres"],
-    &["builds"],
+    &["manifest", "postgres"],
     &["pushes"],
     &["installation"],
     &["forges"],
@@ -115,6 +114,8 @@ fn each_kind_of_violation_is_detected() {
         ("store", "mod tests { use super::super::cli; }", Some("higher layer")),
         ("store", "use crate::Args;", Some("higher layer")),
         ("store", "use crate::*;", Some("in no layer")),
+        ("store", "use crate::cli::sql::rows;", None),
+        ("cli::sql", "use super::Args;", Some("above the SQL")),
         ("git", "use crate::store::Row;", Some("cycle")),
         ("cli", "use surehook_store as database;", Some("forbidden")),
         ("cli", "use surehook_store::postgres::Embedded;", None),
@@ -164,7 +165,9 @@ fn violations(source: &Source, layers: Option<Layers>) -> BTreeSet<String> {
         let is_root_item = to != "*" && !source.top_level_modules.contains(to);
         let reason = if FORBIDDEN.iter().any(is_match) && !is_match(&ALLOWED) {
             "forbidden"
-        } else if to == from || is_root_item {
+        } else if is_sql(&reference.module) && target[0] == reference.module[0] && !is_sql(&target) {
+            "above the SQL"
+        } else if to == from || is_root_item || is_sql(&target) {
             continue;
         } else if !source.top_level_modules.contains(to) {
             "in no layer"
@@ -178,6 +181,11 @@ fn violations(source: &Source, layers: Option<Layers>) -> BTreeSet<String> {
     }
     found.extend(cycles(edges).iter().map(|(from, to)| format!("{from} imports {to} in a cycle")));
     found
+}
+
+/// A subject's `sql` module imports only others of its kind from its crate, so every subject may use it.
+fn is_sql(path: &[String]) -> bool {
+    path.get(2).is_some_and(|name| name == "sql")
 }
 
 /// Removes edges that start at a source or end at a sink, until only cycles remain.

@@ -81,8 +81,8 @@ fn every_declaration_is_listed_and_is_in_a_store() {
     }
     let mut paths = BTreeSet::new();
     for Declaration { module, name, .. } in declarations() {
-        if !module.split("::").any(|part| ["surehook_store", "store"].contains(&part)) {
-            faults.insert(format!("{module}::{name} is outside a store"));
+        if !module.split("::").any(|part| ["surehook_store", "store", "sql"].contains(&part)) {
+            faults.insert(format!("{module}::{name} is outside a store or `sql` module"));
         }
         if !paths.insert((module, name)) {
             faults.insert(format!("{module}::{name} is declared twice"));

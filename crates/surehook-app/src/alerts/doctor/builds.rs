@@ -1,15 +1,18 @@
-//! Checks that every running server checks its build deadlines, and that each endpoint with one sees its statuses.
+//! Reports the problems that [`crate::builds`] finds.
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
 use surehook_outbox::Database;
-use surehook_outbox::internal::endpoints;
-use surehook_store::builds::deadline_checks;
+use surehook_outbox::internal::endpoints::{self, SendMode};
 
 use super::Finding;
 use super::overdue::allow_catching_up;
 use crate::AppError;
-use crate::health::contexts;
+use crate::builds::sql::deadline_checks;
+use crate::builds::{missing_problems, stopped_workflows};
+use crate::health::{contexts, rescues};
+use crate::wording::count;
 
+/// Every running server checks its build deadlines, and each endpoint with one sees its statuses.
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
     let deadlines = endpoints::build_deadlines(database).await?;
     let Some(enabled_at) = deadlines.iter().map(|deadline| deadline.updated_at).min() else { return Ok(Vec::new()) };
@@ -25,4 +28,29 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
         problems.extend(contexts::check(&database.session().await?, deadline, &deadlines).await?);
     }
     Ok(problems.into_iter().map(Finding::problem).collect())
+}
+
+pub(super) async fn check_missing(database: &Database) -> Result<Vec<Finding>, AppError> {
+    let deadlines = endpoints::build_deadlines(database).await?;
+    if deadlines.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let problems = missing_problems::find(database, &deadlines).await?;
+    let mut findings = Vec::from_iter(problems.into_iter().map(Finding::problem));
+    if findings.is_empty() {
+        let endpoints = count(deadlines.len(), "endpoint", "endpoints");
+        findings.push(Finding::ok("builds", format!("none missing at {endpoints} with a deadline")));
+    }
+
+    for deadline in deadlines.iter().filter(|deadline| deadline.send == SendMode::IfMissing) {
+        if let Some(problem) = rescues::check(&database.session().await?, deadline.endpoint_id, &deadline.name).await? {
+            findings.push(Finding::problem(problem));
+        }
+    }
+    Ok(findings)
+}
+
+pub(super) async fn check_workflows(database: &Database) -> Result<Vec<Finding>, AppError> {
+    Ok(stopped_workflows::find(database).await?.into_iter().map(Finding::problem).collect())
 }

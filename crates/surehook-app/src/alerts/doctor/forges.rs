@@ -2,13 +2,13 @@
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::internal::endpoints;
-use surehook_store::builds::forge_statuses::{self, Undecided};
 use surehook_store::forges;
 use surehook_store::forges::remotes::waits::{PUSH_WAITS, WaitingPush};
 
 use super::overdue::allow_catching_up;
 use super::parts::{about, combine};
 use super::{Finding, late_pushes};
+use crate::builds::sql::forge_statuses::{self, Undecided};
 use crate::forges::{ForgeHealth, ForgeView, SkippedRepository, expiry_notice, lost_events};
 use crate::wording::{count, when};
 use crate::{App, AppError};

@@ -18,7 +18,6 @@ mod jobs;
 mod kinds_table;
 mod late_pushes;
 mod locks;
-mod missing_builds;
 pub mod monitor;
 mod overdue;
 mod owners;
@@ -32,7 +31,6 @@ mod secrets;
 mod selections;
 mod self_check;
 mod shared_secrets;
-mod stopped_workflows;
 mod storage;
 mod tokens;
 mod watch_tests;
@@ -125,9 +123,9 @@ impl Check {
                 owners::demote(&app.database, findings).await
             }
             Self::Builds => owners::demote(&app.database, builds::check(&app.database).await?).await,
-            Self::MissingBuilds => owners::demote(&app.database, missing_builds::check(&app.database).await?).await,
+            Self::MissingBuilds => owners::demote(&app.database, builds::check_missing(&app.database).await?).await,
             Self::StoppedWorkflows => {
-                owners::demote(&app.database, stopped_workflows::check(&app.database).await?).await
+                owners::demote(&app.database, builds::check_workflows(&app.database).await?).await
             }
             Self::Jobs => jobs::check(&app.database).await,
             Self::Retention => retention::check(&app.database, purpose).await,

@@ -9,14 +9,14 @@ use surehook_core::model::builds::sample::{HeadFacts, SampleFindings, UnbuiltHea
 use surehook_core::model::builds::{Ending, ExpectationState};
 use surehook_outbox::internal::endpoints::{self, BuildDeadline, EndpointError, StoredEndpoint};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::precedents;
-use surehook_store::builds::samples::{self, SampledRepository};
-use surehook_store::builds::unbuilt_heads::{self, DueHead, FoundHead, HeadChange};
 use uuid::Uuid;
 
 use super::selection::Selection;
 use super::{CheckExtent, CheckRun, sampler};
 use crate::builds::reader::{DatabaseClock, READ_TIME_MAX, ReadError};
+use crate::builds::sql::precedents;
+use crate::builds::sql::samples::{self, SampledRepository};
+use crate::builds::sql::unbuilt_heads::{self, DueHead, FoundHead, HeadChange};
 use crate::builds::statuses::plain;
 
 /// Stores the findings of a check. Returns the number of the endpoint's heads that wait for their deadline.

@@ -27,7 +27,6 @@ use surehook_core::model::message::Warning;
 use surehook_forge::Client;
 use surehook_outbox::internal::endpoints::{BuildDeadline, build_deadlines};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::samples::{self, SampledRepository};
 use surehook_store::installation;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -35,6 +34,7 @@ use uuid::Uuid;
 pub(super) use self::kept::read_due as read_due_heads;
 use self::sampler::{Gap, RepositoryReading};
 use super::reader::{DatabaseClock, ReadError, client_of};
+use crate::builds::sql::samples::{self, SampledRepository};
 use crate::{App, AppError, endpoints, time};
 
 const BRIEF_TIME_MAX: Duration = Duration::from_secs(8);

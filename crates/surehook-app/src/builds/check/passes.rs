@@ -6,13 +6,13 @@ use futures_util::future::try_join_all;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::admission;
-use surehook_store::builds::samples::SampledRepository;
 use surehook_store::forges::budgets;
 use tokio::sync::Semaphore;
 
 use super::sampler::{self, Gap, RepositoryReading};
 use super::selection::Selection;
 use super::{CheckExtent, CheckProgress, CheckRun};
+use crate::builds::sql::samples::SampledRepository;
 
 /// For one check. At 0.3 s for a request, each route stays below the 900 requests a minute that GitHub allows.
 const READERS_MAX: usize = 6;

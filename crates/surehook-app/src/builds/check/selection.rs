@@ -7,11 +7,11 @@ use std::collections::hash_map::Entry;
 
 use surehook_forge::ListedPull;
 use surehook_outbox::DatabaseError;
-use surehook_store::builds::samples::SampledRepository;
 use uuid::Uuid;
 
 use super::CheckRun;
 use crate::builds::reader::ReadError;
+use crate::builds::sql::samples::SampledRepository;
 
 /// The repositories in an endpoint's scopes, by what a check does with them.
 #[derive(Default)]

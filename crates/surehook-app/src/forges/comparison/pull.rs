@@ -10,13 +10,13 @@ use surehook_forge::{PullDetails, parse_outline};
 use surehook_outbox::model::routing::{Decision, Event, Subscription};
 use surehook_outbox::store::publishing::routing::{Decisions, Router};
 use surehook_outbox::{DatabaseError, Transaction};
-use surehook_store::builds::pull_request_changes;
 use surehook_store::forges::comparisons::ComparedRepository;
 use surehook_store::forges::pull_requests::{self, PullKey};
 use surehook_store::forges::silence;
 use uuid::Uuid;
 
 use super::{Comparer, ComparisonError};
+use crate::builds::sql::pull_request_changes;
 use crate::forges::relay::{RelayedEvent, Target};
 
 /// A pull request that may differ from what was relayed.

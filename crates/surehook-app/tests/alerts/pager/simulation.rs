@@ -6,9 +6,9 @@ use std::collections::{BTreeSet, HashMap};
 
 use serde_json::{Value, json};
 use surehook_app::builds::Checker;
+use surehook_app::builds::sql::statuses::{self, NewStatus};
 use surehook_app::deliveries::replay;
 use surehook_core::model::builds::status::StatusState;
-use surehook_store::builds::statuses::{self, NewStatus};
 use surehook_test_app::{TestApp, request};
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 

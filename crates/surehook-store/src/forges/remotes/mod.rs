@@ -1,6 +1,6 @@
 //! The table `remotes`: the upstream of each followed repository.
 
-pub(crate) mod poll_periods;
+pub mod poll_periods;
 pub mod polls;
 pub mod secrets;
 pub mod waits;

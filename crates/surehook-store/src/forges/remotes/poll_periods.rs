@@ -25,7 +25,7 @@ pub(crate) async fn record(client: &impl Sql, repository_id: Uuid) -> Result<(),
 }
 
 /// Sets `earliest_at` of each push to the last time at which its repository was seen without it.
-pub(crate) async fn set_earliest_times(
+pub async fn set_earliest_times(
     database: &Database,
     repository_id: Uuid,
     updates: &mut [Update],

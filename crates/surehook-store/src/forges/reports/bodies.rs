@@ -137,7 +137,7 @@ pub async fn replacements(client: &impl Sql, connection_id: Uuid) -> Result<Vec<
 }
 
 /// The commits that the forge's push lists, by event and by each endpoint that gets that body.
-pub(crate) async fn listed_commits(
+pub async fn listed_commits(
     client: &impl Sql,
     repository_id: Uuid,
     event_ids: &[Uuid],

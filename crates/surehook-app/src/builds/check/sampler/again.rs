@@ -3,11 +3,11 @@
 use surehook_core::model::builds::demand::{DeliveredChange, Demand, PullRequestFacts};
 use surehook_core::model::builds::sample::SampledHead;
 use surehook_core::model::builds::{Ending, ExpectationState};
-use surehook_store::builds::facts;
-use surehook_store::builds::unbuilt_heads::{FoundHead, HeadChange, KeptHead};
 
 use super::Sampler;
 use crate::builds::reader::ReadError;
+use crate::builds::sql::facts;
+use crate::builds::sql::unbuilt_heads::{FoundHead, HeadChange, KeptHead};
 
 /// What has become of the ref of a head.
 enum RefState {

@@ -2,10 +2,10 @@
 
 use jiff::Timestamp;
 use surehook_core::model::builds::UsualBuilds;
-use surehook_store::builds::facts;
 
 use super::Sampler;
 use crate::builds::reader::ReadError;
+use crate::builds::sql::facts;
 
 /// The times between which a head has got its present commit.
 pub(super) struct PushPeriod {

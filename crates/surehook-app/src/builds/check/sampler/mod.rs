@@ -24,13 +24,13 @@ use surehook_core::model::forges::ForgeError;
 use surehook_core::model::message::{Message, Setting};
 use surehook_forge::{Client, LatestRuns};
 use surehook_outbox::DatabaseError;
-use surehook_store::builds::samples::SampledRepository;
-use surehook_store::builds::status_reads::{self, ForgeSource};
-use surehook_store::builds::unbuilt_heads::{FoundHead, HeadChange, KeptHead};
-use surehook_store::builds::{excuses, facts, precedents, records, statuses};
 
 use super::CheckRun;
 use crate::builds::reader::{ReadError, Reader, has_matching_run};
+use crate::builds::sql::samples::SampledRepository;
+use crate::builds::sql::status_reads::{self, ForgeSource};
+use crate::builds::sql::unbuilt_heads::{FoundHead, HeadChange, KeptHead};
+use crate::builds::sql::{excuses, facts, precedents, records, statuses};
 
 /// Why a repository's results could not all be read.
 pub(super) enum Gap {

@@ -11,11 +11,11 @@ use surehook_core::model::builds::sample::{LATEST_COMMITS_MAX, SampledHead};
 use surehook_core::model::builds::stops::{MISSES_TO_STOP, REGULAR_RUNS};
 use surehook_core::model::builds::triggers::{TriggerEvent, TriggerInput};
 use surehook_outbox::DatabaseError;
-use surehook_store::builds::records;
 
 use super::Sampler;
 use crate::builds::check::CheckRun;
 use crate::builds::reader::ReadError;
+use crate::builds::sql::records;
 use crate::builds::triggers;
 
 /// The workflows of one older commit whose ends are searched.

@@ -15,7 +15,7 @@ const PRECEDENTS_MAX: u32 = 10_000;
 /// The unwatched ones among an endpoint's latest builds, and a few of the others. Newest first.
 pub async fn recent_builds(client: &impl Sql, endpoint_id: Uuid) -> Result<Vec<RecentBuild>, DatabaseError> {
     statement!(
-        LIST_RECENT_BUILDS = include_str!("sql/contexts_recent_builds.sql"),
+        LIST_RECENT_BUILDS = include_str!("contexts_recent_builds.sql"),
         BUILDS_MAX,
         CONTEXTS_PER_BUILD_MAX,
         WATCHED_MAX

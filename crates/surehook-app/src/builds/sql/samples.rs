@@ -5,9 +5,8 @@ use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
+use surehook_store::endpoints::scopes::{MATCHES, distinct_scopes};
 use uuid::Uuid;
-
-use crate::endpoints::scopes::{MATCHES, distinct_scopes};
 
 /// A repository in an endpoint's scopes.
 pub struct SampledRepository {
@@ -37,7 +36,7 @@ pub async fn repositories(
     only_id: Option<Uuid>,
     limit: i64,
 ) -> Result<(Vec<SampledRepository>, i64), DatabaseError> {
-    statement!(SAMPLE_REPOSITORIES = include_str!("sql/samples.sql"), MATCHES);
+    statement!(SAMPLE_REPOSITORIES = include_str!("samples.sql"), MATCHES);
     let (_, scopes) = distinct_scopes(&[endpoint]);
     let rows = database.session().await?.fetch_all(&SAMPLE_REPOSITORIES, &[&scopes, &limit, &only_id]).await?;
     let mut found = Vec::new();

@@ -90,7 +90,7 @@ pub async fn page(
     let BuildSelection { endpoint_ids, only_endpoint_id, repository_id, ref_name, event_ids, subset, since, after } =
         selection;
     statement! {
-        fn list_builds(subset: BuildSubset) = include_str!("sql/list.sql"),
+        fn list_builds(subset: BuildSubset) = include_str!("list.sql"),
             BUILD_COLUMNS,
             IS_IN_SUBSET = subset.condition();
         shapes = BuildSubset::VARIANTS.map(list_builds);

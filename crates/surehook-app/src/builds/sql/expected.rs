@@ -94,7 +94,7 @@ pub struct Delivered<'a> {
 /// Expects a build, whichever server has the repository, because it may move. Idempotent.
 /// A redelivery reopens a dismissed build, unless it was withdrawn.
 pub async fn expect(database: &Database, new: &Delivered<'_>) -> Result<(), DatabaseError> {
-    statement!(EXPECT_BUILD = include_str!("sql/expected_expect.sql"));
+    statement!(EXPECT_BUILD = include_str!("expected_expect.sql"));
     // A status can finish the build before the response is recorded.
     statement!(
         MARK_SENT = "
@@ -151,7 +151,7 @@ pub async fn to_examine(
     (since, now): (Timestamp, Timestamp),
 ) -> Result<Vec<ExpectedBuild>, DatabaseError> {
     statement!(
-        LIST_BUILDS_TO_EXAMINE = include_str!("sql/expected_to_examine.sql"),
+        LIST_BUILDS_TO_EXAMINE = include_str!("expected_to_examine.sql"),
         BUILD_COLUMNS,
         IS_CHECKED_HERE,
         IS_UNCONFIRMED,
@@ -168,7 +168,7 @@ pub async fn to_examine(
 
 /// Stores a build's next state and what decided it, unless the state has changed meanwhile.
 pub async fn save(database: &Database, build: &ExpectedBuild, decision: &Decision<'_>) -> Result<(), DatabaseError> {
-    statement!(SAVE_BUILD = include_str!("sql/expected_save.sql"));
+    statement!(SAVE_BUILD = include_str!("expected_save.sql"));
     let Decision { next, coverage, obstacle, .. } = *decision;
     let previous: &str = build.expectation.state.into();
     let state: &str = next.state.into();

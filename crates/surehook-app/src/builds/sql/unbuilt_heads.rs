@@ -88,7 +88,7 @@ pub enum HeadChange {
 
 /// Stores a finding. Repeating it keeps the state of the same commit.
 pub async fn keep(database: &Database, head: &FoundHead) -> Result<(), DatabaseError> {
-    statement!(KEEP_HEAD = include_str!("sql/unbuilt_heads_keep.sql"));
+    statement!(KEEP_HEAD = include_str!("unbuilt_heads_keep.sql"));
     let params: Params<'_> = &[
         &head.endpoint_id,
         &head.repository_id,
@@ -151,7 +151,7 @@ pub async fn due(
     deadlines: &[BuildDeadline],
 ) -> Result<Vec<DueHead>, DatabaseError> {
     statement!(
-        LIST_DUE_HEADS = include_str!("sql/unbuilt_heads_due.sql"),
+        LIST_DUE_HEADS = include_str!("unbuilt_heads_due.sql"),
         HEAD_COLUMNS,
         IS_CHECKED_HERE,
         IS_UNFOLLOWED,

@@ -9,12 +9,12 @@ use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
 use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
+use surehook_store::forges::remotes::poll_periods;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::expected::{ExpectedBuild, IS_CHECKED_HERE};
 use super::facts;
-use crate::forges::remotes::poll_periods;
 
 const DUE_MAX: u32 = 100;
 /// The most precedents of one repository, and of one class in it. Whoever can report statuses chooses the contexts.
@@ -82,7 +82,7 @@ pub async fn due(
     storage_id: Uuid,
     endpoint_ids: &[Uuid],
 ) -> Result<Vec<DueSurvey>, DatabaseError> {
-    statement!(LIST_DUE_SURVEYS = include_str!("sql/precedents_due.sql"), IS_POLLED_SINCE, IS_CHECKED_HERE, DUE_MAX);
+    statement!(LIST_DUE_SURVEYS = include_str!("precedents_due.sql"), IS_POLLED_SINCE, IS_CHECKED_HERE, DUE_MAX);
     let read = |row: &Row| -> Result<DueSurvey, DatabaseError> {
         Ok(read_row!(row => DueSurvey { repository_id, endpoint_id, event_ids, captured_until, as_of }))
     };

@@ -38,7 +38,7 @@ pub async fn beat(
     first_cursor: &str,
 ) -> Result<BuildCheck, DatabaseError> {
     statement!(
-        RECORD_HEARTBEAT = include_str!("sql/deadline_checks_heartbeat.sql"),
+        RECORD_HEARTBEAT = include_str!("deadline_checks_heartbeat.sql"),
         RESTARTS_MAX,
         IS_CHECKED_HERE,
         GAP_MAX_S
@@ -99,16 +99,16 @@ pub async fn forget_others(database: &Database, storage_id: Uuid, endpoint_ids: 
 /// Missing builds stay, and so do the facts that a later decision needs.
 pub async fn prune(database: &Database, retention_days: i32) -> Result<bool, DatabaseError> {
     statement!(
-        PRUNE_STATUSES = include_str!("sql/prune_statuses.sql"),
+        PRUNE_STATUSES = include_str!("prune_statuses.sql"),
         HEADS_AWAITING_BUILDS,
         LETTERS_AWAITING_BUILDS,
         STORED_EVENTS,
         RETENTION_START,
         PRUNED_MAX
     );
-    statement!(PRUNE_BUILDS = include_str!("sql/prune_builds.sql"), STORED_EVENTS, RETENTION_START, PRUNED_MAX);
+    statement!(PRUNE_BUILDS = include_str!("prune_builds.sql"), STORED_EVENTS, RETENTION_START, PRUNED_MAX);
     statement!(
-        PRUNE_PULL_REQUEST_CHANGES = include_str!("sql/prune_pull_request_changes.sql"),
+        PRUNE_PULL_REQUEST_CHANGES = include_str!("prune_pull_request_changes.sql"),
         STORED_EVENTS,
         RETENTION_START,
         PRUNED_MAX,

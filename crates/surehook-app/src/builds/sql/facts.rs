@@ -12,11 +12,11 @@ use surehook_outbox::internal::bodies::inspect_payloads;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{fetch_planned, statement};
 use surehook_outbox::store::{Database, DatabaseError, Plan};
+use surehook_store::forges::remotes::poll_periods;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::{demands, pull_request_changes, shared_pushes, statuses};
-use crate::forges::remotes::poll_periods;
 
 /// Whether surehook has stopped following the repository of the remote `m` for good.
 pub(crate) const IS_UNFOLLOWED: &str =
@@ -198,7 +198,7 @@ async fn pushes_with_statuses(
     first: &BuildTarget,
     limit: Option<i64>,
 ) -> Result<Vec<Uuid>, DatabaseError> {
-    statement!(LIST_PUSHES_WITH_STATUSES = include_str!("sql/facts_pushes_with_statuses.sql"), IS_PUSH_TO_REF);
+    statement!(LIST_PUSHES_WITH_STATUSES = include_str!("facts_pushes_with_statuses.sql"), IS_PUSH_TO_REF);
     let name = first.ref_name.as_bytes();
     let rows = fetch_planned(
         Plan::Indexed,
@@ -309,7 +309,7 @@ pub(crate) async fn sightings(
     repository_id: Uuid,
     commits: &[&str],
 ) -> Result<HashMap<String, Vec<Sighting>>, DatabaseError> {
-    statement!(LIST_SIGHTINGS = include_str!("sql/facts_sightings.sql"));
+    statement!(LIST_SIGHTINGS = include_str!("facts_sightings.sql"));
     let prefixes = Vec::from_iter(commits.iter().map(|sha| sha.get(..7).unwrap_or(sha)));
     let mut found: HashMap<String, Vec<Sighting>> = HashMap::new();
     for row in

@@ -13,6 +13,7 @@ use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{Fragment, RunStatement as _, Statement, fetch_planned, fragment, statement};
 use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
+use surehook_store::forges::schedule;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -22,7 +23,6 @@ use super::facts::IS_PUSH_TO_REF;
 use super::pull_request_changes;
 use super::status_reads::{self, ForgeSource};
 use super::statuses::NewStatus;
-use crate::forges::schedule;
 
 const DUE_MAX: u32 = 1_000;
 /// With the checks that follow a read, an alert ends within about a minute of its repair, and after an hour within ten.
@@ -33,7 +33,7 @@ const LATE_EACH_S: u32 = 15;
 /// The most later pushes whose commits are read before a build becomes missing.
 const LATER_PUSHES_MAX: u32 = 20;
 /// The builds `b` of the repositories of connections, with their next deadline as `t.due_at`.
-const ON_FORGES: Fragment = fragment!(include_str!("sql/forge_statuses_on_forges.sql"));
+const ON_FORGES: Fragment = fragment!(include_str!("forge_statuses_on_forges.sql"));
 /// Whether a deadline in [`ON_FORGES`] has passed, and the forge has not been read since.
 const IS_UNDECIDED: &str = "coalesce(b.state IN ('expected', 'running') AND t.due_at <= now()
     AND t.due_at > coalesce(b.forge_read_at, '-infinity'), false)";
@@ -82,7 +82,7 @@ pub async fn due(
     deadlines: &[BuildDeadline],
 ) -> Result<Vec<DueRead>, DatabaseError> {
     statement! {
-        fn list_due_reads(work: Work) = include_str!("sql/forge_statuses_due.sql"),
+        fn list_due_reads(work: Work) = include_str!("forge_statuses_due.sql"),
             BUILD_COLUMNS, IS_UNDECIDED, ON_FORGES, IS_OPEN, IS_CHECKED_HERE, DUE_MAX, LATE_NEW_S, LATE_OLD_S,
             LATE_EACH_S,
             INTERVAL = schedule::interval(work, "extract(epoch FROM t.age)"),
@@ -104,7 +104,7 @@ pub async fn due(
 pub async fn undecided(database: &Database, deadlines: &[BuildDeadline]) -> Result<Vec<Undecided>, DatabaseError> {
     let grace_s = Work::StatusRead.rules().overdue_after.as_secs_f64();
     statement!(
-        LIST_UNDECIDED = include_str!("sql/forge_statuses_undecided.sql"),
+        LIST_UNDECIDED = include_str!("forge_statuses_undecided.sql"),
         ON_FORGES,
         IS_OPEN,
         IS_UNDECIDED,
@@ -148,7 +148,7 @@ pub async fn insert(database: &Database, repository_id: Uuid, new: &[ReadStatus<
     if new.is_empty() {
         return Ok(());
     }
-    statement!(INSERT_NEW_STATUSES = include_str!("sql/forge_statuses_insert.sql"));
+    statement!(INSERT_NEW_STATUSES = include_str!("forge_statuses_insert.sql"));
     let shas = Vec::from_iter(new.iter().map(|new| new.status.sha));
     let states = Vec::from_iter(new.iter().map(|new| <&str>::from(new.status.state)));
     let contexts = Vec::from_iter(new.iter().map(|new| new.status.context));
@@ -178,7 +178,7 @@ async fn save_origins(client: &impl Sql, repository_id: Uuid, read: &[ReadStatus
     if runs.is_empty() {
         return Ok(());
     }
-    statement!(SAVE_ORIGINS = include_str!("sql/forge_statuses_save_origins.sql"));
+    statement!(SAVE_ORIGINS = include_str!("forge_statuses_save_origins.sql"));
     let shas = Vec::from_iter(runs.iter().map(|run| run.status.sha));
     let contexts = Vec::from_iter(runs.iter().map(|run| run.status.context));
     let sources = Vec::from_iter(runs.iter().map(|run| run.origin.source.as_str()));
@@ -220,7 +220,7 @@ async fn clear_start_failures(
     if suites.is_empty() {
         return Ok(());
     }
-    statement!(CLEAR_START_FAILURES = include_str!("sql/forge_statuses_clear_start_failures.sql"));
+    statement!(CLEAR_START_FAILURES = include_str!("forge_statuses_clear_start_failures.sql"));
     let (shas, suite_ids): (Vec<&str>, Vec<i64>) = suites.into_iter().unzip();
     client.run(&CLEAR_START_FAILURES, &[&repository_id, &shas, &suite_ids]).await.map(drop)
 }
@@ -279,7 +279,7 @@ pub async fn record_failure(database: &Database, reads: &[DueRead], error: &Forg
 /// Forgets the failed reads of a connection whose settings have changed, and requests them again.
 pub async fn retry_failed(client: &impl Sql, connection_id: Uuid) -> Result<(), DatabaseError> {
     statement!(
-        CLEAR_FAILED_READS = include_str!("sql/forge_statuses_clear_failures.sql"),
+        CLEAR_FAILED_READS = include_str!("forge_statuses_clear_failures.sql"),
         RESTARTS_DEADLINE,
         IS_OPEN,
         RESTARTS_MAX

@@ -68,7 +68,7 @@ pub async fn request_first(database: &Database, repository_id: Uuid, sha: &str) 
 /// before repeated ones, so that a failing forge delays no other.
 pub async fn requested(database: &Database, storage_id: Uuid) -> Result<Vec<(Uuid, String)>, DatabaseError> {
     statement! {
-        fn list_requested_reads() = include_str!("sql/status_reads_requested.sql"),
+        fn list_requested_reads() = include_str!("status_reads_requested.sql"),
             REQUEST_AGE_MAX_S, IS_CHECKED_HERE, IS_OPEN, IS_UNCONFIRMED, REQUESTED_MAX,
             RETRY_AFTER_S = Work::StatusRead.rules().backoff_max.as_secs();
         shapes = [list_requested_reads()];
@@ -98,7 +98,7 @@ pub async fn start(
     sha: &str,
     interval: Duration,
 ) -> Result<ReadPermit, DatabaseError> {
-    statement!(START_READ = include_str!("sql/status_reads_start.sql"), READ_COST_S, SAVED_READS_MAX);
+    statement!(START_READ = include_str!("status_reads_start.sql"), READ_COST_S, SAVED_READS_MAX);
     let params: Params<'_> = &[&source.repository_id, &sha, &source.connection_id, &interval.as_secs_f64()];
     let row = database.session().await?.fetch_one(&START_READ, params).await?;
     Ok(match row.try_get::<_, Option<Timestamp>>("started_at")? {

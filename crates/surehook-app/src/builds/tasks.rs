@@ -3,34 +3,33 @@
 
 use std::time::Duration;
 
-use surehook_app::builds::{Checker, read_forges};
 use surehook_outbox::internal::conditions::{Condition, HAS_BUILD_DEADLINES};
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec};
 use surehook_outbox::{Database, DatabaseError};
 use uuid::Uuid;
 
-use super::loops::StorageContext;
+use super::checker::Checker;
+use super::forge::read_forges;
 
 const EVERY: Duration = Duration::from_secs(2);
 /// An iteration starts no read after ten seconds, but one read can take many pages of a slow forge.
 const READS_OVERDUE_AFTER: Duration = Duration::from_secs(1800);
 
-pub(super) struct DeadlineChecks {
+pub struct DeadlineChecks {
     checker: Checker,
     has_deadlines: Condition,
 }
 
-pub(super) struct ForgeStatusReads {
+pub struct ForgeStatusReads {
     database: Database,
     storage_id: Uuid,
 }
 
 impl DeadlineChecks {
-    pub(super) fn new(context: &StorageContext) -> Self {
-        let retention_days = context.config.retention.published_days;
+    pub fn new(database: &Database, storage_id: Uuid, retention_days: u16) -> Self {
         Self {
-            checker: Checker::new(context.database.clone(), context.storage.storage_id, retention_days),
-            has_deadlines: Condition::new(&context.database, &HAS_BUILD_DEADLINES),
+            checker: Checker::new(database.clone(), storage_id, retention_days),
+            has_deadlines: Condition::new(database, &HAS_BUILD_DEADLINES),
         }
     }
 }
@@ -53,8 +52,8 @@ impl PeriodicTask for DeadlineChecks {
 }
 
 impl ForgeStatusReads {
-    pub(super) fn new(context: &StorageContext) -> Self {
-        Self { database: context.database.clone(), storage_id: context.storage.storage_id }
+    pub fn new(database: &Database, storage_id: Uuid) -> Self {
+        Self { database: database.clone(), storage_id }
     }
 }
 

@@ -7,9 +7,8 @@ use jiff::Timestamp;
 use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
 use surehook_outbox::store::operate::history::EventSelection;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
+use surehook_store::pushes::search::{self, PushFilter};
 use uuid::Uuid;
-
-use crate::pushes::search::{self, PushFilter};
 
 /// Such a status is kept only while it is among this many newest ones of its repository.
 const NEWEST_MAX: i64 = 10_000;

@@ -94,7 +94,7 @@ pub async fn retarget(
     number: i64,
     base_branch: &str,
 ) -> Result<(), DatabaseError> {
-    statement!(RETARGET_PULL_REQUEST = include_str!("sql/pull_request_changes_retarget.sql"));
+    statement!(RETARGET_PULL_REQUEST = include_str!("pull_request_changes_retarget.sql"));
     let refs = vec![format!("refs/pull/{number}/head"), format!("refs/merge-requests/{number}/head")];
     // The endpoint's filters are applied again. Those of the CI server are unknown, and seldom accept other branches.
     let is_special = UpdateClass::of(&format!("refs/heads/{base_branch}"), None).is_special_branch();

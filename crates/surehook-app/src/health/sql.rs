@@ -3,38 +3,38 @@
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_store::alerts::{ALERT_COLUMNS, Alert, read_alert};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::alerts::{ALERT_COLUMNS, Alert, read_alert};
-use super::builds::unbuilt_heads::MISSING_BUILDS;
+use crate::builds::sql::unbuilt_heads::MISSING_BUILDS;
 
 /// The number of missing builds of one repository at one endpoint.
 #[derive(Clone, Debug)]
-pub struct MissingBuilds {
-    pub endpoint_id: Uuid,
-    pub repository_id: Uuid,
-    pub builds: i64,
+pub(super) struct MissingBuilds {
+    pub(super) endpoint_id: Uuid,
+    pub(super) repository_id: Uuid,
+    pub(super) builds: i64,
 }
 
 /// Where the pushes of a repository come from.
 #[derive(Clone, Debug)]
-pub struct RepositorySource {
-    pub repository_id: Uuid,
+pub(super) struct RepositorySource {
+    pub(super) repository_id: Uuid,
     /// Its storage, and its watch or forge connection if it has one.
-    pub depends_on: Vec<Uuid>,
+    pub(super) depends_on: Vec<Uuid>,
     /// It is followed, but not polled.
-    pub is_paused: bool,
+    pub(super) is_paused: bool,
     /// The token of its forge connection no longer sees it.
-    pub is_hidden: bool,
+    pub(super) is_hidden: bool,
     /// The class of the failure of its last poll.
-    pub poll_problem: Option<String>,
+    pub(super) poll_problem: Option<String>,
     /// The seconds since its next poll became due. Negative before that, and 0 if it is not followed.
-    pub poll_lag_s: i64,
+    pub(super) poll_lag_s: i64,
 }
 
 /// The open alerts whose subjects are one of these, or begin with one that is an id. Oldest first.
-pub async fn open_alerts(client: &impl Sql, subjects: &[String]) -> Result<Vec<Alert>, DatabaseError> {
+pub(super) async fn open_alerts(client: &impl Sql, subjects: &[String]) -> Result<Vec<Alert>, DatabaseError> {
     statement!(
         LIST_OPEN_ALERTS = "
         SELECT {ALERT_COLUMNS}
@@ -47,7 +47,7 @@ pub async fn open_alerts(client: &impl Sql, subjects: &[String]) -> Result<Vec<A
 }
 
 /// The missing builds of the endpoints or repositories with these ids.
-pub async fn missing_builds(client: &impl Sql, ids: &[Uuid]) -> Result<Vec<MissingBuilds>, DatabaseError> {
+pub(super) async fn missing_builds(client: &impl Sql, ids: &[Uuid]) -> Result<Vec<MissingBuilds>, DatabaseError> {
     statement!(
         COUNT_MISSING_BUILDS = "
         SELECT endpoint_id, repository_id, count(*) AS builds
@@ -61,7 +61,10 @@ pub async fn missing_builds(client: &impl Sql, ids: &[Uuid]) -> Result<Vec<Missi
     client.fetch_all(&COUNT_MISSING_BUILDS, &[&ids]).await?.iter().map(read).collect()
 }
 
-pub async fn repository_sources(client: &impl Sql, ids: &[Uuid]) -> Result<Vec<RepositorySource>, DatabaseError> {
+pub(super) async fn repository_sources(
+    client: &impl Sql,
+    ids: &[Uuid],
+) -> Result<Vec<RepositorySource>, DatabaseError> {
     statement!(
         READ_REPOSITORY_SOURCES = "
         SELECT repository_id, array_remove(ARRAY[r.storage_id, r.watch_id, m.connection_id], NULL) AS depends_on,

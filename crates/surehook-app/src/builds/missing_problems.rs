@@ -1,4 +1,4 @@
-//! Checks that no expected build is missing. An endpoint has one problem, whose members are the repositories.
+//! Turns missing builds into problems. An endpoint has one problem, whose members are the repositories.
 
 use std::collections::BTreeSet;
 
@@ -7,16 +7,14 @@ use surehook_core::model::alerts::builds::{AlertedBuild, BuildResult};
 use surehook_core::model::alerts::message::missing_builds::{self as words, MissedDeadline};
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::Database;
-use surehook_outbox::internal::endpoints::{self, BuildDeadline, SendMode};
-use surehook_store::builds::missing::{self, Misses};
-use surehook_store::builds::{expected, unbuilt_heads};
+use surehook_outbox::internal::endpoints::BuildDeadline;
 use uuid::Uuid;
 
-use super::Finding;
+use super::missing_facts::MissingBuild;
+use super::sql::missing::{self, Misses};
+use super::sql::{expected, unbuilt_heads};
+use super::unbuilt_heads::alerted;
 use crate::AppError;
-use crate::builds::missing_facts::MissingBuild;
-use crate::builds::unbuilt_heads::alerted;
-use crate::health::rescues;
 use crate::wording::count;
 
 /// The most builds that the members list, with at least the newest of each endpoint.
@@ -24,31 +22,16 @@ const LISTED_MAX: usize = 50;
 /// A diagnosis takes a dozen queries, so only this many of those builds get one.
 const DIAGNOSED_MAX: usize = 20;
 
-pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
-    let deadlines = endpoints::build_deadlines(database).await?;
-    if deadlines.is_empty() {
-        return Ok(Vec::new());
-    }
-
-    let misses = missing::list(&database.session().await?, &deadlines).await?;
+pub(crate) async fn find(database: &Database, deadlines: &[BuildDeadline]) -> Result<Vec<Problem>, AppError> {
+    let misses = missing::list(&database.session().await?, deadlines).await?;
     let by_endpoint = Vec::from_iter(misses.chunk_by(|one, other| one.endpoint_id == other.endpoint_id));
-    let mut findings = Vec::new();
+    let mut problems = Vec::new();
     for misses in &by_endpoint {
         if let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == misses[0].endpoint_id) {
-            findings.push(Finding::problem(Box::pin(problem(database, deadline, misses, by_endpoint.len())).await?));
+            problems.push(Box::pin(problem(database, deadline, misses, by_endpoint.len())).await?);
         }
     }
-    if findings.is_empty() {
-        let endpoints = count(deadlines.len(), "endpoint", "endpoints");
-        findings.push(Finding::ok("builds", format!("none missing at {endpoints} with a deadline")));
-    }
-
-    for deadline in deadlines.iter().filter(|deadline| deadline.send == SendMode::IfMissing) {
-        if let Some(problem) = rescues::check(&database.session().await?, deadline.endpoint_id, &deadline.name).await? {
-            findings.push(Finding::problem(problem));
-        }
-    }
-    Ok(findings)
+    Ok(problems)
 }
 
 /// `misses` has the newest first. `share` divides the limits, which several endpoints share.

@@ -92,7 +92,7 @@ pub async fn read(
     endpoint_id: Option<Uuid>,
     repositories_max: u32,
 ) -> Result<BuildFigures, DatabaseError> {
-    statement!(COUNT_BUILDS = include_str!("sql/counts.sql"), WAS_MISSED, IS_LATE, WAS_RESCUED);
+    statement!(COUNT_BUILDS = include_str!("counts.sql"), WAS_MISSED, IS_LATE, WAS_RESCUED);
     let first_whole_day = period_starts.iter().rev().take_while(|start| start.as_nanosecond() % DAY_NS == 0).last();
     let params: Params<'_> = &[&period_starts, &first_whole_day, &endpoint_id, &i64::from(repositories_max)];
     let rows = fetch_planned(Plan::Custom, database, &COUNT_BUILDS, params).await?;

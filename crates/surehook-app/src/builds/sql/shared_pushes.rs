@@ -9,10 +9,10 @@ use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{fetch_planned, statement};
 use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
+use surehook_store::forges::remotes::poll_periods;
 use uuid::Uuid;
 
 use super::facts::{self, IS_PUSH_TO_REF};
-use crate::forges::remotes::poll_periods;
 
 /// The most other pushes of a commit that are considered. Further refs can then share a build.
 const RIVALS_MAX: usize = 10;
@@ -79,7 +79,7 @@ async fn read(
 }
 
 async fn with_history(database: &Database, update: Update) -> Result<Option<SharedPush>, DatabaseError> {
-    statement!(READ_REF_HISTORY = include_str!("sql/shared_pushes_history.sql"), HISTORY_MAX, IS_PUSH_TO_REF);
+    statement!(READ_REF_HISTORY = include_str!("shared_pushes_history.sql"), HISTORY_MAX, IS_PUSH_TO_REF);
     let BuildTarget { repository_id, pushed_at, ref_name, event_id, .. } = &update.target;
     let name = ref_name.as_bytes();
     let (kind, family) = update.class.to_stored();

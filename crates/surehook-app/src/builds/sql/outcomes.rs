@@ -4,12 +4,12 @@ use surehook_core::model::alerts::builds::{AlertedBuild, BuildOutcome, MissingRe
 use surehook_core::model::builds::ExpectationState;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_store::repositories::identity;
 use uuid::Uuid;
 
 use super::statuses::{self, read_state};
 use super::unbuilt_heads::MISSING_BUILDS;
 use super::{excuses, keys, records};
-use crate::repositories::identity;
 
 const MISSING_REFS_MAX: u32 = 20;
 

@@ -1,4 +1,4 @@
-//! Checks that no workflow has stopped. An endpoint has one problem, whose members are the workflows.
+//! Turns stopped workflows into problems. An endpoint has one problem, whose members are the workflows.
 
 use std::collections::BTreeSet;
 
@@ -6,16 +6,15 @@ use surehook_core::model::alerts::problem::{Kind, Member, Problem};
 use surehook_core::model::builds::stops::StoppedWorkflow;
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
-use surehook_store::builds::records::{self, RecordSummary};
 
-use super::Finding;
+use super::sql::records::{self, RecordSummary};
 use crate::AppError;
 use crate::wording::list;
 
 /// The most workflows, and the most repositories, in one text.
 const NAMED_MAX: usize = 5;
 
-pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
+pub(crate) async fn find(database: &Database) -> Result<Vec<Problem>, AppError> {
     let mut deadlines = endpoints::build_deadlines(database).await?;
     deadlines.retain(|deadline| deadline.expects_only_usual);
     if deadlines.is_empty() {
@@ -24,7 +23,7 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
 
     let endpoint_ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
     let found = records::with_stopped_workflows(&database.session().await?, &endpoint_ids).await?;
-    Ok(deadlines.iter().filter_map(|deadline| problem(deadline, &found)).map(Finding::problem).collect())
+    Ok(deadlines.iter().filter_map(|deadline| problem(deadline, &found)).collect())
 }
 
 fn problem(deadline: &BuildDeadline, found: &[RecordSummary]) -> Option<Problem> {

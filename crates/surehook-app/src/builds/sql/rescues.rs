@@ -6,11 +6,11 @@ use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
 use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
+use surehook_store::forges::remotes::poll_periods;
 use uuid::Uuid;
 
 use super::expected::{ExpectedBuild, IS_CHECKED_HERE};
 use super::facts;
-use crate::forges::remotes::poll_periods;
 
 /// Whether `if-missing` started the build in a row of `expected_builds`, provided that it has a status.
 pub(super) const IS_RESCUED: &str = "rescued_at IS NOT NULL AND is_sent AND NOT was_missed";
@@ -46,7 +46,7 @@ pub async fn latest_built_commits(
     count: usize,
 ) -> Result<Vec<BuiltCommit>, DatabaseError> {
     statement! {
-        fn list_built_commits(count: usize) = include_str!("sql/rescues_built_commits.sql"), count;
+        fn list_built_commits(count: usize) = include_str!("rescues_built_commits.sql"), count;
         shapes = [list_built_commits(1)];
     }
     let rows = client.fetch_all(&list_built_commits(count), &[&endpoint_id]).await?;
@@ -65,7 +65,7 @@ pub async fn rescued(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uui
 
 /// `within_s` is the endpoint's deadline for a first status.
 pub async fn state(database: &Database, build: &ExpectedBuild, within_s: i32) -> Result<RescueState, DatabaseError> {
-    statement!(READ_RESCUE_STATE = include_str!("sql/rescues_state.sql"));
+    statement!(READ_RESCUE_STATE = include_str!("rescues_state.sql"));
     let params: Params<'_> = &[&build.push.event_id, &build.endpoint_id, &within_s];
     let Some(row) = database.session().await?.fetch_optional(&READ_RESCUE_STATE, params).await? else {
         return Ok(RescueState::default());
@@ -87,7 +87,7 @@ pub async fn with_neighbors(
         let [first, last]: [&[u8]; 2] =
             if name.starts_with(b"refs/tags/") { [b"refs/tags/", b"refs/tags0"] } else { [name, name] };
         statement! {
-            fn list_neighbors(count: usize) = include_str!("sql/rescues_neighbors.sql"), count;
+            fn list_neighbors(count: usize) = include_str!("rescues_neighbors.sql"), count;
             shapes = [list_neighbors(1)];
         }
         let params: Params<'_> = &[&push.repository_id, &first, &last, &push.pushed_at, &push.event_id];

@@ -37,7 +37,7 @@ pub struct Misses {
 
 /// The missing builds of these endpoints, by endpoint and newest first.
 pub async fn list(client: &impl Sql, deadlines: &[BuildDeadline]) -> Result<Vec<Misses>, DatabaseError> {
-    statement!(LIST_MISSES = include_str!("sql/missing.sql"), MISSING_BUILDS, EVENTS_MAX);
+    statement!(LIST_MISSES = include_str!("missing.sql"), MISSING_BUILDS, EVENTS_MAX);
     let ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
     let needs_no_result = Vec::from_iter(deadlines.iter().map(|deadline| deadline.result_within_s.is_none()));
     let read = |row: &Row| {
@@ -51,7 +51,7 @@ pub async fn list(client: &impl Sql, deadlines: &[BuildDeadline]) -> Result<Vec<
 
 /// The latest build of an update like this one.
 pub async fn earlier_build(database: &Database, build: &ExpectedBuild) -> Result<Option<EarlierBuild>, DatabaseError> {
-    statement!(FIND_EARLIER_BUILD = include_str!("sql/missing_earlier_build.sql"), EXAMINED_MAX);
+    statement!(FIND_EARLIER_BUILD = include_str!("missing_earlier_build.sql"), EXAMINED_MAX);
     let name = &build.push.ref_name;
     let prefix = ["refs/tags/", "refs/pull/", "refs/merge-requests/"].into_iter().find(|start| name.starts_with(start));
 

@@ -36,7 +36,7 @@ pub async fn read(
     as_of: Timestamp,
 ) -> Result<Queue, DatabaseError> {
     statement!(
-        READ_QUEUE = include_str!("sql/queues_read.sql"),
+        READ_QUEUE = include_str!("queues_read.sql"),
         ENTRIES_MAX,
         DURATIONS_MAX,
         WAIT_MAX_S = QUEUE_WAIT_MAX.as_secs()

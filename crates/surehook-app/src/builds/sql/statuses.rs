@@ -8,11 +8,10 @@ use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
 use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
+use surehook_store::access::tokens::GRANT_COVERS_REPOSITORY;
+use surehook_store::repositories::identity::{self, DEFAULT_PUBLIC_URL, RepositoryIdentity, SELECT_IDENTITY};
 use tokio_postgres::Row;
 use uuid::Uuid;
-
-use crate::access::tokens::GRANT_COVERS_REPOSITORY;
-use crate::repositories::identity::{self, DEFAULT_PUBLIC_URL, RepositoryIdentity, SELECT_IDENTITY};
 
 /// As at GitHub.
 pub const PER_CONTEXT_MAX: i64 = 1_000;
@@ -47,7 +46,7 @@ pub async fn repositories_named(
     name: &str,
 ) -> Result<Vec<StatusRepository>, DatabaseError> {
     statement!(
-        LIST_NAMED_REPOSITORIES = include_str!("sql/statuses_repositories_named.sql"),
+        LIST_NAMED_REPOSITORIES = include_str!("statuses_repositories_named.sql"),
         GRANT_COVERS_REPOSITORY,
         SELECT_IDENTITY,
         REPOSITORY_ID = "c.repository_id"
@@ -129,7 +128,7 @@ pub async fn resolve_commit(
     repository_id: Uuid,
     name: &str,
 ) -> Result<Option<String>, DatabaseError> {
-    statement!(RESOLVE_REF = include_str!("sql/statuses_resolve_ref.sql"), EVENT_TYPE);
+    statement!(RESOLVE_REF = include_str!("statuses_resolve_ref.sql"), EVENT_TYPE);
     let names = ["", "refs/", "refs/heads/", "refs/tags/"].map(|prefix| format!("{prefix}{name}")).to_vec();
     if let Some(row) = fetch_planned(Plan::Indexed, database, &RESOLVE_REF, &[&repository_id, &names]).await?.first() {
         return Ok(row.try_get(0)?);

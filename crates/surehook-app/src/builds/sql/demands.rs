@@ -8,11 +8,11 @@ use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{BuildFilterBatch, build_filter_batches, build_filters};
 use surehook_outbox::internal::sql::{fetch_planned, statement};
 use surehook_outbox::store::{Database, DatabaseError, Plan};
+use surehook_store::forges::reports::bodies::listed_commits;
 use uuid::Uuid;
 
 use super::facts::inspect_pushes;
 use super::pull_request_changes;
-use crate::forges::reports::bodies::listed_commits;
 
 /// By event and endpoint.
 type Demands = HashMap<(Uuid, Uuid), Demand>;
