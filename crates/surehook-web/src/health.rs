@@ -12,7 +12,7 @@ use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use surehook_alerting::loops::LoopHealth;
+use surehook_app::alerts::loops::LoopHealth;
 use surehook_app::builds::sql::start_times;
 use surehook_app::{App, access};
 use surehook_capture::capture::storage::read_id;

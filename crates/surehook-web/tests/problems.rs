@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use serde_json::{Value, json};
-use surehook_alerting::loops::LoopHealth;
 use surehook_app::alerts;
+use surehook_app::alerts::loops::LoopHealth;
 use surehook_core::config::file::Config;
 use surehook_core::model::alerts::problem::LocalProblems;
 use surehook_core::telemetry::metrics::Metrics;

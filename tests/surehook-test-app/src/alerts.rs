@@ -1,7 +1,7 @@
 //! Single runs of the two checks that open and resolve alerts.
 
 use serde_json::Value;
-use surehook_alerting::AlertingTask;
+use surehook_app::alerts::AlertingTask;
 use surehook_app::alerts::doctor::monitor::Monitor;
 use surehook_app::{PageRequest, alerts};
 use surehook_core::config::file::AlertsConfig;

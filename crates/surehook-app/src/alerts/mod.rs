@@ -1,8 +1,13 @@
-//! Finds problems, and lists their alerts.
+//! A check finds a *problem*, which is stored as an *alert* and sent in one or more *pages*.
 //!
 //! `doctor/` has one file of checks for each area. The command `doctor` runs them on request, and `doctor/monitor` runs
 //! them in a server, to open and resolve alerts. Other code reports a problem in its own transaction, or in
-//! `LocalProblems` if the database may be unavailable. The crate `surehook-alerting` decides which alerts page.
+//! `LocalProblems` if the database may be unavailable.
+//!
+//! The [`monitor`] sends pages through the outbox, the [`watchdog`] sends them directly, and one planner decides for
+//! both. `planner/` compares the causes and members of the open problems with the pages that were sent, and decides
+//! which pages to open, combine and resolve. `follow_ups` reports single builds to the chat, and `stale_pages` spares a
+//! repaired chat or pager the pages that have ended. Core's `model/alerts/message` renders all messages.
 //!
 //! This file lists alerts, and `overview` summarizes the installation. The health that lists show is in
 //! [`crate::health`].
@@ -12,14 +17,30 @@
 //! page in `doctor/kinds_table.rs`, and a case in the binary's `tests/health/cases.rs`. Give it a section in the
 //! runbook, and run `UPDATE_DOCS=1 cargo test -p surehook-app kinds_table`.
 
+mod delivery_text;
 pub mod doctor;
+mod follow_ups;
+pub mod heartbeat;
+pub mod loops;
+pub mod members;
+pub mod monitor;
 pub mod overview;
+mod pages;
+mod planner;
+pub mod restarts;
+mod retention;
+pub mod sql;
+mod stale_pages;
+mod task;
+pub mod watchdog;
 
 use serde::{Deserialize, Serialize};
 use surehook_core::model::alerts::kind_names;
 use surehook_store::alerts::{self, StoredAlert};
 use utoipa::ToSchema;
 
+pub use self::retention::AlertRetention;
+pub use self::task::AlertingTask;
 use super::time::{self, TimeSpec};
 use super::{App, AppError, Page, PageRequest};
 use crate::health::alerts::{AlertView, view};

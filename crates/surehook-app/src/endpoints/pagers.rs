@@ -4,8 +4,8 @@ use secrecy::ExposeSecret as _;
 use surehook_capture::routing::configure::is_for_alerts;
 use surehook_outbox::internal::endpoints::{self, StoredEndpoint, alert_endpoints};
 use surehook_outbox::model::target::PAGERDUTY;
-use surehook_store::alerts::pages;
 
+use crate::alerts::sql::pages;
 use crate::wording::count;
 use crate::{App, AppError};
 

@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use surehook_alerting::heartbeat::HeartbeatTask;
-use surehook_alerting::loops::LoopHealth;
+use surehook_app::alerts::heartbeat::HeartbeatTask;
+use surehook_app::alerts::loops::LoopHealth;
 use surehook_core::config::file::Config;
 use surehook_core::model::installation::self_check::RoundOutcome;
 use surehook_core::telemetry::metrics::Metrics;

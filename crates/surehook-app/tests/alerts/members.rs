@@ -1,8 +1,8 @@
 //! A page is sent for each repository and cause, however many alerts are open.
 
 use serde_json::{Value, json};
+use surehook_app::alerts::sql::pages;
 use surehook_app::{alerts, endpoints};
-use surehook_store::alerts::pages;
 use surehook_test_app::{TestApp, request};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use tokio_util::sync::CancellationToken;

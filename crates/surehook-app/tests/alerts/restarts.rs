@@ -1,6 +1,6 @@
 //! Processes that keep dying open an alert. Orderly restarts, and one crash of many processes, do not.
 
-use surehook_alerting::restarts::RestartCheck;
+use surehook_app::alerts::restarts::RestartCheck;
 use surehook_outbox::internal::periodic::{LoopProgress, PeriodicTask as _};
 use surehook_test_app::TestApp;
 

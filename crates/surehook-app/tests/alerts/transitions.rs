@@ -1,7 +1,7 @@
 //! Which changes of an alert become events.
 
 use serde_json::{Value, json};
-use surehook_alerting::monitor::{WatchSettings, check};
+use surehook_app::alerts::monitor::{WatchSettings, check};
 use surehook_core::model::alerts::message::{Origin, RenderedAlert};
 use surehook_outbox::Database;
 use surehook_test_app::TestApp;

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use surehook_app::alerts::doctor;
-use surehook_store::alerts::outages;
+use surehook_app::alerts::sql::outages;
 use surehook_test_app::{TestApp, view};
 use surehook_testkit::forge::Dialect;
 use surehook_testkit::receiver::Receiver;

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use surehook_app::alerts::sql::{monitors, outages, pages};
 use surehook_app::installation::migrations;
 use surehook_outbox::Database;
 use surehook_outbox::store::installation::migrate::{Component, migrate_all};
 use surehook_store::COMPONENTS;
-use surehook_store::alerts::{monitors, outages, pages};
 use surehook_store::postgres::Role;
 use surehook_testkit::postgres::{self, Client, TestDatabase};
 

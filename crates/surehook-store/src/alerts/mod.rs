@@ -1,20 +1,12 @@
-//! Alerts, their pages, and the facts that only health checks read.
+//! Opens and resolves alerts, which capture and the server do in their own transactions.
 //!
-//! This file opens and resolves single rows of `alerts`, and `changes` does so in bulk. The planner reads them with
-//! their `scopes`, and stores what it has sent in `pages`. `monitors` shows which release decides during an upgrade.
-//!
-//! The checks read `blockers`, `capacity`, `duplicate_ids`, `outages`, `process_starts` and `public_urls`.
+//! This file changes single rows of `alerts`, and `changes` does so in bulk. The server's self-check shares
+//! `blockers`, `capacity` and `public_urls` with `doctor`.
 
 pub mod blockers;
 pub mod capacity;
 pub mod changes;
-pub mod duplicate_ids;
-pub mod monitors;
-pub mod outages;
-pub mod pages;
-pub mod process_starts;
 pub mod public_urls;
-pub mod scopes;
 
 use std::time::Duration;
 

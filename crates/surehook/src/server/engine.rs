@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
-use surehook_alerting::loops::LoopHealth;
-use surehook_alerting::watchdog::{Role, Watchdog};
 use surehook_app::App;
+use surehook_app::alerts::loops::LoopHealth;
+use surehook_app::alerts::watchdog::{Role, Watchdog};
 use surehook_capture::repository::hosted::Storage;
 use surehook_capture::routing::render_path;
 use surehook_core::config::file::Config;

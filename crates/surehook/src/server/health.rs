@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use surehook_alerting::loops::LoopHealth;
 use surehook_app::App;
 use surehook_app::alerts::doctor::monitor::{ALERT_INTERVALS, Monitor};
+use surehook_app::alerts::loops::LoopHealth;
 use surehook_core::config::file::Config;
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};

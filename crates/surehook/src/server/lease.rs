@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
+use surehook_app::alerts::sql::outages;
 use surehook_capture::capture::storage::STORAGE_ID_FILE;
 use surehook_capture::repository::hosted::Storage;
 use surehook_core::model::installation::self_check::SelfCheckStatus;
@@ -18,7 +19,6 @@ use surehook_outbox::internal::periodic::{
     LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, Runner, TaskSpec, resume_panic,
 };
 use surehook_outbox::{Database, DatabaseError, error_chain};
-use surehook_store::alerts::outages;
 use surehook_store::installation::leases::{self, Candidate, Lease, TERM_S, Takeover};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};

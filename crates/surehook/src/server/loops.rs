@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use surehook_alerting::AlertingTask;
-use surehook_alerting::heartbeat::HeartbeatTask;
-use surehook_alerting::loops::LoopHealth;
-use surehook_alerting::restarts::RestartCheck;
 use surehook_app::App;
+use surehook_app::alerts::heartbeat::HeartbeatTask;
+use surehook_app::alerts::loops::LoopHealth;
+use surehook_app::alerts::restarts::RestartCheck;
+use surehook_app::alerts::{AlertRetention, AlertingTask};
 use surehook_app::builds::tasks::{DeadlineChecks, ForgeStatusReads};
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::repository::hosted::{DatabaseComparison, Storage, StorageCleanup};
@@ -29,7 +29,6 @@ use surehook_outbox::supervision::liveness::LoopLiveness;
 use surehook_outbox::{Database, Wake};
 use surehook_store::conditions::HAS_FORGES;
 
-use super::alert_retention::AlertRetention;
 use super::capture_delays::CaptureDelays;
 use super::clock::ClockCorrection;
 use super::comparisons::PullRequestComparisons;
@@ -89,7 +88,7 @@ impl ProcessContext {
         start(runner, self, StatisticsRollup::new);
         start(runner, self, ClockCorrection::new);
         start(runner, self, Self::alerting);
-        start(runner, self, AlertRetention::new);
+        start(runner, self, |context| AlertRetention::new(&context.database, &context.config, RETRY_AFTER));
         start(runner, self, |context: &Self| RestartCheck::new(context.database.clone()));
         if !self.config.alerts.heartbeat_url.0.is_empty() {
             start(runner, self, Self::heartbeat);

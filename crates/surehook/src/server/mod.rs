@@ -21,7 +21,6 @@
 //! it a `precondition` from a store's `conditions`.
 #![expect(clippy::disallowed_methods, reason = "this is where tasks are started and joined")]
 
-mod alert_retention;
 mod backend;
 mod capture_delays;
 mod clock;

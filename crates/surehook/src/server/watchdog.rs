@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use surehook_alerting::watchdog::Watchdog;
+use surehook_app::alerts::watchdog::Watchdog;
 use surehook_outbox::Database;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};

@@ -20,7 +20,6 @@ const PRODUCT: &[(&str, Option<Layers>)] = &[
     ("surehook", Some(&[&["cli"], &["server"]])),
     ("surehook_web", None),
     ("surehook_app", Some(APP)),
-    ("surehook_alerting", None),
     ("surehook_capture", Some(&[&["repository"], &["capture"], &["routing"], &["payload"]])),
     ("surehook_receiver", None),
     ("surehook_store", Some(STORE)),

@@ -3,10 +3,10 @@
 use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::internal::DELETE_SHARED_LANES;
-use surehook_store::alerts::duplicate_ids::{self, DuplicateIds};
 
 use super::Finding;
 use crate::AppError;
+use crate::alerts::sql::duplicate_ids::{self, DuplicateIds};
 
 /// An alert names only this many. The advice of `doctor` names all.
 const NAMED_MAX: usize = 20;

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_alerting::members::{self, FAILING_MAX_S};
 use surehook_capture::routing::Routing;
 use surehook_capture::routing::configure::{is_for_alerts, relayed_events};
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
@@ -24,6 +23,7 @@ use uuid::Uuid;
 
 use super::{Finding, owners};
 use crate::AppError;
+use crate::alerts::members::{self, FAILING_MAX_S};
 use crate::endpoints::mismatches::{Mismatch, glob_aggregates, missing_branches};
 use crate::wording::count;
 

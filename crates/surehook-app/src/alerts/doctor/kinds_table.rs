@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use surehook_alerting::members::FAILING_MAX_S;
 use surehook_core::config::file::Config;
 use surehook_core::config::timings::Timings;
 use surehook_core::model::alerts::problem::Kind;
@@ -14,6 +13,7 @@ use surehook_core::model::installation::self_check;
 
 use super::locks;
 use super::monitor::{ALERT_INTERVALS, FAILURES_MAX};
+use crate::alerts::members::FAILING_MAX_S;
 use crate::forges::remotes::DEFAULT_INTERVAL_S;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/runbook.md");

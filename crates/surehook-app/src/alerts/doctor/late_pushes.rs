@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use surehook_outbox::{DatabaseError, Sql};
-use surehook_store::alerts::outages::{self, Continuity};
 use surehook_store::forges::remotes::waits::{self, WaitingPush};
 use uuid::Uuid;
+
+use crate::alerts::sql::outages::{self, Continuity};
 
 /// The attempt at the end of the wait gets this long, because it may hang.
 const LAST_ATTEMPT: Duration = Duration::from_secs(5);

@@ -7,13 +7,14 @@ use surehook_core::config::timings::Timings;
 use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::conditions;
+use surehook_store::alerts::capacity;
 use surehook_store::alerts::changes::{self, PROCESS_SOURCE, Scope};
-use surehook_store::alerts::outages::{self, Continuity};
-use surehook_store::alerts::{capacity, monitors};
 use surehook_store::repositories::lookup::{self, Health};
 use uuid::Uuid;
 
 use super::{Check, Purpose};
+use crate::alerts::sql::monitors;
+use crate::alerts::sql::outages::{self, Continuity};
 use crate::{App, AppError};
 
 /// A check waits this many times as long as it took, so a large installation is checked less often.

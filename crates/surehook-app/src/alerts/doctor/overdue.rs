@@ -2,7 +2,8 @@
 
 use surehook_core::model::alerts::problem::Problem;
 use surehook_outbox::{DatabaseError, Sql};
-use surehook_store::alerts::outages;
+
+use crate::alerts::sql::outages;
 
 /// Makes a problem about a server's overdue work tentative while the server is catching up after an outage.
 pub(super) async fn allow_catching_up(client: &impl Sql, problem: Problem) -> Result<Problem, DatabaseError> {

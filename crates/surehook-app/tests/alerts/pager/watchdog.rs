@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use surehook_alerting::loops::LoopHealth;
-use surehook_alerting::watchdog::{Counts, Role, Watchdog, WatchdogTask};
+use surehook_app::alerts::loops::LoopHealth;
+use surehook_app::alerts::watchdog::{Counts, Role, Watchdog, WatchdogTask};
 use surehook_core::config::file::Config;
 use surehook_core::model::alerts::problem::LocalProblems;
 use surehook_outbox::internal::periodic::{LoopProgress, PeriodicTask as _};

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use serde_json::{Value, json};
+use surehook_app::alerts::sql::pages;
 use surehook_app::builds::Checker;
 use surehook_app::builds::sql::deadline_checks;
 use surehook_app::deliveries::{dead_letters, replay};
 use surehook_app::endpoints;
 use surehook_outbox::maintenance::retention::{self, RetentionSettings};
-use surehook_store::alerts::pages;
 use surehook_test_app::{TestApp, request};
 use surehook_testkit::git::Checkout;
 use surehook_testkit::receiver::{MockResponse, Receiver};

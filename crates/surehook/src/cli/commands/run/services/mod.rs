@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use surehook_alerting::watchdog::{Role, report_failed_start};
+use surehook_app::alerts::watchdog::{Role, report_failed_start};
 use surehook_app::installation::{self, encryption};
 use surehook_capture::repository::hosted::{HostingError, root_service};
 use surehook_core::config::file::Config;

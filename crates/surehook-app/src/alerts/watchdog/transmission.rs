@@ -125,7 +125,7 @@ mod tests {
     use surehook_core::model::alerts::problem::Kind;
 
     use super::*;
-    use crate::watchdog::recipient::blank_message;
+    use crate::alerts::watchdog::recipient::blank_message;
 
     const SECOND: Duration = Duration::from_secs(1);
 

@@ -22,7 +22,7 @@ use surehook_core::model::builds::{CiKind, ExpectationState};
 use uuid::Uuid;
 
 use super::reported::ReportedBuilds;
-use crate::planner::{self, FLAPPING_QUIET, Facts, HISTORY};
+use crate::alerts::planner::{self, FLAPPING_QUIET, Facts, HISTORY};
 
 /// The health check lists no more builds, but at least one of each endpoint.
 const LISTED_MAX: usize = 50;

@@ -14,13 +14,14 @@ use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::monitoring::monitor::{self, Progress};
 use surehook_outbox::store::publishing::routing::enqueue_routed;
 use surehook_outbox::{Database, DatabaseError, NewEvent, Rendering, Transaction};
+use surehook_store::alerts;
 use surehook_store::alerts::changes::{self, Scope};
-use surehook_store::alerts::outages::{self, Continuity};
-use surehook_store::alerts::{self, monitors};
 
-use crate::pages::{self, DueMessages};
-use crate::planner::HISTORY;
-use crate::{members, stale_pages};
+use super::pages::{self, DueMessages};
+use super::planner::HISTORY;
+use super::sql::monitors;
+use super::sql::outages::{self, Continuity};
+use super::{members, stale_pages};
 
 /// The kinds that [`check`] opens and resolves. The others are opened where they are detected.
 const WATCHED: [Kind; 6] = [

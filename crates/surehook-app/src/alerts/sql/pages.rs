@@ -8,10 +8,9 @@ use surehook_outbox::internal::endpoints::alert_endpoint_ids;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{DatabaseError, Sql, Transaction};
+use surehook_store::alerts::read_alert;
 use tokio_postgres::Row;
 use uuid::Uuid;
-
-use super::read_alert;
 
 const PRUNED_MAX: i64 = 1_000;
 

@@ -11,7 +11,7 @@ use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::alerts::changes;
 use uuid::Uuid;
 
-use crate::delivery_text::{NAME_CHARS_MAX, describe};
+use super::delivery_text::{NAME_CHARS_MAX, describe};
 
 /// A delivery gets a fresh attempt after a minute. This leaves time for its result.
 pub const FAILING_MAX_S: f64 = 65.0;
@@ -36,7 +36,7 @@ pub async fn add(client: &impl Sql, problems: &mut [Problem], pending_max: Durat
 }
 
 /// Completes a problem from the groups of its endpoint. `earlier` is the problem as the previous check stored it.
-pub(crate) fn complete(
+pub(super) fn complete(
     problem: &mut Problem,
     pending: &[FailureGroup],
     dead: &[FailureGroup],

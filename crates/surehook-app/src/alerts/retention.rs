@@ -2,27 +2,29 @@
 
 use std::time::Duration;
 
+use surehook_core::config::file::Config;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::alerts::pages;
 
-use super::loops::{ProcessContext, RETRY_AFTER};
+use super::sql::pages;
 
 /// It does not compete with the work that a start has to catch up on.
 const FIRST_DELAY_MAX: Duration = Duration::from_secs(60);
 
-pub(super) struct AlertRetention {
+pub struct AlertRetention {
     database: Database,
     every: Duration,
+    retry_after: Duration,
     retention_days: i32,
 }
 
 impl AlertRetention {
-    pub(super) fn new(context: &ProcessContext) -> Self {
-        let retention = context.config.retention();
+    pub fn new(database: &Database, config: &Config, retry_after: Duration) -> Self {
+        let retention = config.retention();
         Self {
-            database: context.database.clone(),
+            database: database.clone(),
             every: retention.every,
+            retry_after,
             retention_days: retention.published_days.into(),
         }
     }
@@ -35,7 +37,7 @@ impl PeriodicTask for AlertRetention {
         TaskSpec {
             loop_name: "retention",
             first_delay: Some(self.every.min(FIRST_DELAY_MAX)),
-            retry_after: RETRY_AFTER,
+            retry_after: self.retry_after,
             ..TaskSpec::new("alert_retention", self.every, "cannot delete expired alerts")
         }
     }

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 /// The dependencies of these subjects.
 pub async fn read(client: &impl Sql, subjects: &[&str]) -> Result<Scopes, DatabaseError> {
-    statement!(READ_DEPENDENCIES = include_str!("sql/scopes_dependencies.sql"));
+    statement!(READ_DEPENDENCIES = include_str!("scopes_dependencies.sql"));
     let ids = Vec::from_iter(subjects.iter().copied().filter_map(subject_id));
     let mut scopes = Scopes::default();
     if ids.is_empty() {

@@ -1,5 +1,5 @@
 //! `stories.txt` shows whole stories about webhooks as a chat reads them, with their times. After a change, write it again
-//! and review the difference: `UPDATE_DOCS=1 cargo test -p surehook-alerting stories`
+//! and review the difference: `UPDATE_DOCS=1 cargo test -p surehook-app stories`
 
 use serde_json::Value;
 use surehook_core::model::alerts::message::slack;
@@ -7,9 +7,9 @@ use surehook_outbox::internal::pending_alerts::PendingAlert;
 
 use super::world::{Push, World};
 use super::*;
-use crate::stale_pages;
+use crate::alerts::stale_pages;
 
-const SNAPSHOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/planner/tests/stories.txt");
+const SNAPSHOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/alerts/planner/tests/stories.txt");
 const START_S: i64 = 10 * HOUR;
 const CHECK_EVERY_S: usize = 5;
 /// With the default retries, the fifth attempt is the last.
@@ -156,5 +156,5 @@ fn the_snapshot_shows_whole_stories() {
     }
     let stored = std::fs::read_to_string(SNAPSHOT).unwrap();
     let difference = stored.lines().zip(current.lines()).find(|(stored, current)| stored != current);
-    assert!(stored == current, "{difference:#?}\nrun: UPDATE_DOCS=1 cargo test -p surehook-alerting stories");
+    assert!(stored == current, "{difference:#?}\nrun: UPDATE_DOCS=1 cargo test -p surehook-app stories");
 }

@@ -14,7 +14,7 @@ use super::MEASURED_KINDS;
 use super::channel::Channel;
 use super::situation::Situation;
 use super::transmission::{Remote, Transmission};
-use crate::planner::{self, Facts, HISTORY};
+use crate::alerts::planner::{self, Facts, HISTORY};
 
 /// Beyond this many pages, only critical ones are added. The others wait for the outbox.
 const PAGES_MAX: usize = 20;

@@ -7,8 +7,9 @@ use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, PeriodicTask, TaskSpec};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::alerts::changes::{self, PROCESS_SOURCE, Scope};
-use surehook_store::alerts::process_starts::{self, Crashes};
 use uuid::Uuid;
+
+use super::sql::process_starts::{self, Crashes};
 
 /// All hosts share one alert, because a container may get a new name at each start.
 const SUBJECT: &str = "restarts";

@@ -19,7 +19,7 @@ use surehook_core::model::alerts::message::slack;
 use surehook_core::model::alerts::problem::Kind;
 use surehook_core::model::alerts::problem::page::Page;
 
-use crate::planner::{Facts, Plan};
+use crate::alerts::planner::{Facts, Plan};
 
 const PAUSE: SignedDuration = SignedDuration::from_mins(1);
 const RESULTS_WAIT: SignedDuration = SignedDuration::from_mins(5);

@@ -32,8 +32,7 @@ use surehook_outbox::internal::pause;
 use surehook_outbox::model::clock::DatabaseClock;
 use surehook_outbox::store::installation::encryption::require_key;
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::alerts::outages::{self, Continuity};
-use surehook_store::alerts::{changes, pages, scopes};
+use surehook_store::alerts::changes;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -43,10 +42,12 @@ use self::recipient::{Key, Recipient, blank_message, key_of, measured_key};
 use self::situation::{Situation, Stored};
 pub use self::task::WatchdogTask;
 use self::transmission::{Remote, Transmission};
-use crate::loops::LoopHealth;
-use crate::members::in_parentheses;
-use crate::monitor::{self, Vitals};
-use crate::planner::HISTORY;
+use super::loops::LoopHealth;
+use super::members::in_parentheses;
+use super::monitor::{self, Vitals};
+use super::planner::HISTORY;
+use crate::alerts::sql::outages::{self, Continuity};
+use crate::alerts::sql::{pages, scopes};
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// A check that takes this long has outlasted its timeouts, so the process was suspended and the result says nothing.

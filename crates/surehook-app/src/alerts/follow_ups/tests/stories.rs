@@ -1,5 +1,5 @@
 //! `stories.txt` shows whole stories as a chat reads them. After a change, write it again and review the difference:
-//! `UPDATE_DOCS=1 cargo test -p surehook-alerting follow_ups::`
+//! `UPDATE_DOCS=1 cargo test -p surehook-app follow_ups::`
 
 use jiff::SignedDuration;
 use serde_json::Value;
@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::{World, lost_webhook};
 
-const SNAPSHOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/follow_ups/tests/stories.txt");
+const SNAPSHOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/alerts/follow_ups/tests/stories.txt");
 const CHECKS_PER_MINUTE: i64 = 2;
 const COMMIT: &str = "434ed2c0a1b2";
 const BRANCH: &str = "refs/heads/refunds";
@@ -118,7 +118,7 @@ fn the_snapshot_shows_whole_stories() {
     }
     let stored = std::fs::read_to_string(SNAPSHOT).unwrap();
     let difference = stored.lines().zip(current.lines()).find(|(stored, current)| stored != current);
-    assert!(stored == current, "{difference:#?}\nrun: UPDATE_DOCS=1 cargo test -p surehook-alerting follow_ups::");
+    assert!(stored == current, "{difference:#?}\nrun: UPDATE_DOCS=1 cargo test -p surehook-app follow_ups::");
 }
 
 #[test]

@@ -1,25 +1,4 @@
-//! A check finds a *problem*, which is stored as an *alert* and sent in one or more *pages*. The [`monitor`] sends pages
-//! through the outbox, the [`watchdog`] sends them directly, and one planner decides for both.
-//!
-//! `planner/` compares the causes and members of the open problems with the pages that were sent, and decides which
-//! pages to open, combine and resolve. `follow_ups` reports single builds to the chat, and `stale_pages` spares a
-//! repaired chat or pager the pages that have ended. Core's `model/alerts/message` renders all messages.
-//!
-//! This crate is internal to surehook. The compatibility promise does not cover it, and any release can change it.
-#![cfg_attr(not(test), warn(unused_crate_dependencies))]
-#![expect(missing_docs, reason = "an item here is public for the crates above, not for users")]
-
-mod delivery_text;
-mod follow_ups;
-pub mod heartbeat;
-pub mod loops;
-pub mod members;
-pub mod monitor;
-mod pages;
-mod planner;
-pub mod restarts;
-mod stale_pages;
-pub mod watchdog;
+//! The task that runs the monitor.
 
 use std::time::Duration;
 
@@ -28,9 +7,9 @@ use surehook_core::model::alerts::message::{Origin, render};
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, OnStop, PeriodicTask, TaskSpec};
 use surehook_outbox::supervision::liveness::LoopLiveness;
 use surehook_outbox::{Database, DatabaseError, Wake};
-use surehook_store::alerts::outages;
 
-use self::monitor::WatchSettings;
+use super::monitor::{self, WatchSettings};
+use super::sql::outages;
 
 /// Runs the monitor at intervals.
 pub struct AlertingTask {

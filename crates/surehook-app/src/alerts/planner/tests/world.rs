@@ -8,7 +8,7 @@ use surehook_core::model::alerts::message::{self, Origin, RenderedAlert};
 use surehook_outbox::internal::failures::FailureGroup;
 
 use super::*;
-use crate::members::{self, FAILING_MAX_S};
+use crate::alerts::members::{self, FAILING_MAX_S};
 
 /// A push that an endpoint has not accepted.
 #[derive(Clone, Debug)]

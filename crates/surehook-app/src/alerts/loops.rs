@@ -42,7 +42,7 @@ impl LoopHealth {
     }
 
     /// Whether new problems cannot become alert events.
-    pub(crate) fn is_alerting_impaired(&self) -> bool {
+    pub(super) fn is_alerting_impaired(&self) -> bool {
         let down = self.loops.down();
         let failing = self.runner.failing();
         let is_impaired = |name: &str| failing.contains(&name) || down.iter().any(|(other, _)| *other == name);
@@ -63,12 +63,12 @@ impl LoopHealth {
 
     /// Describes each loop or health check that is down, stalled or failing. Errors are left to the log, because they can name hosts
     /// and files.
-    pub(crate) fn faults(&self) -> Vec<String> {
+    pub(super) fn faults(&self) -> Vec<String> {
         self.faults_by_loop().into_iter().map(|(_, fault)| fault).collect()
     }
 
     /// Like [`Self::faults`], each with the name of its loop or health check.
-    pub(crate) fn faults_by_loop(&self) -> Vec<(String, String)> {
+    pub(super) fn faults_by_loop(&self) -> Vec<(String, String)> {
         let fault =
             |name: &str, noun: &str, state: &str| (format!("the {name} {noun}"), format!("the {name} {noun} {state}"));
         let down = self.loops.down().into_iter().map(|(name, _)| fault(name, "loop", "is down"));

@@ -9,7 +9,7 @@ use surehook_core::model::alerts::problem::page::{Page, PageNumbers};
 use surehook_core::model::alerts::problem::scopes::Scopes;
 use surehook_core::model::alerts::problem::{Kind, OpenProblem, Problem};
 
-use crate::planner::{FLAPPING_QUIET, Facts};
+use crate::alerts::planner::{FLAPPING_QUIET, Facts};
 
 /// The quiet time after flapping is at most this multiple of `watchdog.database_unavailable_s`.
 const QUIET_FACTOR: u32 = 20;

@@ -10,8 +10,8 @@ use surehook_store::repositories;
 
 use super::situation::Situation;
 use super::timer::FailureTimer;
-use crate::loops::LoopHealth;
-use crate::planner;
+use crate::alerts::loops::LoopHealth;
+use crate::alerts::planner;
 
 /// The source of the problem that [`check_writable`] finds.
 const WRITE_PROBE: &str = "watchdog";

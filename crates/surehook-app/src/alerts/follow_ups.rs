@@ -8,25 +8,25 @@ mod reported;
 #[cfg(test)]
 mod tests;
 
-use surehook_app::builds::sql::outcomes;
 use surehook_core::model::alerts::builds::MissingRef;
 use surehook_core::model::alerts::message::ended_builds;
 use surehook_core::model::alerts::problem::page::{Page, PageMessage};
 use surehook_core::model::alerts::problem::{Kind, subject_id};
 use surehook_outbox::{DatabaseError, Transaction};
-use surehook_store::alerts::pages;
 
 use self::reported::ReportedBuilds;
-use crate::planner::{Facts, Plan};
+use super::planner::{Facts, Plan};
+use super::sql::pages;
+use crate::builds::sql::outcomes;
 
 /// Whether a follow-up about this page may still be needed after it has resolved.
-pub(crate) fn awaits_result(page: &Page) -> bool {
+pub(super) fn awaits_result(page: &Page) -> bool {
     page.message.builds.listed.iter().any(|build| !build.result.is_final())
 }
 
 /// Adds the outcomes of their builds to the plan's resolves. Returns the follow-up that is due. `earlier` are the pages
 /// before the plan.
-pub(crate) async fn update(
+pub(super) async fn update(
     transaction: &Transaction<'_>,
     facts: Facts<'_>,
     earlier: Vec<Page>,

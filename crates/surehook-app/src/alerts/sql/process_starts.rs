@@ -25,7 +25,7 @@ pub async fn renew(
     node: &str,
     ended_after: Duration,
 ) -> Result<Option<Crashes>, DatabaseError> {
-    statement!(RENEW_PROCESS = include_str!("sql/process_starts_renew.sql"));
+    statement!(RENEW_PROCESS = include_str!("process_starts_renew.sql"));
     let row = client.fetch_optional(&RENEW_PROCESS, &[&process_id, &node, &ended_after.as_secs_f64()]).await?;
     row.map(|row| Ok(read_row!(row => Crashes { restarts, node, quiet_s }))).transpose()
 }

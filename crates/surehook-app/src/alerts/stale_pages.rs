@@ -15,8 +15,10 @@ use surehook_outbox::internal::dead_alerts;
 use surehook_outbox::internal::pending_alerts::{self, PendingAlert};
 use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::{DatabaseError, Transaction};
-use surehook_store::alerts::{self, pages};
+use surehook_store::alerts;
 use uuid::Uuid;
+
+use super::sql::pages;
 
 /// The fields of an alert's payload that decide whether it is stale.
 #[derive(Default, Deserialize)]
@@ -33,7 +35,7 @@ struct Message {
 /// Skips the stale messages of the endpoints that have an open page about their own failure. Idempotent.
 ///
 /// It reads the pages that resolved within `history`.
-pub(crate) async fn skip(transaction: &Transaction<'_>, history: SignedDuration) -> Result<(), DatabaseError> {
+pub(super) async fn skip(transaction: &Transaction<'_>, history: SignedDuration) -> Result<(), DatabaseError> {
     if !alerts::try_lock(transaction).await? {
         return Ok(());
     }
@@ -73,7 +75,7 @@ pub(crate) async fn skip(transaction: &Transaction<'_>, history: SignedDuration)
 }
 
 /// Those of one endpoint's pending alerts that it no longer needs, in their order.
-pub(crate) fn find<'a>(pending: &'a [PendingAlert], pages: &[Page]) -> Vec<&'a PendingAlert> {
+pub(super) fn find<'a>(pending: &'a [PendingAlert], pages: &[Page]) -> Vec<&'a PendingAlert> {
     let pending = Vec::from_iter(pending.iter().map(|alert| (alert, Message::read(&alert.payload))));
 
     let mut stale = Vec::new();

@@ -12,24 +12,25 @@ use surehook_core::model::alerts::{FOLLOW_UP_EVENT, UPDATE_EVENT};
 use surehook_outbox::internal::clock;
 use surehook_outbox::internal::{dead_alerts, replay_alert};
 use surehook_outbox::{DatabaseError, Transaction};
-use surehook_store::alerts::{self, changes, pages, scopes};
+use surehook_store::alerts::{self, changes};
 
-use crate::planner::{self, FLAPPING_QUIET, Facts, HISTORY};
-use crate::{follow_ups, members};
+use super::planner::{self, FLAPPING_QUIET, Facts, HISTORY};
+use super::sql::{pages, scopes};
+use super::{follow_ups, members};
 
 /// The messages to send now.
 #[derive(Default)]
-pub(crate) struct DueMessages {
+pub(super) struct DueMessages {
     /// Triggers and resolves.
-    pub(crate) pages: Vec<PageMessage>,
-    pub(crate) updates: Vec<PageUpdate>,
-    pub(crate) follow_up: Option<PageMessage>,
+    pub(super) pages: Vec<PageMessage>,
+    pub(super) updates: Vec<PageUpdate>,
+    pub(super) follow_up: Option<PageMessage>,
     /// Earlier messages may still be waiting, and may have become stale.
-    pub(crate) is_alert_endpoint_failing: bool,
+    pub(super) is_alert_endpoint_failing: bool,
 }
 
 /// Opens and resolves pages. Needs the monitor's lock.
-pub(crate) async fn update(transaction: &Transaction<'_>, mute: &[String]) -> Result<DueMessages, DatabaseError> {
+pub(super) async fn update(transaction: &Transaction<'_>, mute: &[String]) -> Result<DueMessages, DatabaseError> {
     let mut problems = changes::list_open(transaction).await?;
     let pages = pages::list_recent(transaction, HISTORY).await?;
     if problems.is_empty() && !pages.iter().any(|page| page.is_open() || follow_ups::awaits_result(page)) {
@@ -86,7 +87,7 @@ async fn add_early_failures(
 }
 
 /// Replays the messages of open pages, and those about the end of a page whose trigger has arrived. Returns their number.
-pub(crate) async fn replay_lost(transaction: &Transaction<'_>) -> Result<usize, DatabaseError> {
+pub(super) async fn replay_lost(transaction: &Transaction<'_>) -> Result<usize, DatabaseError> {
     let letters = dead_alerts(transaction).await?;
     // The lock keeps a trigger from being queued behind its resolve.
     if !letters.iter().any(|letter| letter.is_due) || !alerts::try_lock(transaction).await? {

@@ -34,36 +34,36 @@ use self::failing::FailingMember;
 use self::ledger::Ledger;
 
 /// Flapping is detected within this time, so the planner needs no page that resolved earlier.
-pub(crate) const HISTORY: SignedDuration = SignedDuration::from_hours(1);
-pub(crate) const FLAPPING_QUIET: SignedDuration = SignedDuration::from_mins(10);
+pub(super) const HISTORY: SignedDuration = SignedDuration::from_hours(1);
+pub(super) const FLAPPING_QUIET: SignedDuration = SignedDuration::from_mins(10);
 
 /// What is wrong now.
 #[derive(Clone, Copy)]
-pub(crate) struct Facts<'a> {
+pub(super) struct Facts<'a> {
     /// Oldest first.
-    pub(crate) problems: &'a [OpenProblem],
-    pub(crate) scopes: &'a Scopes,
-    pub(crate) numbers: &'a PageNumbers,
+    pub(super) problems: &'a [OpenProblem],
+    pub(super) scopes: &'a Scopes,
+    pub(super) numbers: &'a PageNumbers,
     /// The kinds that open no page.
-    pub(crate) mute: &'a [String],
+    pub(super) mute: &'a [String],
     /// A member that flaps has recovered when it has not failed for this long.
-    pub(crate) quiet: SignedDuration,
-    pub(crate) now: Timestamp,
+    pub(super) quiet: SignedDuration,
+    pub(super) now: Timestamp,
 }
 
 /// The pages to store. Those that open or resolve are also sent.
 #[derive(Debug, Default)]
-pub(crate) struct Plan {
-    pub(crate) opened: Vec<Page>,
+pub(super) struct Plan {
+    pub(super) opened: Vec<Page>,
     /// Open pages whose members have changed their state.
-    pub(crate) changed: Vec<Page>,
-    pub(crate) resolved: Vec<Page>,
+    pub(super) changed: Vec<Page>,
+    pub(super) resolved: Vec<Page>,
     /// These are sent before the resolves.
-    pub(crate) updates: Vec<PageUpdate>,
+    pub(super) updates: Vec<PageUpdate>,
 }
 
 /// The changes to make now. `pages` are the open ones and those that resolved within [`HISTORY`], oldest first.
-pub(crate) fn plan(facts: Facts<'_>, pages: &[Page]) -> Plan {
+pub(super) fn plan(facts: Facts<'_>, pages: &[Page]) -> Plan {
     let failing = failing::list(facts);
     let mut ledger = Ledger::updated(pages, &failing, facts);
     let explanations = Explanations::new(&ledger.pages, &failing, facts);
@@ -91,7 +91,7 @@ pub(crate) fn plan(facts: Facts<'_>, pages: &[Page]) -> Plan {
 }
 
 /// The subjects whose problem of this kind is an effect of another problem.
-pub(crate) fn explained_subjects(facts: Facts<'_>, kind: Kind) -> HashSet<String> {
+pub(super) fn explained_subjects(facts: Facts<'_>, kind: Kind) -> HashSet<String> {
     let failing = failing::list(facts);
     let explanations = Explanations::new(&[], &failing, facts);
     let explained = failing.iter().filter(|member| member.kind == kind && explanations.explain(member));
