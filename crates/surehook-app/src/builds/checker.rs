@@ -1,6 +1,13 @@
 //! The deadline check of one server.
 //!
-//! It learns of deliveries from the attempt feed, so the delivery path does no work for it. Each step can be repeated.
+//! It learns of deliveries from the attempt feed, so the delivery path does no work for it. Each step can be repeated,
+//! because the position in the feed is saved last. `Checker::check` reads as the list of the steps:
+//!
+//! 1. Record a heartbeat, which postpones the deadlines after an interruption.
+//! 2. Expect a build for each webhook that was delivered or withheld since the last run.
+//! 3. Examine the builds whose facts have changed or whose deadline has passed.
+//! 4. Review the rescues that are still undelivered.
+//! 5. Examine the overdue builds again, with their queues. Only this step makes a build missing.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -90,32 +97,39 @@ impl Checker {
 
     async fn check(&mut self) -> Result<(), DatabaseError> {
         let deadlines = self.deadlines().await?;
+
+        // Drop the builds that no endpoint waits for any longer. An idle checker has dropped them already.
         let stays_idle = self.is_idle && deadlines.is_empty();
         if !stays_idle {
             deadline_checks::forget_others(&self.database, self.storage_id, &endpoint_ids(&deadlines)).await?;
         }
         self.is_idle = deadlines.is_empty();
 
+        // Record the heartbeat. The installation's first one starts the feed where the oldest deadline was set.
         let Some(enabled_at) = deadlines.iter().map(|deadline| deadline.updated_at).min() else { return Ok(()) };
         let first_cursor = serde_json::json!(feed_cursor_at(enabled_at)).to_string();
         let mut check =
             deadline_checks::beat(&self.database, self.storage_id, self.was_interrupted, &first_cursor).await?;
         self.beat_at = Instant::now();
 
+        // Turn the new deliveries into expected builds.
         let is_complete = self.read_deliveries(&mut check).await?;
 
+        // Examine what has changed. The periods of two runs overlap, so that a row that commits late is still seen.
         let since = check.checked_at.checked_sub(COMMIT_DELAY_MAX).unwrap_or(Timestamp::UNIX_EPOCH);
         let period = (since, check.alive_at);
         let builds = expected::to_examine(&self.database, self.storage_id, &deadlines, period).await?;
         let overdue = self.examine_all(&builds, &deadlines, &check, None).await?;
 
+        // A status that has just been examined may have made a queued rescue unnecessary.
         Box::pin(self.review_rescues(&deadlines, &check)).await?;
 
-        // Only now are the queues up to date, with the progress of the builds ahead.
+        // Decide the overdue builds. Only now are their queues up to date, with the progress of the builds ahead.
         let queues = Queues::read(&self.database, &deadlines, &Vec::from_iter(&overdue), check.alive_at).await?;
         self.requested_reads.clear();
         self.examine_all(&overdue, &deadlines, &check, Some(&queues)).await?;
 
+        // Save the progress. `checked_at` claims that all earlier deliveries are known, so it waits for a backlog.
         if is_complete {
             check.checked_at = check.alive_at;
         }
@@ -136,6 +150,7 @@ impl Checker {
             attempts.retain(|attempt| is_awaited(attempt, &deadlines, &check.endpoint_ids));
             self.expect(&attempts, &deadlines, check).await?;
 
+            // Advance in memory only. A crash before the end of the run repeats these attempts.
             let previous = std::mem::replace(&mut check.feed_cursor, serde_json::json!(cursor).to_string());
             if !has_more {
                 // The feed does not advance while a transaction that records attempts stays open.
@@ -165,6 +180,7 @@ impl Checker {
         let updates = facts::updates(&self.database, &event_ids).await?;
 
         for attempt in attempts {
+            // Only a push, or a pull request that the endpoint's settings include, needs a build.
             let Some(update) = updates.iter().find(|update| update.target.event_id == attempt.event_id) else {
                 continue;
             };
@@ -173,6 +189,7 @@ impl Checker {
                 continue;
             }
 
+            // A withheld webhook starts the deadline too, because the forge has sent its own.
             let delivered = Delivered {
                 endpoint_id: attempt.endpoint_id,
                 delivery_id: attempt.delivery_id,
@@ -183,6 +200,7 @@ impl Checker {
             };
             expected::expect(&self.database, &delivered).await?;
 
+            // Some CI servers say in their response that they will build nothing.
             if delivered.is_sent && is_declined(&self.database, attempt, update).await? {
                 expected::decline(&self.database, attempt.endpoint_id, attempt.event_id).await?;
             }
@@ -213,6 +231,8 @@ impl Checker {
         queues: Option<&Queues<'_>>,
     ) -> Result<Vec<ExpectedBuild>, DatabaseError> {
         let mut overdue = Vec::new();
+
+        // The builds are sorted by endpoint, repository and ref.
         let groups = Vec::from_iter(builds.chunk_by(|one, other| group_of(one) == group_of(other)));
         for group in groups {
             if let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == group[0].endpoint_id) {
@@ -230,11 +250,13 @@ impl Checker {
         check: &BuildCheck,
         queues: Option<&Queues<'_>>,
     ) -> Result<Vec<ExpectedBuild>, DatabaseError> {
+        // Read the facts once for the whole ref, because the build of one push can cover another.
         read_heads(&self.database, deadline, builds).await?;
         let pushes = Vec::from_iter(builds.iter().map(|build| &build.push));
         let labeled = read_labeled(&self.database, &pushes, deadline).await?;
         let queue = queues.and_then(|queues| queues.of(deadline));
 
+        // Decide each build. The heartbeat borrows `self`, so the examination gets its own handle.
         let database = self.database.clone();
         let mut overdue = Vec::new();
         for build in builds {
@@ -248,6 +270,7 @@ impl Checker {
         Ok(overdue)
     }
 
+    /// Asks the forge's reader for the statuses of the builds ahead in a queue, once for each commit.
     async fn request_reads(&mut self, unread: &[&QueueEntry]) -> Result<(), DatabaseError> {
         for entry in unread {
             let BuildTarget { repository_id, commit_sha, .. } = &entry.push;

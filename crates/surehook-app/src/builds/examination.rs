@@ -37,6 +37,8 @@ pub(super) enum Examined<'a> {
 }
 
 impl<'a> Examination<'a> {
+    /// Calls [`step`] until it decides, and reads each fact that it asks for. Without a `queue`, an overdue build stays
+    /// undecided.
     pub(super) async fn run(&self, queue: Option<&'a Queue>) -> Result<Examined<'a>, DatabaseError> {
         let Self { database, check, deadline, labeled, build } = *self;
         let rescues = Rescues { database, check };
@@ -44,6 +46,7 @@ impl<'a> Examination<'a> {
         let mut requested = RequestedFacts { queue, ..RequestedFacts::default() };
         loop {
             match step(labeled, build.stored(check.alive_at), &requested) {
+                // The caller reads the queues of all overdue builds together, and then calls again.
                 Err(NeededFact::Queue) => {
                     self.record_progress(labeled.coverage(&build.push)).await?;
                     return Ok(Examined::NeedsQueue);
@@ -54,6 +57,8 @@ impl<'a> Examination<'a> {
                 }
                 Ok(decision) => {
                     Box::pin(self.store(&decision)).await?;
+
+                    // If the outbox refuses a rescue, the rules decide again, and know of the refusal.
                     match &mut requested.rescue {
                         Some(rescue) if decision.rule == Rule::Rescue => {
                             rescue.webhooks = Box::pin(rescues.send(build, deadline)).await?;
@@ -68,6 +73,7 @@ impl<'a> Examination<'a> {
         }
     }
 
+    /// Reads what shows whether the CI server usually builds an update like this one.
     async fn usual_facts(&self) -> Result<UsualFacts<'a>, DatabaseError> {
         let Self { database, labeled, build, .. } = *self;
         let push = &build.push;
@@ -83,8 +89,11 @@ impl<'a> Examination<'a> {
         Ok(UsualFacts { learned, keys, actions, is_survey_pending, is_partly_unreadable: build.forge_error.is_some() })
     }
 
+    /// The new state is saved last, so that a crash repeats the other writes.
     async fn store(&self, decision: &Decision<'_>) -> Result<(), DatabaseError> {
         let Self { database, deadline, labeled, build, .. } = *self;
+
+        // Progress and lessons count even if the state stays the same.
         self.record_progress(decision.coverage).await?;
         for lesson in &decision.lessons {
             learning::learn(database, build, &labeled.facts.update(&build.push), lesson).await?;
@@ -93,6 +102,7 @@ impl<'a> Examination<'a> {
         if decision.next == build.expectation {
             return Ok(());
         }
+
         if build.expectation.becomes_missing(decision.next) {
             let endpoint = deadline.name.as_str();
             let commit = build.push.commit_sha.as_str();
@@ -112,6 +122,7 @@ impl<'a> Examination<'a> {
             return Ok(());
         }
 
+        // A green status is doubtful unless the update has passed, with every workflow that was due.
         let mut is_doubtful = coverage.status.is_some_and(|status| status.state == StatusState::Success);
         if is_doubtful && let Some(update) = update_to_judge(labeled, &build.push) {
             let due = DueReader::new(database, &[event_id]).await?.read(labeled, &update).await?;

@@ -57,6 +57,7 @@ impl Rescues<'_> {
             return Ok(RescueFacts { webhooks, proof });
         }
 
+        // A rescue needs proof that nothing builds the update, from evidence that is newer than the missed deadline.
         let state = rescues::state(self.database, build, deadline.within_s).await?;
         let fresh_since = due_at.max(self.ago(EVIDENCE_AGE_MAX));
         let proof = if webhooks != WebhookState::Withheld {
@@ -80,6 +81,7 @@ impl Rescues<'_> {
     ) -> Result<(), DatabaseError> {
         let webhooks = event_webhooks::list(self.database, build.endpoint_id, build.push.event_id).await?;
 
+        // The rescue is needed for as long as its build is expected and nothing speaks against it.
         let mut is_needed = false;
         if let Some(deadline) = deadline.filter(|deadline| may_be_rescued(build, deadline))
             && build.expectation.state == ExpectationState::Expected
@@ -90,6 +92,7 @@ impl Rescues<'_> {
             is_needed = self.obstacle(build, deadline, &state).await?.is_none();
         }
 
+        // Withdraw the webhooks of an unneeded rescue. Its record is deleted only after they have settled.
         match state_of(&webhooks, self.check.checked_at) {
             WebhookState::Unsettled | WebhookState::Other if is_needed => Ok(()),
             WebhookState::Unsettled => {
@@ -115,8 +118,10 @@ impl Rescues<'_> {
             return Ok(WebhookState::Unsettled);
         }
 
+        // The repository may have been renamed since the webhooks were withheld.
         use_current_name(self.database, build).await?;
 
+        // Every early return rolls back, so either all webhooks are queued or none.
         let mut session = self.database.session().await?;
         let transaction = session.transaction().await?;
         if !rescues::start(&transaction, build).await? {
@@ -150,6 +155,7 @@ impl Rescues<'_> {
         };
         drop(session);
 
+        // The outcome stays open until the newer event's build has started or ended.
         let is_awaited = match expected::find(self.database, endpoint_id, newer).await? {
             Some(newer) => newer.expectation.state == ExpectationState::Expected,
             None => {
@@ -169,10 +175,13 @@ impl Rescues<'_> {
         state: &RescueState,
     ) -> Result<Option<RescueObstacle>, DatabaseError> {
         let repository_id = build.push.repository_id;
+
+        // The repository on disk shows which commits could have been built instead.
         let Some(mut evidence) = Box::pin(evidence::surroundings(self.database, build)).await? else {
             return Ok(Some(RescueObstacle::Unreadable));
         };
 
+        // The database shows whether any of them was.
         evidence.statuses =
             facts::statuses_of(self.database, repository_id, &Vec::from_iter(evidence.commits())).await?;
         evidence.samples = facts::latest_statuses(self.database, repository_id).await?;
