@@ -469,8 +469,11 @@ step_benches() {
 step_package() {
     set -- --locked --allow-dirty --all-features --target-dir "$target"
     cargo package "$@" --package surehook-webhook
-    # When both are packaged in one call, cargo caches surehook-webhook by version, and later runs use the stale copy.
-    cargo package "$@" --package surehook-outbox --config 'patch.crates-io.surehook-webhook.path="crates/surehook-webhook"'
+    cargo package "$@" --package surehook-runtime
+    # When all are packaged in one call, cargo caches the dependencies by version, and later runs use the stale copies.
+    cargo package "$@" --package surehook-outbox \
+        --config 'patch.crates-io.surehook-webhook.path="crates/surehook-webhook"' \
+        --config 'patch.crates-io.surehook-runtime.path="crates/surehook-runtime"'
 }
 
 step_lint_release() {

@@ -15,11 +15,11 @@ RESPONSE_HEAD_BYTES_MAX = 408 * KIB
 # Limits that are a fraction of the process's memory are shown for this much.
 PROCESS_MIB = 512
 
-ADMISSION = "outbox/model/admission/mod.rs"
+ADMISSION = "runtime/admission/mod.rs"
 CONNECTION = "core/listener/connection.rs"
 FACTS = "capture/payload/facts.rs"
 GIT = "web/git/settings.rs"
-MEMORY = "outbox/model/memory.rs"
+MEMORY = "runtime/memory/mod.rs"
 TEMPLATE = "capture/payload/formats/template"
 
 DISPLACED = "The one that has stalled longest gets 503"
@@ -284,7 +284,7 @@ def files() -> Rows:
         ("Configuration file", text_file),
         ("Manifest", f"{size(manifest)}; {text_file} per file that it refers to, and {size(request)} in all"),
         ("Secret or token file", size("core/config/input.rs:SECRET_FILE_BYTES_MAX")),
-        ("Master key file", size("outbox/store/postgres/master_keys.rs:FILE_BYTES_MAX")),
+        ("Master key file", size("runtime/postgres/master_keys.rs:FILE_BYTES_MAX")),
         ("TLS certificate or key file", text_file),
     ]
 

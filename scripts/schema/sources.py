@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-INSTALL_FUNCTIONS = ROOT / "crates/surehook-outbox/src/store/installation/migrate/sql/functions_install.sql"
+INSTALL_FUNCTIONS = ROOT / "crates/surehook-runtime/src/migrate/sql/functions_install.sql"
 MIGRATION_LIST = re.compile(
     r"const (\w+): &\[Migration\] =\s*migrations!\[\s*(?:functions: \[(.*?)\];)?(.*?)\];", re.DOTALL
 )

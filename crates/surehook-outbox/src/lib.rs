@@ -7,23 +7,16 @@
 // Of the hidden modules and re-exports, only those that README.md names are supported. The server's crates use the rest.
 #[doc(hidden)]
 pub mod admin;
-mod client;
 #[doc(hidden)]
-pub mod crash;
-mod error;
+pub mod client;
 #[doc(hidden)]
 pub mod http;
-#[doc(hidden)]
-pub mod internal;
 #[doc(hidden)]
 pub mod maintenance;
 #[doc(hidden)]
 pub mod model;
 #[doc(hidden)]
 pub mod store;
-#[doc(hidden)]
-pub mod supervision;
-mod tls;
 #[doc(hidden)]
 pub mod worker;
 
@@ -33,15 +26,12 @@ pub use client::{
 #[doc(inline)]
 pub use {
     model::endpoint::{Conflict, Endpoint, EndpointState, InvalidSetting, OnDead, Scope},
-    store::{Database, DatabaseError, Pooler, Session, SessionError, Transaction},
+    surehook_runtime::{Database, DatabaseError, Pooler, Session, SessionError, Sql, Transaction},
     worker::subscriber::{HandlerError, HandlerFuture, Message, Subscriber},
 };
 
 #[doc(hidden)]
 pub use {
-    error::error_chain,
     store::publishing::enqueue::{Enqueued, NewEvent, Rendering, enqueue, enqueue_many},
-    store::{Sessions, Sql},
-    supervision::{liveness::Liveness, loops::Loops},
     worker::{SupervisedWorker, Worker, WorkerSettings, subscriber::Subscribers, wake::Wake},
 };

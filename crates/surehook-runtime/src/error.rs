@@ -17,7 +17,7 @@ pub fn error_chain(error: &dyn Error) -> String {
 }
 
 /// The error and its sources. Unlike `source`, this includes the error that an I/O error wraps.
-pub(crate) fn sources<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+pub fn sources<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
     std::iter::successors(Some(error), |&error| match error.downcast_ref().and_then(io::Error::get_ref) {
         Some(wrapped) => Some(wrapped as &(dyn Error + 'static)),
         None => error.source(),
@@ -25,7 +25,7 @@ pub(crate) fn sources<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Ite
 }
 
 /// The code of an I/O error, a TLS error or a timeout. Ignores its sources.
-pub(crate) fn system_code(error: &(dyn Error + 'static)) -> Option<&'static str> {
+pub fn system_code(error: &(dyn Error + 'static)) -> Option<&'static str> {
     if error.is::<tokio::time::error::Elapsed>() {
         return Some("timeout");
     }
@@ -49,7 +49,8 @@ fn io_code(error: &io::Error) -> Option<&'static str> {
     })
 }
 
-pub(crate) fn tls_code(error: &rustls::Error) -> &'static str {
+/// The code of a TLS error.
+pub fn tls_code(error: &rustls::Error) -> &'static str {
     match error {
         rustls::Error::InvalidCertificate(error) => match error {
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => "certificate_expired",

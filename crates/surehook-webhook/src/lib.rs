@@ -6,8 +6,6 @@ mod forge;
 pub mod receiver;
 pub mod secret;
 pub mod signature;
-#[doc(hidden)]
-pub mod statement;
 pub mod store;
 
 pub use forge::Forge;

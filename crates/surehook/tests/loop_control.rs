@@ -1,6 +1,6 @@
 //! Steps the periodic tasks of a test's processes, and overrides their intervals. Crash points stay disabled.
 //!
-//! The outbox's `supervision/periodic/remote_control.rs` is the other side, and describes the protocol.
+//! The runtime's `supervision/periodic/remote_control.rs` is the other side, and describes the protocol.
 
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};

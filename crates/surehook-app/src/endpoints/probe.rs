@@ -15,7 +15,7 @@ use surehook_outbox::http::{Exchange, Sender};
 use surehook_outbox::internal::bodies::{find_by_key, list_subscribed_keys};
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::internal::event_webhooks::{has_higher_tag, outdating_event};
-use surehook_outbox::internal::{ProxyUse, admission, exchange_code, proxy_use, retry_recovered};
+use surehook_outbox::internal::{ProxyUse, admission, proxy_use, retry_recovered};
 use surehook_outbox::model::delivery::Delivery;
 use surehook_outbox::model::retry::AttemptResponse;
 use surehook_outbox::model::routing::{Decision, Webhook};
@@ -262,7 +262,7 @@ fn proxy_hint(name: &str, proxy: ProxyUse, exchange: &Exchange) -> Option<String
     if exchange.sent.answer != (AttemptResponse::Silence { sent: false }) {
         return None;
     }
-    let cause = exchange_code(exchange).map(Cause::parse).unwrap_or_default();
+    let cause = exchange.cause_code.map(Cause::parse).unwrap_or_default();
     let is_unreached = matches!(cause, Cause::Dns | Cause::Timeout | Cause::Unreachable | Cause::ConnectionRefused);
     let send_name = format!(
         "surehook resolves the host itself, to check its address, and gives the proxy that address. If the proxy needs \

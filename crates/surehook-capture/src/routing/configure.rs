@@ -6,7 +6,7 @@ use surehook_core::model::endpoints::filter::PushFilter;
 use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::message::{Setting, Warning};
 use surehook_forge::hooks::event_name;
-use surehook_outbox::internal::bodies::{event_of, load_event};
+use surehook_outbox::internal::bodies::{EventKey, load_event};
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::Event;
 use surehook_outbox::store::endpoints::undelivered;
@@ -186,7 +186,7 @@ pub async fn render_undelivered(database: &Database, endpoint_id: Uuid) -> Resul
     let mut identities = Identities::new();
     let mut result = Rerendered::default();
     for delivery in undelivered {
-        let Some((stored, payload)) = load_event(database, event_of(&delivery)).await? else {
+        let Some((stored, payload)) = load_event(database, EventKey { event_id: delivery.event_id, created_at: delivery.event_created_at }).await? else {
             result.failed += 1;
             continue;
         };

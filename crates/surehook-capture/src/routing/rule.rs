@@ -3,7 +3,6 @@
 use surehook_core::model::alerts::{ALERT_EVENT, FOLLOW_UP_EVENT, UPDATE_EVENT, message};
 use surehook_core::model::endpoints::filter::is_review_ref;
 use surehook_core::model::forges::ForgeKind;
-use surehook_outbox::internal::paths::bind_to_url;
 use surehook_outbox::model::routing::{Decision, Subscription, Webhook};
 
 use super::Routing;
@@ -54,7 +53,7 @@ impl<'a> Rule<'a> {
             return Webhook::failed(name, error);
         }
         match context.and_then(|context| self.routing.template.render(&name, &context)) {
-            Ok(webhook) => bind_to_url(self.subscription, webhook),
+            Ok(webhook) => self.subscription.bind_to_url(webhook),
             Err(error) => Webhook::failed(&name, &format!("the template failed: {error}")),
         }
     }

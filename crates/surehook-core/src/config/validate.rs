@@ -3,7 +3,6 @@
 use std::fmt::Display;
 use std::path::Path;
 
-use surehook_outbox::internal::settings_error_without_input;
 use surehook_outbox::store::ConnectionSettings;
 
 use super::file::Config;
@@ -57,7 +56,7 @@ pub fn is_inline_secret(path: &str) -> bool {
 /// Checks the syntax of a connection string, if there is one.
 pub fn check_database_url(url: &str) -> Result<(), InvalidKey> {
     match ConnectionSettings::without_secrets(url) {
-        Err(error) if !url.is_empty() => Err(InvalidKey::because("database.url", settings_error_without_input(&error))),
+        Err(error) if !url.is_empty() => Err(InvalidKey::because("database.url", error.without_input())),
         _ => Ok(()),
     }
 }

@@ -4,7 +4,7 @@ mod builder;
 mod endpoint;
 mod error;
 mod event;
-pub(crate) mod worker;
+pub mod worker;
 
 use uuid::Uuid;
 

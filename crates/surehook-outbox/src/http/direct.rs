@@ -48,7 +48,7 @@ impl Sender {
     }
 
     /// Like [`Self::send_direct`], with the certificates of an endpoint at the same URL.
-    pub(crate) async fn send_direct_as(
+    pub async fn send_direct_as(
         &self,
         to: &Direct,
         endpoint: Option<&Target>,

@@ -27,7 +27,7 @@ pub struct Exchange {
     pub accepted: bool,
     /// Status, body, error and duration.
     pub sent: Sent,
-    pub(crate) cause_code: Option<&'static str>,
+    pub cause_code: Option<&'static str>,
 }
 
 /// A POST request as sent, with credentials, tokens and routing keys replaced by `[redacted]`.

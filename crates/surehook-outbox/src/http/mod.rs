@@ -3,8 +3,8 @@
 //! It follows no redirects, ignores proxy variables, decompresses nothing, and reads at most [`RESPONSE_BYTES_MAX`]
 //! bytes of a response.
 
-pub(crate) mod api;
-pub(crate) mod connect;
+pub mod api;
+pub mod connect;
 pub mod direct;
 mod double_encoding;
 mod headers;
@@ -12,7 +12,7 @@ mod idle;
 mod inspect;
 mod lookup;
 mod pool;
-pub(crate) mod proxy;
+pub mod proxy;
 mod traffic;
 
 use std::sync::Arc;
@@ -247,7 +247,7 @@ fn connection_cause(error: &(dyn std::error::Error + 'static)) -> FailureCause {
 }
 
 /// The code of an error of a connection. Ignores its sources.
-pub(crate) fn connection_code(error: &(dyn std::error::Error + 'static)) -> Option<&'static str> {
+pub fn connection_code(error: &(dyn std::error::Error + 'static)) -> Option<&'static str> {
     if let Some(error) = error.downcast_ref::<proxy::TunnelError>() {
         return error.code();
     }

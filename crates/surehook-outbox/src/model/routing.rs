@@ -84,12 +84,12 @@ impl Subscription {
     }
 
     /// Records that `webhook` was rendered for this version of the URL, so that it is never sent to another.
-    pub(crate) fn bind_to_url(&self, webhook: Webhook) -> Webhook {
+    pub fn bind_to_url(&self, webhook: Webhook) -> Webhook {
         Webhook { url_number: Some(self.version.url_number()), ..webhook }
     }
 }
 
-pub(crate) fn private_name(format: &str, endpoint_id: Uuid) -> String {
+pub fn private_name(format: &str, endpoint_id: Uuid) -> String {
     format!("{format}:{endpoint_id}")
 }
 

@@ -12,8 +12,7 @@
 //! | [`publishing`] | Publishing an event, and its fan-out to deliveries |
 //! | [`lanes`] | Claiming deliveries, recording attempts, the workers' heartbeats |
 //! | [`endpoints`] | Receivers and their settings |
-//! | [`installation`] | Migrations, encryption, pauses, the clock |
-//! | [`postgres`] | Connections, sessions, errors, notifications |
+//! | [`installation`] | Migrations, encryption, the clock |
 
 pub mod endpoints;
 pub mod installation;
@@ -21,19 +20,9 @@ pub mod jobs;
 pub mod lanes;
 pub mod monitoring;
 pub mod operate;
-pub mod postgres;
 pub mod publishing;
 pub mod retention;
 
-pub use self::postgres::connection::{ConnectionSettings, SettingsError};
-pub use self::postgres::database::{Database, DatabaseError, SessionError, Sessions};
-use self::postgres::macros::read_row;
-pub use self::postgres::master_keys::MasterKeys;
-pub use self::postgres::pooler::Pooler;
-pub use self::postgres::reader_plans::Plan;
-pub use self::postgres::schema::{Schema, SchemaError};
-pub use self::postgres::session::{Session, Sql, Transaction};
-pub use self::postgres::worker_plans::SETTINGS;
 
 /// Builds an array parameter with one value per item, in order.
 fn column<'a, Item, Value>(items: &'a [Item], value: impl Fn(&'a Item) -> Value) -> Vec<Value> {

@@ -34,7 +34,7 @@ mod progress;
 mod quotas;
 mod recorder;
 mod reports;
-pub(crate) mod schedule;
+pub mod schedule;
 mod settings;
 mod settings_checks;
 mod shared;

@@ -6,18 +6,20 @@
 //!
 //! Never wait for a share while holding a part of it, or a database connection that its holders may still need.
 
+pub(crate) mod limit;
+
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::memory_limit::{open_files_max, process_bytes_max};
+use self::limit::{open_files_max, process_bytes_max};
 
-pub(super) const MIB: usize = 1024 * 1024;
+pub(crate) const MIB: usize = 1024 * 1024;
 /// The largest body that is delivered from [`Share::SmallDeliveries`]: a rendered template.
 const SMALL_DELIVERY_BYTES_MAX: usize = 2 * MIB;
 /// The settings of an endpoint are large beyond this size. The statement that polls for work has the same number.
-pub(crate) const SMALL_SETTINGS_BYTES_MAX: usize = 16 * 1024;
+pub const SMALL_SETTINGS_BYTES_MAX: usize = 16 * 1024;
 /// Large settings may take this fraction of the process's memory. Sending makes about six copies of them.
 const SETTINGS_FRACTION: usize = 64;
 /// The process's memory for each of [`connections_max`]. A connection with TLS and its response take up to a tenth of this.
@@ -27,7 +29,7 @@ const FILES_FRACTION: usize = 4;
 /// The process's memory for each listing of a forge, which can take more than a third of this.
 const BYTES_PER_LISTING: usize = 128 * MIB;
 /// How long a request waits for its turn.
-pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(60);
 
 // The largest body is a forge's webhook of 25 MiB.
 static HOOKS: Pool = Pool::new(76 * MIB);
@@ -61,12 +63,12 @@ pub struct Reservation(Option<Held>);
 pub struct MemoryBusy;
 
 /// The most bytes of large endpoint settings that a worker holds at a time.
-pub(crate) fn settings_bytes_max() -> usize {
+pub fn settings_bytes_max() -> usize {
     process_bytes_max() / SETTINGS_FRACTION
 }
 
 /// The most lanes that fit in the process. Their reserve and the idle connections can each be as many again.
-pub(crate) fn connections_max() -> usize {
+pub fn connections_max() -> usize {
     (process_bytes_max() / BYTES_PER_CONNECTION).min(open_files_max() / FILES_FRACTION).clamp(16, 65_536)
 }
 
@@ -92,7 +94,7 @@ impl Share {
     }
 
     /// The size of the share.
-    pub(crate) fn bytes_max(self) -> usize {
+    pub fn bytes_max(self) -> usize {
         self.pool().bytes_max
     }
 
@@ -127,7 +129,7 @@ impl Reservation {
 }
 
 #[derive(Debug)]
-pub(super) struct Pool {
+pub(crate) struct Pool {
     bytes_max: usize,
     /// One permit per byte.
     free: Semaphore,
@@ -144,17 +146,17 @@ struct Held {
 struct Waiting(&'static Pool);
 
 impl Pool {
-    pub(super) const fn new(bytes_max: usize) -> Self {
+    pub(crate) const fn new(bytes_max: usize) -> Self {
         Self { bytes_max, free: Semaphore::const_new(bytes_max), waiting: AtomicUsize::new(0) }
     }
 
     /// `None` if it would have to wait.
-    pub(super) fn try_reserve(&'static self, permits: u32) -> Option<Reservation> {
+    pub(crate) fn try_reserve(&'static self, permits: u32) -> Option<Reservation> {
         let permit = self.free.try_acquire_many(permits).ok()?;
         Some(Reservation(Some(Held { pool: self, permit })))
     }
 
-    pub(super) async fn reserve(&'static self, bytes: usize) -> Reservation {
+    pub(crate) async fn reserve(&'static self, bytes: usize) -> Reservation {
         self.waiting.fetch_add(1, Ordering::Relaxed);
         let _waiting = Waiting(self);
         let permits = u32::try_from(bytes.min(self.bytes_max)).unwrap_or(u32::MAX);

@@ -1,9 +1,8 @@
 //! Applies pending migrations and changed functions in order, in one transaction, under an advisory lock.
 
 mod functions;
-pub(crate) mod list;
 mod locks;
-pub(crate) mod ownership;
+pub mod ownership;
 mod plan;
 mod quoting;
 mod script;
@@ -14,12 +13,11 @@ use std::collections::BTreeSet;
 use sha2::{Digest as _, Sha256};
 use tokio_postgres::error::SqlState;
 
-use self::list::migrations;
 use self::ownership::OwnedObjects;
 use self::plan::Plan;
 pub use self::script::{pending_script, script};
 use crate::error::error_chain;
-use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
 use crate::store::{Database, DatabaseError, Sql};
 
 /// One schema change. Its text must not change once it is applied, because its hash is checked.
@@ -33,104 +31,27 @@ pub struct Migration {
     pub sql: &'static str,
 }
 
-/// The outbox's migrations, in application order. The repository's `schema.sql` shows the result.
-pub const OUTBOX: &[Migration] = migrations![
-    functions: ["publish", "batches", "fan_out", "match", "lanes", "failures", "events", "maintenance", "access"];
-    "20261202_outbox",
-    "20261202_windows",
-    "20261202_retention",
-    "20261202_workers_lost",
-    "20261202_jobs",
-    "20261202_subscribers",
-    "20261203_backfill",
-    "20261203_enqueue",
-    "20261203_events_by_aggregate",
-    "20261221_attempts_by_place",
-    "20261221_enqueue_and_claim",
-    "20261221_enqueue",
-    "20261221_replays_wait",
-    "20261221_lanes_by_turn",
-    "20261222_weeks_unvacuumed",
-    "20261222_event_places",
-    "20261222_cheap_under_old_snapshots",
-    "20261222_letters_rest",
-    "20261223_letters_by_endpoint",
-    "20261223_claims_the_last",
-    "20261225_lanes_replica_identity",
-    "20261225_delivery_options",
-    "20261225_routing",
-    "20261225_linear_fan_out",
-    "20261225_publish",
-    "20261226_comments",
-    "20261226_decisions",
-    "20261226_history",
-    "20261226_encryption",
-    "20261226_allowed_ranges",
-    "20261227_template_encryption",
-    "20261228_failure_causes",
-    "20261229_compaction",
-    "20261229_reserved_events",
-    "20261229_outdated_pushes",
-    "20261229_response_headers",
-    "20261229_build_deadlines",
-    "20261229_worker_versions",
-    "20261230_scopes",
-    "20261230_client_certificates",
-    "20261230_fan_out_steps",
-    "20261230_relayed_events",
-    "20261231_expected_pull_requests",
-    "20261231_gone_endpoints",
-    "20261231_caseless_names",
-    "20261231_event_type_globs",
-    "20261231_move_staged",
-    "20270101_retained_settings",
-    "20270102_builds_per_ref",
-    "20270102_cause_codes",
-    "20270102_excluded_scopes",
-    "20270103_owners",
-    "20270103_failing_endpoints",
-    "20270103_fair_fan_out",
-    "20270103_dropped_events",
-    "20270103_erasure",
-    "20270103_application_tests",
-    "m0119_send_mode",
-    "m0121_worker",
-    "m0122_owner_events",
-    "m0124_unique_ids",
-    "m0125_owner_boundaries",
-    "m0127_withheld",
-    "m0129_expect_builds",
-    "m0135_overtaking",
-    "m0136_missed_events",
-    "m0141_oldest_head",
-    "m0154_proxy_failures",
-    "m0155_staged_indexes",
-    "m0157_one_staging_trigger",
-    "m0158_removed_history",
-    "m0159_merged_partitions",
-    "m0161_expired_history",
-    "m0176_partition_owners",
-    "m0177_kept_events",
-    "m0184_alert_follow_ups",
-    "m0185_short_fan_out",
-    "m0186_partition_grants",
-    "m0192_alert_updates",
-    "m0200_unused_functions",
-    "m0202_scoped_keys",
-    "m0208_new_ids",
-    "m0209_old_pauses",
-    "m0210_job_causes",
-    "m0213_deletions_marker",
-    "m0215_escaped_templates",
-    "m0222_unseen_arrivals",
-    "m0223_one_timeout",
-    "m0228_higher_tags",
-    "m0229_parked_lanes",
-    "m0235_copies",
-    "m0238_review_refs",
-    "m0244_enqueue_as_owner",
-    "m0245_secret_tables",
-];
+/// Lists migrations by name. Each is the file `migrations/NAME.sql` of the calling crate.
+///
+/// The list may start with `functions: [NAME, …];`. Those are the files `sql/NAME.sql`, which become its last entry.
+#[macro_export]
+macro_rules! migrations {
+    ($(functions: [$($file:literal),+ $(,)?];)? $($name:literal),+ $(,)?) => {
+        &[
+            $($crate::migrate::Migration {
+                name: $name,
+                sql: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/migrations/", $name, ".sql")),
+            },)+
+            $($crate::migrate::Migration {
+                name: concat!("functions ", env!("CARGO_PKG_VERSION")),
+                sql: concat!($(include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/sql/", $file, ".sql")), "\n"),+),
+            },)?
+        ]
+    };
+}
+
+/// A subquery with the `parent` and the `range` of each partition. The name of a partition does not show its range.
+pub const PARTITION_RANGES: Fragment = fragment!(include_str!("sql/partition_ranges.sql"));
 
 /// An application's own migrations, and the creation of a partition, do not lock their tables in advance.
 const DEADLOCK_RETRIES: usize = 5;
@@ -251,10 +172,10 @@ pub async fn named_schemas(database: &Database, table: &str) -> Result<Vec<Strin
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
-/// Revokes the producer functions from PUBLIC after a restore without privileges, and the default privileges from the
+/// Revokes the producer functions of `migrations` from PUBLIC after a restore without privileges, and the default privileges from the
 /// tables with secrets. Applies no migration.
 #[expect(clippy::disallowed_methods, reason = "it runs migration scripts")]
-pub async fn secure_restored(database: &Database) -> Result<(), DatabaseError> {
+pub async fn secure_restored(database: &Database, migrations: &[Migration]) -> Result<(), DatabaseError> {
     // A backup of an earlier release lacks the function, and its migration does the same.
     statement!(
         REVOKE_DEFAULT_PRIVILEGES = "
@@ -268,7 +189,7 @@ pub async fn secure_restored(database: &Database) -> Result<(), DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     transaction.batch_execute(&statements::enter(database.settings().schema(), &[])).await?;
-    transaction.batch_execute(&functions::revocations(&transaction, OUTBOX).await?).await?;
+    transaction.batch_execute(&functions::revocations(&transaction, migrations).await?).await?;
     transaction.run_batch(&REVOKE_DEFAULT_PRIVILEGES).await?;
     transaction.commit().await
 }

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Component, Migration, OUTBOX, functions, is_built_in, statements};
+use super::{Component, Migration, functions, is_built_in, statements};
 use crate::store::postgres::sql::{Fragment, RunStatement as _, Statement, fragment, statement};
 use crate::store::{Database, DatabaseError, Schema, Sql};
 
@@ -69,12 +69,12 @@ pub async fn find_strays(
 
 /// The role that a restore must act as, or `None` if that is the login itself. Creates the schema if it is missing.
 #[expect(clippy::disallowed_methods, reason = "it runs migration scripts")]
-pub async fn prepare_restore(database: &Database) -> Result<Option<String>, DatabaseError> {
+pub async fn prepare_restore(database: &Database, components: &[Component<'_>]) -> Result<Option<String>, DatabaseError> {
     statement!(READ_ASSUMED_ROLE = "SELECT nullif(current_user, session_user)::text");
 
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    transaction.batch_execute(&statements::enter(database.settings().schema(), &[("outbox", OUTBOX)])).await?;
+    transaction.batch_execute(&statements::enter(database.settings().schema(), components)).await?;
     let role = transaction.fetch_one(&READ_ASSUMED_ROLE, &[]).await?.try_get(0)?;
     transaction.commit().await?;
     Ok(role)

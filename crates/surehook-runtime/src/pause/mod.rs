@@ -2,10 +2,14 @@
 //!
 //! A process that finds other data never writes a pause, because it may have reached the original by mistake.
 
+mod state;
+
 use jiff::Timestamp;
 use tokio_postgres::error::SqlState;
 
-use crate::model::pause::{PauseMemory, PauseReading, PauseState};
+pub(crate) use self::state::PauseMemory;
+use self::state::PauseReading;
+pub use self::state::PauseState;
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Session};
 
@@ -43,7 +47,7 @@ pub async fn accept_copy(database: &Database) -> Result<(), DatabaseError> {
 }
 
 /// Reads the state again, and logs a change. Fails while a restore has yet to fill the tables.
-pub(crate) async fn refresh(database: &Database, session: &Session) -> Result<PauseState, DatabaseError> {
+pub async fn refresh(database: &Database, session: &Session) -> Result<PauseState, DatabaseError> {
     let found = read(session).await?;
     let mut memory = database.pause_memory().lock();
     let earlier = memory.as_ref().map(|memory| memory.state);
@@ -60,7 +64,7 @@ pub(crate) async fn refresh(database: &Database, session: &Session) -> Result<Pa
 }
 
 /// The result of the last reading.
-pub(crate) fn last_state(database: &Database) -> PauseState {
+pub fn last_state(database: &Database) -> PauseState {
     database.pause_memory().lock().as_ref().map_or(PauseState::Sending, |memory| memory.state)
 }
 

@@ -104,7 +104,7 @@ impl ConditionPoll {
 
 /// Waits for a loop's configured interval, and then for its condition. An interval below that of the shared poll has no
 /// condition, which would lengthen it. Safe to cancel.
-pub(crate) async fn wait_for_work(database: &Database, interval: Duration, condition: impl FnOnce() -> Statement) {
+pub async fn wait_for_work(database: &Database, interval: Duration, condition: impl FnOnce() -> Statement) {
     sleep(interval).await;
     if interval >= POLL_EVERY {
         Condition::new(database, &condition()).met().await;
@@ -124,7 +124,7 @@ pub async fn evaluate(session: &mut Session, conditions: &[Statement]) -> Result
     // Each condition is declared too, and becomes a subquery here.
     statement! {
         fn evaluate_all(conditions: &[Statement]) = "SELECT ARRAY[{values}]::boolean[]",
-            values = crate::store::column(conditions, |query| format!("({}) IS NOT FALSE", query.text())).join(", ");
+            values = Vec::from_iter(conditions.iter().map(|query| format!("({}) IS NOT FALSE", query.text()))).join(", ");
         shapes = {
             statement!(ALWAYS = "SELECT true");
             [evaluate_all(&[]), evaluate_all(&[ALWAYS.clone(), ALWAYS.clone()])]

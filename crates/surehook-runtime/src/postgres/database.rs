@@ -11,7 +11,7 @@ use tokio_postgres::{AsyncMessage, Client};
 use super::conditions::ConditionPoll;
 use super::connection::{ConnectionSettings, Connector};
 use super::connection_sharing::{Purpose, Queues, SharedPools, is_refusal};
-pub use super::error::{DatabaseError, SessionError};
+use super::error::DatabaseError;
 use super::metered::refused;
 use super::pool::{self, Connections, Manager, Object, Pool};
 use super::pooler::{ParameterTypes, Pooler};
@@ -212,7 +212,7 @@ impl Database {
     }
 
     /// Makes [`Self::refuse_unknown_pooler`] succeed without opening its second connection.
-    pub(crate) fn skip_pooler_check(&self) {
+    pub fn skip_pooler_check(&self) {
         // An error means that the check has already run.
         let _ = self.pooler_checked.set(());
     }
@@ -259,12 +259,12 @@ impl Database {
     }
 
     /// Takes a connection that has the worker's planner settings, unless connections are short.
-    pub(crate) async fn worker_session(&self) -> Result<Session, DatabaseError> {
+    pub async fn worker_session(&self) -> Result<Session, DatabaseError> {
         self.take(Purpose::Worker).await
     }
 
     /// Takes the connection for claims, or another worker connection if there is none or it stays in use.
-    pub(crate) async fn claim_session(&self) -> Result<Session, DatabaseError> {
+    pub async fn claim_session(&self) -> Result<Session, DatabaseError> {
         let Some(claims) = self.claims.as_ref().filter(|_| !self.connections.is_short()) else {
             return self.worker_session().await;
         };
@@ -278,7 +278,7 @@ impl Database {
     }
 
     /// Whether claims have a connection of their own.
-    pub(crate) fn has_claim_connection(&self) -> bool {
+    pub fn has_claim_connection(&self) -> bool {
         self.claims.is_some()
     }
 
@@ -299,7 +299,7 @@ impl Database {
     }
 
     /// How long to wait for an expected response.
-    pub(crate) fn response_timeout(&self) -> Duration {
+    pub fn response_timeout(&self) -> Duration {
         self.response_timeout
     }
 
@@ -314,7 +314,7 @@ impl Database {
     /// Opens a connection outside the pool, for work that needs session state. `purpose` is appended to the application
     /// name. `on_message` receives asynchronous messages and is dropped when the connection closes, which happens when
     /// the client is dropped or after [`Database::response_timeout`] without traffic.
-    pub(crate) async fn connect_dedicated(
+    pub async fn connect_dedicated(
         &self,
         purpose: &str,
         on_message: impl FnMut(AsyncMessage) + Send + 'static,

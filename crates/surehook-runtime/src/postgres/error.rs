@@ -132,7 +132,7 @@ impl DatabaseError {
     }
 
     /// Whether the error indicates an undeclared transaction pooler. To fix it, pass [`crate::store::Pooler::Transaction`] to
-    /// [`OutboxBuilder::pooler`](crate::OutboxBuilder::pooler), or connect to PostgreSQL directly.
+    /// `OutboxBuilder::pooler`, or connect to PostgreSQL directly.
     pub fn is_undeclared_pooler(&self) -> bool {
         match self {
             Self::UnknownPooler => true,

@@ -10,7 +10,7 @@ use crate::store::DatabaseError;
 pub(super) const TOO_MANY_CONNECTIONS: &str = "too_many_connections";
 
 /// The code of an error, if it is one of the database or its driver.
-pub(crate) fn database_code(error: &(dyn Error + 'static)) -> Option<&'static str> {
+pub fn database_code(error: &(dyn Error + 'static)) -> Option<&'static str> {
     let shared = || error.downcast_ref::<Arc<DatabaseError>>().map(Arc::as_ref);
     match error.downcast_ref::<DatabaseError>().or_else(shared) {
         Some(DatabaseError::Session(error)) => session_code(error),

@@ -93,7 +93,7 @@ impl NotificationSender {
 
 impl NotificationReceiver {
     /// Waits until a trigger reports that a stored schedule has changed. Cancel safe.
-    pub(crate) async fn schedule_changed(&self) {
+    pub async fn schedule_changed(&self) {
         self.schedule.notified().await;
     }
 

@@ -18,7 +18,7 @@ statement!(
 
 /// Returns the time of the call once the transactions that then held a lock in `mode` have ended. Checks after each of
 /// `waits_ms`, and returns `None` if one is still open after the last.
-pub(crate) async fn wait_for(
+pub async fn wait_for(
     database: &Database,
     table: &str,
     mode: &str,

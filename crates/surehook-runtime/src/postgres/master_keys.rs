@@ -28,9 +28,12 @@ struct KeyFile {
 }
 
 #[derive(Clone)]
-pub(crate) struct Key {
-    pub(crate) id: String,
-    pub(crate) aead: XChaCha20Poly1305,
+/// One master key.
+pub struct Key {
+    /// Its fingerprint, which is not secret.
+    pub id: String,
+    /// The cipher that uses it.
+    pub aead: XChaCha20Poly1305,
 }
 
 impl MasterKeys {
@@ -42,7 +45,8 @@ impl MasterKeys {
 
     /// Generates a key. Returns its id, and its text for a key file.
     pub fn generate() -> io::Result<(String, SecretString)> {
-        let bytes = crate::model::random::random_key().map_err(|error| io::Error::other(error.to_string()))?;
+        let mut bytes = [0; KEY_BYTES];
+        getrandom::fill(&mut bytes).map_err(|error| io::Error::other(error.to_string()))?;
         Ok((Key::new(bytes).id, STANDARD.encode(bytes).into()))
     }
 
@@ -56,7 +60,8 @@ impl MasterKeys {
         self.0.keys.lock().iter().map(|key| key.id.clone()).collect()
     }
 
-    pub(crate) fn find(&self, id: &str) -> io::Result<Option<Key>> {
+    /// The key with this fingerprint. Reads the file again if it is unknown.
+    pub fn find(&self, id: &str) -> io::Result<Option<Key>> {
         let loaded = || self.0.keys.lock().iter().find(|key| key.id == id).cloned();
         // Reading a pipe again would block.
         if loaded().is_none() && self.path().is_file() {
@@ -68,7 +73,8 @@ impl MasterKeys {
 }
 
 impl Key {
-    pub(crate) fn new(bytes: [u8; KEY_BYTES]) -> Self {
+    /// The key that consists of these bytes.
+    pub fn new(bytes: [u8; KEY_BYTES]) -> Self {
         let digest = Sha256::new().chain_update("surehook master key").chain_update(bytes).finalize();
         Self { id: hex::encode(&digest[..ID_BYTES]), aead: XChaCha20Poly1305::new(&bytes.into()) }
     }

@@ -42,7 +42,7 @@ pub(super) async fn charge_row(row: Option<&Row>) -> Result<(), DatabaseError> {
 }
 
 /// The request's account keeps the refusal, so this error needs no kind of its own.
-pub(crate) fn refused(refusal: MemoryRefusal) -> DatabaseError {
+pub fn refused(refusal: MemoryRefusal) -> DatabaseError {
     DatabaseError::Unsuitable(refusal.to_string())
 }
 

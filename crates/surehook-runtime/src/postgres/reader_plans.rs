@@ -33,7 +33,8 @@ impl Plan {
         Ok(rows)
     }
 
-    pub(crate) fn settings(self) -> &'static Statement {
+    /// The commands that configure the planner for the rest of a transaction.
+    pub fn settings(self) -> &'static Statement {
         statement!(PLAN_INDEXED = INDEXED_SETTINGS);
         statement!(
             PLAN_CUSTOM = "
@@ -59,7 +60,7 @@ pub async fn fetch_planned(
 }
 
 /// Call before a statement that covers every partition: compiling its plan takes longer than running it.
-pub(crate) async fn disable_jit(transaction: &Transaction<'_>) -> Result<(), DatabaseError> {
+pub async fn disable_jit(transaction: &Transaction<'_>) -> Result<(), DatabaseError> {
     statement!(DISABLE_JIT = "SET LOCAL jit = off");
     transaction.run_batch(&DISABLE_JIT).await
 }

@@ -12,8 +12,7 @@ const NAME_BYTES_MAX: usize = 63;
 /// A case-sensitive schema name of ASCII letters, digits, `_` and `-`.
 ///
 /// ```
-/// use surehook_outbox::store::ConnectionSettings;
-/// use surehook_outbox::{Database, Pooler};
+/// use surehook_runtime::{ConnectionSettings, Database, Pooler};
 ///
 /// let settings = ConnectionSettings::parse("postgres://db/shop")?.in_schema("surehook".parse()?);
 /// let database = Database::connect_with(Pooler::None, settings, "shop", 4)?;
@@ -71,7 +70,7 @@ statement! {
 }
 
 /// The two shapes of a statement that depends on whether a schema was chosen.
-pub(crate) fn with_and_without_schema(build: fn(Option<&Schema>) -> Statement) -> [Statement; 2] {
+pub fn with_and_without_schema(build: fn(Option<&Schema>) -> Statement) -> [Statement; 2] {
     [build(Some(&Schema("public".into()))), build(None)]
 }
 

@@ -38,7 +38,7 @@ pub(super) type DriverCall<'a, T> = BoxFuture<'a, Result<T, DatabaseError>>;
 const PREPARED_MAX: usize = 256;
 
 /// A connection that has carried a larger row or payload is closed after its session.
-pub(crate) const LARGE_MESSAGE_BYTES: usize = 3 * 1024 * 1024;
+pub const LARGE_MESSAGE_BYTES: usize = 3 * 1024 * 1024;
 
 /// A pooled connection, returned to the pool when dropped. Each statement is atomic. If the connection fails, the
 /// statement may have committed despite the error.
@@ -91,12 +91,12 @@ pub trait Sql: sealed::Spoken + Sync {
 impl<Speaker: sealed::Spoken + Sync> Sql for Speaker {}
 
 /// A connection that the application manages has no keys.
-pub(crate) fn master_keys(client: &impl Sql) -> Option<&MasterKeys> {
+pub fn master_keys(client: &impl Sql) -> Option<&MasterKeys> {
     sealed::Spoken::master_keys(client)
 }
 
 /// Records that a statement will have a parameter or a row beyond [`LARGE_MESSAGE_BYTES`].
-pub(crate) fn expect_large_message(client: &impl Sql) {
+pub fn expect_large_message(client: &impl Sql) {
     sealed::Spoken::executor(client).note_large_message();
 }
 

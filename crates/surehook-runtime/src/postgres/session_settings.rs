@@ -19,7 +19,7 @@ statement! {
     /// this picks up a reload that strengthens it.
     ///
     /// The TCP settings make the server notice a lost client, whose locks would otherwise remain for hours.
-    pub(crate) fn configure_session(schema: Option<&Schema>) = "
+    pub fn configure_session(schema: Option<&Schema>) = "
     {search_path}SET default_transaction_isolation = 'read committed'; SET jit = off;
     SET tcp_keepalives_idle = 15; SET tcp_keepalives_interval = 5; SET tcp_user_timeout = 30000;
     RESET synchronous_commit;

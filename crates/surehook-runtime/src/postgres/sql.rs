@@ -1,4 +1,4 @@
-//! Declares SQL and runs it. The methods here accept only declared statements, which a test prepares against the schema.
+//! Runs declared SQL, and reads its rows. The methods here accept only declared statements, which a test prepares against the schema.
 //! Those of [`Sql`] accept any text, and are for applications.
 //!
 //! The SQL is plain text for tokio-postgres. The checked macros of sqlx would need a database for each build, and an
@@ -8,10 +8,10 @@
 
 use std::future::Future;
 
-pub use surehook_webhook::statement::{Fragment, Statement, fragment, statement};
 use tokio_postgres::Row;
 
 use super::session::{self, Params, Sql};
+use crate::statements::Statement;
 use crate::store::DatabaseError;
 
 /// Runs declared statements on a session, a transaction or a client.
@@ -59,3 +59,12 @@ pub trait RunStatement: Sql {
 }
 
 impl<Connection: Sql> RunStatement for Connection {}
+
+/// Builds a struct from a row. Each listed field is read from the column of the same name, and an error is returned
+/// with `?`. Any other fields follow a semicolon, as in a struct expression.
+#[macro_export]
+macro_rules! read_row {
+    ($row:ident => $($name:ident)::+ { $($column:ident),+ $(,)? $(; $($other_fields:tt)+)? }) => {
+        $($name)::+ { $($column: $row.try_get(stringify!($column))?,)+ $($($other_fields)+)? }
+    };
+}

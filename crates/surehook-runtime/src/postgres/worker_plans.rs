@@ -24,7 +24,11 @@ type HookResult = Result<(), HookError<ConnectError>>;
 /// The session settings of worker connections. The idle timeout releases the locks of a lost client whose connection a
 /// proxy keeps open.
 pub const SETTINGS: &str = "SET plan_cache_mode = force_generic_plan; SET enable_seqscan = off; SET enable_bitmapscan = off; SET jit = off; SET idle_in_transaction_session_timeout = '30s'";
-statement!(pub(crate) CONFIGURE_WORKER = SETTINGS);
+
+statement!(
+    /// Applies [`SETTINGS`].
+    pub CONFIGURE_WORKER = SETTINGS
+);
 
 /// The longest interval between checks.
 const PLAN_AGE_MAX_S: u64 = 16;
@@ -49,7 +53,7 @@ pub(super) fn renew<'a>(connection: &'a mut Connection, metrics: &Metrics) -> Bo
 
 /// Discards the connection's plans if a table has outgrown them.
 #[expect(clippy::disallowed_methods, reason = "the caller needs the driver's error")]
-pub(crate) async fn discard_outgrown(client: &Client) -> Result<(), tokio_postgres::Error> {
+pub async fn discard_outgrown(client: &Client) -> Result<(), tokio_postgres::Error> {
     statement!(LIST_GROWN_TABLES = include_str!("sql/worker_plans_grown_tables.sql"));
     let response = client.simple_query(LIST_GROWN_TABLES.text()).await?;
     let mut lists = response.iter().filter_map(|message| match message {
@@ -69,7 +73,7 @@ fn rejected(error: tokio_postgres::Error) -> HookError<ConnectError> {
 
 /// Whether a check falls due between two connection ages: at 1, 2, 4, 8 and 16 seconds, then every 16. At a steady
 /// rate, a table at most doubles in between, or grows by 16 seconds of rows.
-pub(crate) fn are_stale(before: Duration, now: Duration) -> bool {
+pub fn are_stale(before: Duration, now: Duration) -> bool {
     let next_s = match before.as_secs() {
         0 => 1,
         seconds if seconds < PLAN_AGE_MAX_S => (seconds + 1).next_power_of_two(),

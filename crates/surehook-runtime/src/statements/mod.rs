@@ -1,5 +1,4 @@
-//! Declares the SQL statements of all of surehook's crates. It is here because this is the lowest crate that has any.
-//! It is not part of the API, and may change in any release.
+//! Declares SQL statements, so that a test can prepare all of them against the schema.
 
 mod text;
 
@@ -80,39 +79,35 @@ impl fmt::Debug for Statement {
 ///     shapes = ["outbox_events", "outbox_attempts"].map(count_rows);
 /// }
 /// ```
-#[doc(hidden)]
 #[macro_export]
-macro_rules! __statement {
+macro_rules! statement {
     (
         $(#[$attribute:meta])* $visibility:vis fn $name:ident($($argument:ident: $type:ty),* $(,)?)
             = $template:expr $(, $key:ident $(= $value:expr)?)*;
         shapes = $shapes:expr;
     ) => {
         $(#[$attribute])*
-        $visibility fn $name($($argument: $type),*) -> $crate::statement::Statement {
-            $crate::statement::Statement::__with_arguments(&$template, &[$($crate::__placeholder!($key $(= $value)?)),*])
+        $visibility fn $name($($argument: $type),*) -> $crate::statements::Statement {
+            $crate::statements::Statement::__with_arguments(&$template, &[$($crate::__placeholder!($key $(= $value)?)),*])
         }
         $crate::__register!($name, Many(|| Vec::from_iter($shapes)));
     };
     ($(#[$attribute:meta])* $visibility:vis $name:ident = $template:expr $(, $key:ident $(= $value:expr)?)* $(,)?) => {
         $(#[$attribute])*
-        $visibility static $name: $crate::statement::Statement =
-            $crate::statement::Statement::__with_constants(&$template, &[$($crate::__placeholder!($key $(= $value)?)),*]);
+        $visibility static $name: $crate::statements::Statement =
+            $crate::statements::Statement::__with_constants(&$template, &[$($crate::__placeholder!($key $(= $value)?)),*]);
         $crate::__register!($name, One(&$name));
     };
 }
 
 /// A constant piece of SQL that has comments or placeholders. Its arguments are those of `statement!`. A placeholder
 /// without a value is left to the user of the piece.
-#[doc(hidden)]
 #[macro_export]
-macro_rules! __fragment {
+macro_rules! fragment {
     ($template:expr $(, $key:ident $(= $value:expr)?)* $(,)?) => {
-        $crate::statement::Fragment { __template: &$template, __values: &[$($crate::__placeholder!($key $(= $value)?)),*] }
+        $crate::statements::Fragment { __template: &$template, __values: &[$($crate::__placeholder!($key $(= $value)?)),*] }
     };
 }
-
-pub use {__fragment as fragment, __statement as statement};
 
 /// A placeholder and its value, which by default is the item of the same name.
 #[doc(hidden)]
@@ -152,10 +147,10 @@ inventory::collect!(Declaration);
 #[macro_export]
 macro_rules! __register {
     ($name:ident, $kind:ident($shapes:expr)) => {
-        $crate::statement::inventory::submit!($crate::statement::Declaration {
+        $crate::statements::inventory::submit!($crate::statements::Declaration {
             module: module_path!(),
             name: stringify!($name),
-            shapes: $crate::statement::Shapes::$kind($shapes),
+            shapes: $crate::statements::Shapes::$kind($shapes),
         });
     };
 }
@@ -167,6 +162,6 @@ macro_rules! __register {
 macro_rules! __register {
     ($name:ident, One($statement:expr)) => {};
     ($name:ident, Many($shapes:expr)) => {
-        const _: $crate::statement::Shapes = $crate::statement::Shapes::Many($shapes);
+        const _: $crate::statements::Shapes = $crate::statements::Shapes::Many($shapes);
     };
 }

@@ -31,7 +31,8 @@ fn without_comments(sql: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use crate::statement::{Fragment, fragment, statement};
+    use crate::statements::Fragment;
+    use crate::{fragment, statement};
 
     #[test]
     fn statements_and_fragments_lose_comments_and_get_values() {

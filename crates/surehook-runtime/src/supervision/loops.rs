@@ -156,7 +156,7 @@ impl Loops {
     }
 
     /// Reports a loop that failed and will be restarted.
-    pub(crate) fn report_failure(&self, name: &'static str, fault: &Fault) {
+    pub fn report_failure(&self, name: &'static str, fault: &Fault) {
         tracing::error!(loop_name = name, %fault, "background loop failed; restarting it (this is a bug; please report it)");
         self.mark_down(name, fault.to_string());
         if let Some(observer) = &self.observer {
@@ -165,12 +165,12 @@ impl Loops {
     }
 
     /// Marks a loop as down.
-    pub(crate) fn mark_down(&self, name: &'static str, cause: String) {
+    pub fn mark_down(&self, name: &'static str, cause: String) {
         self.down.lock().insert(LoopPart { name, task: self.task }, cause);
     }
 
     /// Marks a loop as running.
-    pub(crate) fn mark_running(&self, name: &'static str) {
+    pub fn mark_running(&self, name: &'static str) {
         self.down.lock().remove(&LoopPart { name, task: self.task });
     }
 
@@ -226,7 +226,7 @@ impl Loops {
 }
 
 /// Runs a loop and returns how it ended.
-pub(crate) async fn caught(run: impl Future<Output = ()>) -> Fault {
+pub async fn caught(run: impl Future<Output = ()>) -> Fault {
     match AssertUnwindSafe(run).catch_unwind().await {
         Ok(()) => Fault::Ended,
         Err(panic) => Fault::Panicked(message(panic.as_ref())),
@@ -240,7 +240,7 @@ fn message(panic: &(dyn Any + Send)) -> String {
 
 /// The restart delay, which doubles until the loop has run for a while.
 #[derive(Debug)]
-pub(crate) struct Backoff {
+pub struct Backoff {
     wait: Duration,
     began: Instant,
 }
@@ -252,11 +252,13 @@ impl Default for Backoff {
 }
 
 impl Backoff {
-    pub(crate) fn mark_started(&mut self) {
+    /// Records that a run begins.
+    pub fn mark_started(&mut self) {
         self.began = Instant::now();
     }
 
-    pub(crate) async fn wait(&mut self, stop: &CancellationToken) {
+    /// Waits before the next run, or until `stop`. A stable run resets the delay.
+    pub async fn wait(&mut self, stop: &CancellationToken) {
         if self.began.elapsed() > STABLE_AFTER {
             self.wait = RESTART_DELAY_MIN;
         }

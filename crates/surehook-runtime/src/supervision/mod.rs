@@ -2,6 +2,6 @@
 
 mod failure_run;
 pub mod liveness;
-pub(crate) mod log_throttle;
+pub mod log_throttle;
 pub mod loops;
-pub(crate) mod periodic;
+pub mod periodic;

@@ -1,7 +1,7 @@
 //! The certificates that outbound connections trust: the system's, those in `SSL_CERT_FILE` and `SSL_CERT_DIR`, and an
 //! endpoint's own. Reads them from disk once; opens no connection.
 
-pub(crate) mod failure;
+pub mod failure;
 
 use std::sync::{Arc, LazyLock, OnceLock};
 
@@ -58,12 +58,12 @@ fn system_roots() -> RootCertStore {
 }
 
 /// A client configuration that trusts the [system certificates](system_certificates).
-pub(crate) fn client_config() -> ClientConfig {
+pub fn client_config() -> ClientConfig {
     client_config_with(Vec::new(), None)
 }
 
 /// A client configuration that also trusts `extra`, and presents `identity` to a server that asks for a certificate.
-pub(crate) fn client_config_with(
+pub fn client_config_with(
     extra: Vec<CertificateDer<'static>>,
     identity: Option<Arc<CertifiedKey>>,
 ) -> ClientConfig {
@@ -81,7 +81,7 @@ pub(crate) fn client_config_with(
 }
 
 /// The certificates in PEM text. Fails if there is none or one is malformed.
-pub(crate) fn parse_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+pub fn parse_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem.trim_start_matches('\u{feff}').as_bytes())
         .collect::<Result<_, _>>()
         .map_err(|error| match error {
@@ -112,7 +112,7 @@ pub fn pem_section(label: &str, der: &[u8]) -> String {
 }
 
 /// The subject of each certificate in PEM text, for display.
-pub(crate) fn subjects(pem: &str) -> Vec<String> {
+pub fn subjects(pem: &str) -> Vec<String> {
     let subject = |der: &CertificateDer<'_>| {
         Certificate::from_der(der)
             .map_or_else(|_| "unreadable subject".into(), |parsed| parsed.tbs_certificate.subject.to_string())

@@ -2,7 +2,6 @@
 
 use tokio_postgres::{Error, Transaction};
 
-use crate::statement::statement;
 use crate::store::{BodyHash, Recorded, SeenStore};
 
 /// Creates the table. Run it once, or add it to your own migrations. Delete rows only when the sender can no longer
@@ -18,6 +17,11 @@ COMMENT ON COLUMN webhooks_seen.webhook_id IS 'X-Webhook-Id: the idempotency key
 COMMENT ON COLUMN webhooks_seen.body_hash IS 'SHA-256 of the first body that came with it.';
 COMMENT ON COLUMN webhooks_seen.received_at IS 'When it first came.';
 ";
+
+const INSERT_SEEN: &str =
+    "INSERT INTO webhooks_seen (webhook_id, body_hash) VALUES ($1, $2) ON CONFLICT (webhook_id) DO NOTHING";
+
+const COMPARE_BODY: &str = "SELECT body_hash = $2 FROM webhooks_seen WHERE webhook_id = $1";
 
 /// Records ids in the caller's transaction, so that an id and the work that it starts commit together:
 ///
@@ -49,20 +53,15 @@ impl<'t> PostgresSeen<'t> {
 impl SeenStore for PostgresSeen<'_> {
     type Error = Error;
 
-    #[expect(clippy::disallowed_methods, reason = "the statements are declared, and this crate has only the driver")]
+    #[expect(clippy::disallowed_methods, reason = "this crate has only the driver")]
     async fn record(&mut self, webhook_id: &str, body_hash: &BodyHash) -> Result<Recorded, Error> {
         loop {
             // Waits for a concurrent transaction that has inserted the same id: if that one commits, this inserts nothing.
-            statement!(
-                INSERT_SEEN = "
-                INSERT INTO webhooks_seen (webhook_id, body_hash) VALUES ($1, $2) ON CONFLICT (webhook_id) DO NOTHING"
-            );
-            let inserted = self.transaction.execute(INSERT_SEEN.text(), &[&webhook_id, &body_hash.as_slice()]).await?;
+            let inserted = self.transaction.execute(INSERT_SEEN, &[&webhook_id, &body_hash.as_slice()]).await?;
             if inserted == 1 {
                 return Ok(Recorded::New);
             }
-            statement!(COMPARE_BODY = "SELECT body_hash = $2 FROM webhooks_seen WHERE webhook_id = $1");
-            let known = self.transaction.query_opt(COMPARE_BODY.text(), &[&webhook_id, &body_hash.as_slice()]).await?;
+            let known = self.transaction.query_opt(COMPARE_BODY, &[&webhook_id, &body_hash.as_slice()]).await?;
             // If the row was deleted concurrently, retry the insert.
             if let Some(row) = known {
                 return Ok(Recorded::Seen { same_body: row.get(0) });

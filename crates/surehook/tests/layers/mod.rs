@@ -51,13 +51,7 @@ const STORE: Layers = &[
     &["conditions", "ids", "json"],
 ];
 
-const OUTBOX: Layers = &[
-    &["client", "internal"],
-    &["admin", "worker", "maintenance"],
-    &["supervision"],
-    &["http", "store"],
-    &["model", "tls", "error", "crash"],
-];
+const OUTBOX: Layers = &[&["client"], &["admin", "worker", "maintenance"], &["http", "store"], &["model"]];
 
 /// Imports that the rows alone would allow. User interfaces reach the database only through `app`.
 const FORBIDDEN: &[(&str, &str)] = &[
@@ -76,7 +70,7 @@ const ALLOWED: (&str, &str) = ("surehook::cli", "surehook_store::postgres");
 #[test]
 fn imports_point_down() {
     let mut found = violations(&Source::read("surehook_outbox"), Some(OUTBOX));
-    for (name, layers) in PRODUCT.iter().chain(&[("surehook_webhook", None)]) {
+    for (name, layers) in PRODUCT.iter().chain(&[("surehook_runtime", None), ("surehook_webhook", None)]) {
         found.extend(violations(&Source::read(name), *layers));
     }
     assert_none(found);
@@ -93,7 +87,7 @@ fn the_product_queries_no_outbox_table() {
     assert!(tables.contains("endpoints") && tables.contains("outbox_events"), "{tables:?}");
     let mut found = BTreeSet::new();
     for (path, sql) in statements::declared_statements() {
-        if !is_within(&path, "surehook_outbox") {
+        if !is_within(&path, "surehook_outbox") && !is_within(&path, "surehook_runtime") {
             // The outbox provides these fragments.
             let fragments =
                 [&LONG_LOCKED_LANES.to_string(), HEADS_AWAITING_BUILDS, LETTERS_AWAITING_BUILDS, STORED_EVENTS];

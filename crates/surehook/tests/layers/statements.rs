@@ -69,7 +69,7 @@ fn no_comment_or_placeholder_reaches_the_server() {
 #[test]
 fn every_declaration_is_listed_and_is_in_a_store() {
     let mut faults = BTreeSet::new();
-    for name in PRODUCT.iter().map(|(name, _)| *name).chain(["surehook_outbox", "surehook_webhook"]) {
+    for name in PRODUCT.iter().map(|(name, _)| *name).chain(["surehook_outbox", "surehook_runtime"]) {
         let mut written = 0;
         for file in files(&crate_directory(name).join("src"), "rs") {
             let text = std::fs::read_to_string(file).unwrap();
@@ -81,7 +81,7 @@ fn every_declaration_is_listed_and_is_in_a_store() {
     }
     let mut paths = BTreeSet::new();
     for Declaration { module, name, .. } in declarations() {
-        if !module.split("::").any(|part| ["surehook_store", "store", "sql"].contains(&part)) {
+        if !module.split("::").any(|part| ["surehook_runtime", "surehook_store", "store", "sql"].contains(&part)) {
             faults.insert(format!("{module}::{name} is outside a store or `sql` module"));
         }
         if !paths.insert((module, name)) {
@@ -128,7 +128,6 @@ pub(super) async fn migrated_database() -> TestDatabase {
         let database = Database::connect(url, "test", 1).unwrap();
         surehook_store::prepare(&database).await.unwrap();
         migrate(&database, "inbox", surehook_receiver::store::INBOX).await.unwrap();
-        database.session().await.unwrap().batch_execute(surehook_webhook::store::postgres::MIGRATION).await.unwrap();
         database.close().await;
     })
     .await

@@ -10,7 +10,6 @@ use surehook_core::model::alerts::problem::Kind;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::http::{Sender, Sent};
 use surehook_outbox::internal::endpoints::AlertEndpoint;
-use surehook_outbox::internal::send_direct_as;
 use surehook_outbox::model::clock::DatabaseClock;
 use surehook_outbox::model::delivery::Delivery;
 use surehook_outbox::model::retry::AttemptResponse;
@@ -109,7 +108,7 @@ impl Channel {
         if *key == measured_key(kind) {
             let body = render_measured(kind, page, self.is_pagerduty(), context);
             let endpoint = self.endpoint.as_ref().map(|endpoint| &endpoint.target);
-            return Some(send_direct_as(sender, self.direct.as_ref()?, endpoint, message_id, body, now).await);
+            return Some(sender.send_direct_as(self.direct.as_ref()?, endpoint, message_id, body, now).await);
         }
 
         let mut message = page.message.clone();

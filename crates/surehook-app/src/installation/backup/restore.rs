@@ -8,6 +8,7 @@ use surehook_capture::repository::backup::copy_storage;
 use surehook_capture::repository::hosted::STORAGE_DIRECTORY;
 use surehook_core::model::message::Warning;
 use surehook_git::owner::hand_over;
+use surehook_outbox::store::installation::migrate::OUTBOX;
 use surehook_outbox::Database;
 use surehook_outbox::internal::{ownership, pause};
 use surehook_outbox::store::Schema;
@@ -57,12 +58,12 @@ impl Restore {
             ));
         }
         let staged = self.stage_repositories().await.map_err(|error| file_error(&self.storage_root, &error))?;
-        let owner = ownership::prepare_restore(database).await;
+        let owner = ownership::prepare_restore(database, &[("outbox", OUTBOX)]).await;
         let owner = owner.map_err(|error| AppError::of_database(error, database.settings()))?;
         let file = self.source.join(DUMP);
         dump::restore(database.settings(), version, &file, owner.as_deref()).await.map_err(program_error)?;
         std::fs::rename(&staged, &self.storage_root).map_err(|error| file_error(&self.storage_root, &error))?;
-        migrate::secure_restored(database).await?;
+        migrate::secure_restored(database, OUTBOX).await?;
         // pg_restore commits asynchronously if that is the default.
         diagnostics::flush_commits(database).await?;
         surehook_store::prepare(database).await?;

@@ -4,8 +4,8 @@
 //! the stored alert, `problem/page` what a person receives, and `problem/advice` and `runbook` the first steps.
 //! `builds` has the facts about missing builds, and `message` puts all of this into words for each channel.
 //!
-//! A decision that depends on why something failed compares a code from `problem/cause`, and never a text. The outbox's
-//! `error` and `store/postgres/error_code`, Git's `stderr` and the forges' `api` classify their failures.
+//! A decision that depends on why something failed compares a code from `problem/cause`, and never a text. The runtime's
+//! `error` and `postgres/error_code`, Git's `stderr` and the forges' `api` classify their failures.
 
 pub mod builds;
 pub mod message;

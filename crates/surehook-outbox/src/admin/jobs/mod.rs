@@ -1,7 +1,8 @@
 //! The job service: runs due job steps one at a time. Any number of processes can run it, because row locks divide the
 //! jobs among them (`store::jobs`).
 
-pub(crate) mod service;
+#[doc(hidden)]
+pub mod service;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -12,11 +12,15 @@
 
 pub(crate) mod cancellation;
 pub(super) mod endpoint_columns;
-pub(crate) mod endpoint_failures;
-pub(crate) mod endpoint_lists;
-pub(crate) mod endpoint_rows;
+#[doc(hidden)]
+pub mod endpoint_failures;
+#[doc(hidden)]
+pub mod endpoint_lists;
+#[doc(hidden)]
+pub mod endpoint_rows;
 pub mod options;
-pub(crate) mod overlaps;
+#[doc(hidden)]
+pub mod overlaps;
 pub(super) mod purge_conditions;
 pub(super) mod scoped_events;
 pub mod undelivered;

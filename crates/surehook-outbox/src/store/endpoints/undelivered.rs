@@ -14,7 +14,8 @@ pub struct Undelivered {
     delivery_id: Uuid,
     /// The event that it carries.
     pub event_id: Uuid,
-    pub(crate) event_created_at: Timestamp,
+    /// When that event was created.
+    pub event_created_at: Timestamp,
     /// Whether it is a dead letter.
     pub is_dead: bool,
 }

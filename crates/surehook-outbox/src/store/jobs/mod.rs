@@ -9,23 +9,23 @@
 //! - `catch_up` resumes an endpoint with both a replay and a backfill.
 //! - `purges` are the jobs that erase history.
 
-pub(crate) mod backfill;
+pub mod backfill;
 mod backfill_step;
-pub(crate) mod catch_up;
+pub mod catch_up;
 mod fill;
 mod fragments;
 mod held_lanes;
 mod hold;
-pub(crate) mod late;
+pub mod late;
 mod older_transactions;
-pub(crate) mod outdated;
-pub(crate) mod problems;
-pub(crate) mod purges;
+pub mod outdated;
+pub mod problems;
+pub mod purges;
 mod record;
 mod replay_step;
 mod routed;
 mod scan;
-pub(crate) mod step;
+pub mod step;
 
 use std::collections::BTreeMap;
 

@@ -8,16 +8,16 @@
 //! - `work` says when an idle loop has something to do.
 //! - `rehearsal` runs a delivery in a transaction that is rolled back.
 
-pub(crate) mod aggregate_backlogs;
-pub(crate) mod alert_endpoints;
+pub mod aggregate_backlogs;
+pub mod alert_endpoints;
 pub mod diagnostics;
-pub(crate) mod endpoint_checks;
+pub mod endpoint_checks;
 pub mod endpoint_gauges;
-pub(crate) mod failures;
+pub mod failures;
 pub mod gauges;
 pub mod monitor;
-pub(crate) mod pending_alerts;
-pub(crate) mod receivers;
-pub(crate) mod rehearsal;
-pub(crate) mod selections;
-pub(crate) mod work;
+pub mod pending_alerts;
+pub mod receivers;
+pub mod rehearsal;
+pub mod selections;
+pub mod work;

@@ -13,23 +13,36 @@
 
 pub mod audience;
 mod blocker;
-pub(crate) mod bodies;
-pub(crate) mod causes;
-pub(crate) mod dead_letters;
-pub(crate) mod deliveries;
+#[doc(hidden)]
+pub mod bodies;
+#[doc(hidden)]
+pub mod causes;
+#[doc(hidden)]
+pub mod dead_letters;
+#[doc(hidden)]
+pub mod deliveries;
 mod dismiss;
-pub(crate) mod event_webhooks;
-pub(crate) mod events;
-pub(crate) mod explain;
-pub(crate) mod head;
+#[doc(hidden)]
+pub mod event_webhooks;
+#[doc(hidden)]
+pub mod events;
+#[doc(hidden)]
+pub mod explain;
+#[doc(hidden)]
+pub mod head;
 pub mod history;
 mod ids;
-pub(crate) mod lists;
-pub(crate) mod new_paths;
-pub(crate) mod outdated;
-pub(crate) mod parking;
+#[doc(hidden)]
+pub mod lists;
+#[doc(hidden)]
+pub mod new_paths;
+#[doc(hidden)]
+pub mod outdated;
+#[doc(hidden)]
+pub mod parking;
 mod preview;
-pub(crate) mod redeliver;
+#[doc(hidden)]
+pub mod redeliver;
 mod replay;
 
 pub(crate) use blocker::find_blocker;

@@ -7,9 +7,9 @@
 //!
 //! `unmatched` counts the events that no endpoint selected.
 
-pub(crate) mod batch;
+pub mod batch;
 pub mod enqueue;
 pub(crate) mod publish;
 pub mod routing;
 pub(crate) mod staged;
-pub(crate) mod unmatched;
+pub mod unmatched;

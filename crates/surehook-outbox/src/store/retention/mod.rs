@@ -4,9 +4,9 @@
 //! `summaries` first stores what the kept rows need to know about the removed ones, and `kept` finds those rows.
 
 pub(crate) mod compaction;
-pub(crate) mod kept;
+pub mod kept;
 pub(crate) mod merging;
-pub(crate) mod partition_roles;
+pub mod partition_roles;
 pub mod pins;
 pub mod removal;
 pub mod rows;

@@ -27,7 +27,7 @@ type Opened = (Client, BoxStream<'static, Result<AsyncMessage, Error>>);
 
 /// Why no connection was opened.
 #[derive(Debug)]
-pub(in crate::store) enum ConnectError {
+pub(crate) enum ConnectError {
     /// The server rejected the login or a session setting.
     Rejected(Error),
     /// The cause, with the remedy if one is known, and its code.
@@ -35,7 +35,7 @@ pub(in crate::store) enum ConnectError {
 }
 
 #[derive(Debug)]
-pub(in crate::store) struct Connector {
+pub(crate) struct Connector {
     settings: ConnectionSettings,
     application_name: String,
     unverified: AtomicBool,
@@ -44,22 +44,22 @@ pub(in crate::store) struct Connector {
 }
 
 impl Connector {
-    pub(in crate::store) fn new(settings: ConnectionSettings, default_application_name: &str) -> Self {
+    pub(crate) fn new(settings: ConnectionSettings, default_application_name: &str) -> Self {
         let application_name = settings.driver.get_application_name().unwrap_or(default_application_name).to_owned();
         Self { settings, application_name, unverified: AtomicBool::new(false), first: AtomicUsize::new(0) }
     }
 
-    pub(in crate::store) fn settings(&self) -> &ConnectionSettings {
+    pub(crate) fn settings(&self) -> &ConnectionSettings {
         &self.settings
     }
 
     /// Whether a server offered TLS and was used without verifying its certificate.
-    pub(in crate::store) fn skipped_verification(&self) -> bool {
+    pub(crate) fn skipped_verification(&self) -> bool {
         self.unverified.load(Ordering::Relaxed)
     }
 
     /// Connects to the first suitable server. `purpose` is appended to the application name.
-    pub(in crate::store) async fn connect(&self, purpose: &str) -> Result<Opened, ConnectError> {
+    pub(crate) async fn connect(&self, purpose: &str) -> Result<Opened, ConnectError> {
         let mut config = self.settings.driver.clone();
         config.application_name(format!("{} {purpose}", self.application_name).trim_end());
         let in_order = Box::pin(self.connect_in_order(&config));

@@ -95,7 +95,7 @@ impl SettingsError {
     }
 
     /// The message without the name of an unknown parameter, which may be part of a password that was not escaped.
-    pub(crate) fn without_input(&self) -> &str {
+    pub fn without_input(&self) -> &str {
         if self.is_unknown_parameter { UNKNOWN_PARAMETER } else { &self.message }
     }
 }

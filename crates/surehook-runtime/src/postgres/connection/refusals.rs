@@ -7,14 +7,14 @@ const REMEMBER_FOR: Duration = Duration::from_secs(60);
 
 /// The time of the last refusal. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(in crate::store) struct LastRefusal(Arc<Mutex<Option<Instant>>>);
+pub(crate) struct LastRefusal(Arc<Mutex<Option<Instant>>>);
 
 impl LastRefusal {
-    pub(in crate::store) fn record(&self) {
+    pub(crate) fn record(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
-    pub(in crate::store) fn is_recent(&self) -> bool {
+    pub(crate) fn is_recent(&self) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|at| at.elapsed() < REMEMBER_FOR)
     }
 }

@@ -46,11 +46,11 @@ const UNSUPPORTED: [(&str, &[&str], &str); 7] = [
 /// Where and how to connect, in libpq's terms. `Display` and `Debug` show the database and its servers, but no secrets.
 ///
 /// ```
-/// use surehook_outbox::store::ConnectionSettings;
+/// use surehook_runtime::ConnectionSettings;
 ///
 /// let settings = ConnectionSettings::parse("postgres://app:secret@db1,db2:6432/orders?sslmode=require")?;
 /// assert_eq!(settings.to_string(), r#"database "orders" at db1:5432, db2:6432"#);
-/// # Ok::<(), surehook_outbox::store::SettingsError>(())
+/// # Ok::<(), surehook_runtime::SettingsError>(())
 /// ```
 #[derive(Clone)]
 #[non_exhaustive]
@@ -59,7 +59,7 @@ pub struct ConnectionSettings {
     schema: Option<Schema>,
     master_keys: Option<MasterKeys>,
     /// Shared by all pools that are made from these settings, so that they make room for each other.
-    pub(in crate::store) last_refusal: LastRefusal,
+    pub(crate) last_refusal: LastRefusal,
     /// The driver's settings that all servers share.
     pub(super) driver: Config,
     pub(super) servers: Vec<Server>,
@@ -122,7 +122,7 @@ impl ConnectionSettings {
         self.schema.as_ref()
     }
 
-    /// Supplies the keys for a database whose secrets are [encrypted](crate::store::installation::encryption).
+    /// Supplies the keys for a database whose secrets are encrypted.
     #[must_use]
     pub fn with_master_keys(self, keys: MasterKeys) -> Self {
         Self { master_keys: Some(keys), ..self }

@@ -19,7 +19,7 @@ pub struct Failure {
     /// The server's message and the remedy. Connection errors are not quoted, because they name hosts and files.
     pub cause: String,
     /// Whether the server was reachable, but rejected a statement or returned unusable data.
-    pub(crate) is_rejection: bool,
+    pub is_rejection: bool,
     /// The statements succeed, but too late. That usually affects every process at once.
     pub is_slow: bool,
 }
@@ -32,7 +32,7 @@ pub(crate) struct Failures(Arc<Mutex<Vec<Weak<Slot>>>>);
 
 /// Records the results of one loop. Dropping it withdraws its report.
 #[derive(Debug)]
-pub(crate) struct Tracker {
+pub struct Tracker {
     name: &'static str,
     failing_since: Option<Instant>,
     /// When the server last rejected a statement, in the current run of failures.
@@ -61,18 +61,18 @@ impl Failures {
 
 impl Tracker {
     /// Treats [`DatabaseError::Unsuitable`] as a rejection, for a loop that cannot work around it.
-    pub(crate) fn reporting_unusable_data(self) -> Self {
+    pub fn reporting_unusable_data(self) -> Self {
         Self { reports_unusable_data: true, ..self }
     }
 
     /// Records a result and passes it on.
-    pub(crate) fn record<T>(&mut self, result: Result<T, DatabaseError>) -> Result<T, DatabaseError> {
+    pub fn record<T>(&mut self, result: Result<T, DatabaseError>) -> Result<T, DatabaseError> {
         self.record_work(result, |_| true)
     }
 
     /// Like [`Self::record`], for an operation that can succeed without writing, such as a claim that skips a locked
     /// lane. Unless `has_written`, a success ends a run of rejections only once they have ceased for a while.
-    pub(crate) fn record_work<T>(
+    pub fn record_work<T>(
         &mut self,
         result: Result<T, DatabaseError>,
         has_written: impl FnOnce(&T) -> bool,
@@ -85,7 +85,7 @@ impl Tracker {
     }
 
     /// Counts a statement that took longer than `limit` as a failure.
-    pub(crate) fn record_delay(&mut self, took: Duration, limit: Duration) {
+    pub fn record_delay(&mut self, took: Duration, limit: Duration) {
         let now = Instant::now();
         if took <= limit {
             self.record_success(true, now);

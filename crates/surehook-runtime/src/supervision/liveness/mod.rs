@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 pub use self::failures::Failure;
 use self::failures::Failures;
-pub(crate) use self::failures::Tracker;
+pub use self::failures::Tracker;
 
 /// The liveness of all loops of a process. Clones share it.
 #[derive(Clone, Debug)]
@@ -67,7 +67,8 @@ impl Liveness {
         self.failures.current()
     }
 
-    pub(crate) fn track_failures(&self, name: &'static str) -> Tracker {
+    /// Reports the database errors of the loop `name`, until the tracker is dropped.
+    pub fn track_failures(&self, name: &'static str) -> Tracker {
         self.failures.track(name)
     }
 }

@@ -312,7 +312,7 @@ fn create_pool(
     }
     let database = Database::connect_with(pooler, settings, "surehook", sessions)?;
     if embedded.is_some() {
-        surehook_outbox::internal::skip_pooler_check(&database);
+        database.skip_pooler_check();
     }
     Ok(Connected { database, migrated: AppliedMigrations::default(), upgrade_warnings: Vec::new(), embedded })
 }

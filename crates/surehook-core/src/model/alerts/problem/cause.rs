@@ -3,6 +3,10 @@
 use std::error::Error;
 use std::fmt;
 
+use surehook_outbox::http::connection_code;
+use surehook_runtime::error::sources;
+use surehook_runtime::postgres::error_code::database_code;
+
 macro_rules! causes {
     ($($cause:ident = $phrase:literal,)+) => {
         /// The cause of a problem. A code is its variant's name in snake case. The codes are stored and sent, so they
@@ -109,7 +113,8 @@ impl Cause {
 
     /// Classifies an error by the types in its chain of sources: I/O, TLS, connection and database errors.
     pub fn of_error(error: &(dyn Error + 'static)) -> Self {
-        surehook_outbox::internal::error_code(error).map_or(Self::Unspecified, Self::parse)
+        let code = sources(error).find_map(|error| database_code(error).or_else(|| connection_code(error)));
+        code.map_or(Self::Unspecified, Self::parse)
     }
 
     /// This cause, or `other` if it is unspecified.

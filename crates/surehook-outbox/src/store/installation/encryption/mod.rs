@@ -12,7 +12,7 @@
 
 mod cipher;
 mod endpoint;
-pub(crate) mod rekey;
+pub mod rekey;
 mod renderings;
 pub(crate) mod template;
 

@@ -7,9 +7,9 @@
 //! retention. BRIN indexes would be smaller, but yield no order, which pages and the feed need.
 
 mod candidates;
-pub(crate) mod deliveries;
+pub mod deliveries;
 mod events;
-pub(crate) mod feed;
+pub mod feed;
 mod horizon;
 pub mod statistics;
 

@@ -4,9 +4,9 @@
 //! are compared within the lane. `expired` extends these checks beyond the retention period.
 
 pub(in crate::store) mod expired;
-pub(crate) mod marking;
-pub(crate) mod rule;
-pub(crate) mod tags;
+pub mod marking;
+pub mod rule;
+pub mod tags;
 
 use std::sync::Arc;
 
