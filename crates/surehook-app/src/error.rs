@@ -3,9 +3,9 @@
 use surehook_core::message;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::message::{Message, Setting};
-use surehook_outbox::internal::admission::MemoryRefusal;
-use surehook_outbox::store::ConnectionSettings;
-use surehook_outbox::{DatabaseError, error_chain};
+use surehook_runtime::admission::MemoryRefusal;
+use surehook_runtime::error::error_chain;
+use surehook_runtime::{ConnectionSettings, DatabaseError};
 
 /// Why a use case failed, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

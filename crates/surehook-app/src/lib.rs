@@ -40,14 +40,15 @@ pub mod wording;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use access::Caller;
-pub use error::{AppError, ErrorCode, ErrorKind, FilterNoun};
 use surehook_core::config::file::FollowConfig;
 use surehook_core::model::alerts::problem::LocalProblems;
 use surehook_core::model::forges::schedule::PUSH_WAIT_MAX;
-use surehook_outbox::Database;
 use surehook_outbox::worker::notifications;
+use surehook_runtime::Database;
 use surehook_store::installation::leases::Lease;
+
+pub use access::Caller;
+pub use error::{AppError, ErrorCode, ErrorKind, FilterNoun};
 pub use views::open_enum::OpenEnum;
 pub use views::paging::{Page, PageRequest};
 pub use views::warnings::WithWarnings;

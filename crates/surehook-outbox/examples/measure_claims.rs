@@ -13,8 +13,9 @@ mod plain;
 use std::error::Error;
 use std::time::{Duration, Instant};
 
-use surehook_outbox::store::installation::migrate::{OUTBOX, migrate};
+use surehook_outbox::store::installation::migrate::OUTBOX;
 use surehook_outbox::{Database, Wake, Worker, WorkerSettings};
+use surehook_runtime::migrate::migrate;
 use surehook_testkit::postgres::{self, Client, Cluster, Settings};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 

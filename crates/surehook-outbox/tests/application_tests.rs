@@ -1,8 +1,9 @@
 //! What an application's own tests use: the view `outbox_published_events` and the function `outbox_reset_for_tests`.
 
-use surehook_outbox::store::ConnectionSettings;
-use surehook_outbox::store::installation::migrate::{OUTBOX, migrate};
+use surehook_outbox::store::installation::migrate::OUTBOX;
 use surehook_outbox::{Database, Pooler};
+use surehook_runtime::ConnectionSettings;
+use surehook_runtime::migrate::migrate;
 use surehook_testkit::postgres::{self, Client};
 use surehook_testkit::receiver::Receiver;
 

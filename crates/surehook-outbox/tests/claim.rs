@@ -3,15 +3,15 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use crate::common::{DEADLINE, Outbox, is_pooled, settings};
 use surehook_outbox::model::retry::{AttemptOutcome, Head};
-use surehook_outbox::store::Session;
 use surehook_outbox::store::lanes::claim::{self, ClaimedLane, Quota, Reading};
 use surehook_outbox::store::lanes::record::{Attempt, Batch, Ends, LaneState, Release, record};
 use surehook_outbox::store::lanes::workers;
-use surehook_outbox::{NewEvent, Rendering, WorkerSettings, enqueue_many};
+use surehook_outbox::{NewEvent, Rendering, Session, WorkerSettings, enqueue_many};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use uuid::Uuid;
+
+use crate::common::{DEADLINE, Outbox, is_pooled, settings};
 
 impl Outbox {
     async fn fill(&self, lanes: i32) {

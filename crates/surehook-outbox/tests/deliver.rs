@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::common::{DEADLINE, Outbox, SECRET, settings};
-use surehook_outbox::{Loops, SupervisedWorker, WorkerSettings};
+use surehook_outbox::{SupervisedWorker, WorkerSettings};
+use surehook_runtime::supervision::loops::Loops;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_webhook::secret::Secret;
 use surehook_webhook::signature::{verify_standard_signature, verify_x_signature};
 use uuid::Uuid;
+
+use crate::common::{DEADLINE, Outbox, SECRET, settings};
 
 #[tokio::test]
 async fn a_delivery_is_one_signed_post_of_the_exact_bytes() {

@@ -1,11 +1,13 @@
 //! Recording events: with the caller's transaction or not at all, without gaps, without deadlocks, once per key.
 
-use crate::common::Outbox;
-use surehook_outbox::store::installation::migrate::{Migrated, OUTBOX, migrate};
+use surehook_outbox::store::installation::migrate::OUTBOX;
 use surehook_outbox::store::publishing::enqueue::FORMAT_NOT_RENDERED;
 use surehook_outbox::{Database, DatabaseError, Enqueued, NewEvent, Rendering, enqueue, enqueue_many};
+use surehook_runtime::migrate::{Migrated, migrate};
 use surehook_testkit::postgres;
 use uuid::Uuid;
+
+use crate::common::Outbox;
 
 fn event<'a>(aggregate_id: &'a str, payload: &'a str) -> NewEvent<'a> {
     NewEvent { event_type: "Happened", aggregate_id, payload: payload.as_bytes(), ..NewEvent::default() }

@@ -1,7 +1,8 @@
 //! The migrator installs SQL functions from their source files.
 
-use surehook_outbox::store::Database;
-use surehook_outbox::store::installation::migrate::{Migrated, Migration, OUTBOX, migrate, script};
+use surehook_outbox::Database;
+use surehook_outbox::store::installation::migrate::OUTBOX;
+use surehook_runtime::migrate::{Migrated, Migration, migrate, script};
 use surehook_testkit::postgres::{self, Client, TestDatabase};
 
 const ONE: &str = "-- A source file.

@@ -2,9 +2,9 @@
 
 use std::pin::pin;
 
-use surehook_outbox::internal::conditions::{Condition, evaluate};
-use surehook_outbox::internal::sql::statement;
-use surehook_outbox::{Database, Sessions, Wake, Worker, WorkerSettings};
+use surehook_outbox::{Database, Wake, Worker, WorkerSettings};
+use surehook_runtime::postgres::conditions::{Condition, evaluate};
+use surehook_runtime::{Sessions, statement};
 use surehook_testkit::receiver::Receiver;
 use surehook_testkit::{DEADLINE, eventually};
 

@@ -1,7 +1,7 @@
 //! Bodies that claims and reads leave in the database.
 
-use surehook_outbox::internal::memory::Share;
 use surehook_outbox::store::operate::{ReplaySettings, replay, show_dead_letter, show_event};
+use surehook_runtime::memory::Share;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use uuid::Uuid;
 

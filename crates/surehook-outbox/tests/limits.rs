@@ -1,7 +1,8 @@
 //! The worker stays within its memory, and works with the database connections that it gets.
 
-use surehook_outbox::internal::endpoints::{build_filter_batches, build_filters};
-use surehook_outbox::{Database, Pooler, Sessions, Worker};
+use surehook_outbox::store::monitoring::endpoint_checks::{build_filter_batches, build_filters};
+use surehook_outbox::{Database, Pooler, Worker};
+use surehook_runtime::Sessions;
 use surehook_testkit::postgres::{self, Pgbouncer};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use tokio_util::sync::CancellationToken;

@@ -5,15 +5,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::common::{DEADLINE, Outbox, settings};
 use surehook_outbox::worker::notifications::{self, ListenerState};
-use surehook_outbox::{Database, Sessions, Worker, WorkerSettings};
+use surehook_outbox::{Database, Worker, WorkerSettings};
+use surehook_runtime::Sessions;
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+
+use crate::common::{DEADLINE, Outbox, settings};
 
 /// Passes everything on, but breaks the first `breaks` connections on which a statement with these words was executed:
 /// PostgreSQL has it and has answered, and nobody hears of it.

@@ -203,7 +203,7 @@ async fn database_restart_under_load_loses_no_event() {
     let url = cluster.url("outbox");
     let node = || Node::with(Database::connect(&url, "node", 8).unwrap());
     let (producer, other) = (node(), node());
-    surehook_outbox::store::installation::migrate::migrate(
+    surehook_runtime::migrate::migrate(
         &producer.database,
         "outbox",
         surehook_outbox::store::installation::migrate::OUTBOX,

@@ -7,7 +7,7 @@ use surehook_outbox::store::operate::{
     HeadOutcome, LaneStatus, ReplaySettings, Replayed, attempts, dismiss, dismiss_many, explain, list_dead_letters,
     list_deliveries, list_events, replay, retry_now, show_dead_letter, show_delivery, show_event, skip,
 };
-use surehook_outbox::store::{Database, Session};
+use surehook_outbox::{Database, Session};
 use surehook_testkit::postgres::{Pgbouncer, TestDatabase};
 use uuid::Uuid;
 

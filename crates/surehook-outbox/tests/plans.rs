@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
-use crate::common::{Outbox, settings};
 use jiff::Timestamp;
-use surehook_outbox::store::SETTINGS;
 use surehook_outbox::store::lanes::claim::{
     self, CLAIM, CLAIM_NATIVE, POLL_DUE_ENDPOINTS, Quota, READ, READ_NATIVE, Reading,
 };
 use surehook_outbox::store::lanes::record::{Batch, LaneState, RECORD, Release, record};
 use surehook_outbox::worker::subscriber::Message;
 use surehook_outbox::{Subscribers, WorkerSettings};
+use surehook_runtime::postgres::worker_plans::SETTINGS;
 use uuid::Uuid;
+
+use crate::common::{Outbox, settings};
 
 /// A lane with 20 deliveries per key, made without the detour over single calls.
 const FILL: &str = "

@@ -1,7 +1,8 @@
 //! Migrations through pgbouncer, and the errors for a pooler that was not declared.
 
-use surehook_outbox::store::installation::migrate::{OUTBOX, migrate};
+use surehook_outbox::store::installation::migrate::OUTBOX;
 use surehook_outbox::{Database, DatabaseError, Pooler};
+use surehook_runtime::migrate::migrate;
 use surehook_testkit::postgres::{self, Pgbouncer};
 
 #[tokio::test]

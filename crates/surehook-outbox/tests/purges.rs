@@ -1,12 +1,13 @@
 //! Which payloads a purge erases, what it waits for, and how it continues.
 
 use surehook_outbox::Database;
-use surehook_outbox::internal::job_problems;
-use surehook_outbox::internal::purges::{self, Purge, PurgeStep};
+use surehook_outbox::store::endpoints;
 use surehook_outbox::store::installation::encryption::{IfUnreadable, Rekey};
 use surehook_outbox::store::jobs::JobState;
+use surehook_outbox::store::jobs::problems::job_problems;
+use surehook_outbox::store::jobs::purges::{self, Purge, PurgeStep};
 use surehook_outbox::store::operate::{ReplaySettings, Replayed, redeliver};
-use surehook_outbox::store::{ConnectionSettings, MasterKeys, endpoints};
+use surehook_runtime::{ConnectionSettings, MasterKeys};
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use uuid::Uuid;

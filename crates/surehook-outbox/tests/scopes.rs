@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use surehook_outbox::internal::endpoints::{self, Selector, SettingsChange};
 use surehook_outbox::model::endpoint::Scope;
+use surehook_outbox::model::scope::Selector;
+use surehook_outbox::model::settings::SettingsChange;
+use surehook_outbox::store::endpoints::endpoint_rows;
 use surehook_outbox::store::monitoring::monitor;
 
 use crate::common::Outbox;
@@ -25,7 +27,7 @@ async fn included(outbox: &Outbox, names: &[&str]) -> Vec<String> {
 async fn globs_match_as_in_filters() {
     let outbox = Outbox::new().await;
     let session = outbox.database.session().await.unwrap();
-    endpoints::add(&session, "ci", "native", globs(&["*"])).await.unwrap();
+    endpoint_rows::add(&session, "ci", "native", globs(&["*"])).await.unwrap();
     let long = "x".repeat(600);
     let (long_group, long_glob, in_long) = (format!("{long}/*"), format!("{long}/a*"), format!("{long}/app"));
     let cases: [(&[&str], &[&str], &[&str]); 13] = [
@@ -44,12 +46,12 @@ async fn globs_match_as_in_filters() {
         (&[&long_glob], &[&in_long], &[&long]),
     ];
     for (scopes, inside, outside) in cases {
-        let saved = endpoints::update(&session, "ci", globs(scopes)).await.unwrap();
+        let saved = endpoint_rows::update(&session, "ci", globs(scopes)).await.unwrap();
         assert_eq!(Some(saved.settings.scopes), globs(scopes).scopes);
         assert_eq!(included(&outbox, &[inside, outside].concat()).await, inside, "{scopes:?}");
     }
     for invalid in [&[][..], &["a["], &["a[]"], &["[z-a]"], &["{a"], &["a}"], &["{a,{b}}"], &["a\\"]] {
-        assert!(endpoints::update(&session, "ci", globs(invalid)).await.is_err(), "{invalid:?}");
+        assert!(endpoint_rows::update(&session, "ci", globs(invalid)).await.is_err(), "{invalid:?}");
     }
 }
 
@@ -59,22 +61,22 @@ async fn a_program_that_knows_one_scope_never_widens_a_list() {
     let session = outbox.database.session().await.unwrap();
     let scopes = vec![Selector::Aggregate("id:old".into()), Selector::Pattern("web/*".into())];
     let change = SettingsChange { scopes: Some(scopes), ..globs(&[]) };
-    let added = endpoints::add(&session, "ci", "native", change).await.unwrap().settings;
+    let added = endpoint_rows::add(&session, "ci", "native", change).await.unwrap().settings;
     assert_eq!((added.aggregate_id, added.aggregate_group.as_deref()), (None, Some("(multiple)")));
     let written_back = SettingsChange { scope: Some(Scope::Group("(multiple)".into())), ..SettingsChange::default() };
-    endpoints::update(&session, "ci", written_back).await.unwrap();
+    endpoint_rows::update(&session, "ci", written_back).await.unwrap();
     let names = ["old", "new", "web/a", "team/a"];
     assert_eq!(included(&outbox, &names).await, ["old", "web/a"]);
-    assert_eq!(endpoints::resubscribe(&session, &["id:old".into()], "id:new").await.unwrap(), ["ci"]);
+    assert_eq!(endpoint_rows::resubscribe(&session, &["id:old".into()], "id:new").await.unwrap(), ["ci"]);
     assert_eq!(included(&outbox, &names).await, ["new", "web/a"]);
 
     outbox.sql.batch_execute("UPDATE endpoints SET aggregate_group = 'team'").await.unwrap();
     assert_eq!(included(&outbox, &names).await, ["team/a"]);
-    let stored = endpoints::find(&session, "ci").await.unwrap().settings.scopes;
+    let stored = endpoint_rows::find(&session, "ci").await.unwrap().settings.scopes;
     assert_eq!(stored, [Selector::from(Scope::Group("team".into()))]);
 
-    endpoints::update(&session, "ci", globs(&["t*"])).await.unwrap();
-    endpoints::remove(&outbox.database, "ci").await.unwrap();
+    endpoint_rows::update(&session, "ci", globs(&["t*"])).await.unwrap();
+    endpoint_rows::remove(&outbox.database, "ci").await.unwrap();
     assert!(included(&outbox, &names).await.is_empty());
 }
 

@@ -1,8 +1,8 @@
 //! Isolation, durability and JIT do not depend on the database's defaults, with or without a pooler.
 
 use futures_util::FutureExt as _;
-use surehook_outbox::store::postgres::listen::{ListenEvent, listen};
 use surehook_outbox::{Database, DatabaseError, Pooler, Sql};
+use surehook_runtime::postgres::listen::{ListenEvent, listen};
 use surehook_testkit::postgres::{self, Pgbouncer, TestDatabase};
 
 const SETTINGS: &str = "SELECT concat_ws(', ', current_setting('transaction_isolation'), \

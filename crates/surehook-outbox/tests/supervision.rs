@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use surehook_outbox::Loops;
+use surehook_runtime::supervision::loops::Loops;
 use surehook_testkit::{DEADLINE, eventually};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;

@@ -16,7 +16,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal};
-use surehook_outbox::crash::point;
+use surehook_runtime::crash::point;
 use uuid::Uuid;
 
 use super::directory::{BuildDirectory, RunResult};

@@ -6,11 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use jiff::Timestamp;
-use surehook_outbox::internal::sql::{RunStatement as _, Statement, statement};
-use surehook_outbox::internal::{migrations, read_row};
-use surehook_outbox::store::installation::migrate::Migration;
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_runtime::migrate::Migration;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Statement, migrations, read_row, statement};
 use surehook_webhook::BodyHash;
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -408,7 +406,7 @@ mod tests {
     async fn build_ids_keep_rising_after_their_sequence_is_reset() {
         let test_database = surehook_testkit::postgres::empty_database().await;
         let database = Database::connect(test_database.url(), "test", 1).unwrap();
-        surehook_outbox::store::installation::migrate::migrate(&database, "inbox", INBOX).await.unwrap();
+        surehook_runtime::migrate::migrate(&database, "inbox", INBOX).await.unwrap();
         let commit = "a".repeat(40);
         for build_id in 1..=3 {
             let build = NewBuild {
@@ -434,7 +432,7 @@ mod tests {
     async fn claim_reads_only_the_first_build_of_each_repository() {
         let test_database = surehook_testkit::postgres::empty_database().await;
         let database = Database::connect(test_database.url(), "test", 1).unwrap();
-        surehook_outbox::store::installation::migrate::migrate(&database, "inbox", INBOX).await.unwrap();
+        surehook_runtime::migrate::migrate(&database, "inbox", INBOX).await.unwrap();
         let session = database.session().await.unwrap();
         session
             .batch_execute(

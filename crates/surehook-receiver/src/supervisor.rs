@@ -7,8 +7,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use surehook_outbox::crash::point;
-use surehook_outbox::store::DatabaseError;
+use surehook_runtime::DatabaseError;
+use surehook_runtime::crash::point;
 use tokio::process::Child;
 use tokio::task::JoinSet;
 

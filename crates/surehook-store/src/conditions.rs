@@ -1,6 +1,6 @@
 //! The SQL conditions that show whether a feature is in use. Without it, its tasks and health checks have nothing to do.
 
-use surehook_outbox::internal::sql::statement;
+use surehook_runtime::statement;
 use uuid::Uuid;
 
 statement!(

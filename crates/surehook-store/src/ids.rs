@@ -1,8 +1,7 @@
 //! Finds ids by prefix. A prefix is a range of UUIDs, so each lookup uses the index on the id.
 
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::operate::{IdKind, ids_between};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
 use uuid::Uuid;
 
 /// The shortest accepted prefix, as in Git.

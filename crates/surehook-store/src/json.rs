@@ -1,7 +1,6 @@
 //! Compares JSON documents as PostgreSQL stores them.
 
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
 
 /// Ignores whitespace, key order and the notation of numbers. Text that is not JSON equals nothing.
 pub async fn is_equal(database: &Database, left: &str, right: &str) -> Result<bool, DatabaseError> {

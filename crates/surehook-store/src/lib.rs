@@ -18,9 +18,9 @@ pub mod postgres;
 pub mod pushes;
 pub mod repositories;
 
-use surehook_outbox::internal::migrations;
-use surehook_outbox::store::installation::migrate::{Component, Migration, OUTBOX, migrate_all};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_outbox::store::installation::migrate::OUTBOX;
+use surehook_runtime::migrate::{Component, Migration, migrate_all};
+use surehook_runtime::{Database, DatabaseError, migrations};
 
 /// The migrations for repositories, ref cursors, tokens and alerts.
 pub const REPOSITORIES: &[Migration] = migrations![

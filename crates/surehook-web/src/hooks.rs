@@ -12,7 +12,7 @@ use surehook_app::forges::relay::ConnectionHook;
 use surehook_app::forges::remotes::hook::{self, HOOK_PATH, InboundHook, Proof};
 use surehook_app::{AppError, ErrorKind};
 use surehook_core::listener::BodyLimit;
-use surehook_outbox::internal::admission;
+use surehook_runtime::admission;
 
 use super::WebState;
 use super::api::Problem;

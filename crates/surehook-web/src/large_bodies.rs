@@ -10,8 +10,8 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use surehook_app::AppError;
 use surehook_core::listener::{BodyError, BodyLimit};
-use surehook_outbox::internal::admission::{self, MemoryRefusal};
-use surehook_outbox::internal::memory::{Reservation, Share};
+use surehook_runtime::admission::{self, MemoryRefusal};
+use surehook_runtime::memory::{Reservation, Share};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 

@@ -1,20 +1,18 @@
 //! A server of its own for each test: database, data directory, processes that end with the test.
 
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use std::io::{BufRead, BufReader};
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
-use surehook_outbox::Database;
+use surehook_runtime::Database;
 use surehook_testkit::git::{Checkout, Sandbox};
 use surehook_testkit::postgres::{Client, TestDatabase};
-use surehook_testkit::{eventually, try_eventually};
-
 pub(crate) use surehook_testkit::{DEADLINE, script};
+use surehook_testkit::{eventually, try_eventually};
 
 /// A loop interval that outlasts any test.
 pub(crate) const NEVER: Duration = Duration::from_secs(3600);

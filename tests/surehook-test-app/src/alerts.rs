@@ -6,8 +6,9 @@ use surehook_app::alerts::doctor::monitor::Monitor;
 use surehook_app::{PageRequest, alerts};
 use surehook_core::config::file::AlertsConfig;
 use surehook_core::model::alerts::message::Origin;
-use surehook_outbox::Liveness;
-use surehook_outbox::internal::periodic::{LoopProgress, PeriodicTask as _};
+use surehook_runtime::supervision::liveness::Liveness;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::PeriodicTask as _;
 
 use crate::{TestApp, view};
 

@@ -5,7 +5,7 @@ use surehook_app::PageRequest;
 use surehook_app::builds::{Checker, read_forges};
 use surehook_app::pushes::build_list;
 use surehook_core::config::file::RetentionConfig;
-use surehook_outbox::DatabaseError;
+use surehook_runtime::DatabaseError;
 
 use crate::{TestApp, request, view};
 

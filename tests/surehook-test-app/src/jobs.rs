@@ -6,11 +6,12 @@ use surehook_app::endpoints::backfill;
 use surehook_app::jobs::{self, JobState};
 use surehook_capture::routing::EventRouter;
 use surehook_outbox::admin::jobs::JobSettings;
-use surehook_outbox::internal::periodic::{NextRun, PeriodicTask as _};
-use surehook_outbox::internal::subject_of;
-use surehook_outbox::internal::{JobDuties, JobService, LaneReleases};
+use surehook_outbox::admin::jobs::service::{JobService, LaneReleases};
+use surehook_outbox::model::subject::subject_of;
+use surehook_outbox::store::jobs::step::JobDuties;
 use surehook_outbox::store::jobs::{Stepped, step};
-use surehook_outbox::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, PeriodicTask as _};
 use surehook_testkit::DEADLINE;
 
 use crate::{TestApp, request, view};

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::message::Message;
 use surehook_git::owner::Owner;
-use surehook_outbox::DatabaseError;
-use surehook_outbox::internal;
+use surehook_outbox::model::owner;
+use surehook_runtime::DatabaseError;
 use surehook_store::access::{self, TokenAccess, TokenKey};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -177,7 +177,7 @@ pub(crate) async fn find_token(system: &App, key: TokenKey<'_>) -> Result<(Actor
 
 /// Validates the name of an owner. An empty one is an error, so that a missing value never selects every owner.
 pub(crate) fn check_owner(owner: Option<&str>) -> Result<(), AppError> {
-    owner.map_or(Ok(()), internal::endpoints::check_owner).map_err(|problem| {
+    owner.map_or(Ok(()), owner::check_owner).map_err(|problem| {
         AppError::invalid(format!("Invalid owner: {problem}."))
             .hint("Give the owner exactly as its endpoints have it.")
             .at("owner")

@@ -128,5 +128,5 @@ async fn start(system: &App, caller: Caller) -> Result<String, AppError> {
 }
 
 fn new_secret() -> Result<String, AppError> {
-    Ok(URL_SAFE_NO_PAD.encode(surehook_outbox::internal::random_key()?))
+    Ok(URL_SAFE_NO_PAD.encode(surehook_outbox::model::random::random_key()?))
 }

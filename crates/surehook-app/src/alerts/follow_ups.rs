@@ -12,7 +12,7 @@ use surehook_core::model::alerts::builds::MissingRef;
 use surehook_core::model::alerts::message::ended_builds;
 use surehook_core::model::alerts::problem::page::{Page, PageMessage};
 use surehook_core::model::alerts::problem::{Kind, subject_id};
-use surehook_outbox::{DatabaseError, Transaction};
+use surehook_runtime::{DatabaseError, Transaction};
 
 use self::reported::ReportedBuilds;
 use super::planner::{Facts, Plan};

@@ -10,11 +10,12 @@ use surehook_core::config::file::AlertsConfig;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_outbox::http::Sender;
 use surehook_outbox::http::direct::Direct;
-use surehook_outbox::internal::endpoints::are_all_alert_endpoints_failing;
-use surehook_outbox::internal::generate_secret;
-use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, PeriodicTask, TaskSpec};
+use surehook_outbox::model::random::generate_secret;
 use surehook_outbox::model::target::NATIVE;
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::store::monitoring::alert_endpoints::are_all_alert_endpoints_failing;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, OnFailure, PeriodicTask, TaskSpec};
+use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::loops::LoopHealth;

@@ -7,8 +7,9 @@ use parking_lot::Mutex;
 use surehook_core::config::file::Config;
 use surehook_core::model::alerts::runbook::FREQUENT_LOOPS;
 use surehook_core::model::installation::self_check::SelfCheckStatus;
-use surehook_outbox::internal::periodic::Runner;
-use surehook_outbox::{Liveness, Loops};
+use surehook_runtime::supervision::liveness::Liveness;
+use surehook_runtime::supervision::loops::Loops;
+use surehook_runtime::supervision::periodic::Runner;
 
 /// The scan of a large installation takes minutes.
 const SCAN_TIME_MAX: Duration = Duration::from_secs(1800);

@@ -6,8 +6,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use surehook_core::model::alerts::problem::{Cause, EVENT_TYPE_PREFIX, Kind, Listing, Member, Problem};
-use surehook_outbox::internal::failures::{self, FailureGroup, Undelivered};
-use surehook_outbox::{DatabaseError, Sql};
+use surehook_outbox::store::monitoring::failures::{self, FailureGroup, Undelivered};
+use surehook_runtime::{DatabaseError, Sql};
 use surehook_store::alerts::changes;
 use uuid::Uuid;
 

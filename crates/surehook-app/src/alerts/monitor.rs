@@ -8,12 +8,13 @@ use surehook_core::model::alerts::message::{Origin, RenderedAlert, render_follow
 use surehook_core::model::alerts::problem::page::{PageMessage, PageUpdate, UpdateTopic};
 use surehook_core::model::alerts::problem::{Kind, Problem, subject_id};
 use surehook_core::model::alerts::{ALERT_EVENT, FOLLOW_UP_EVENT, UPDATE_EVENT};
-use surehook_outbox::internal::endpoints::{self, EndpointError};
-use surehook_outbox::internal::subject_of;
+use surehook_outbox::model::subject::subject_of;
 use surehook_outbox::model::target::PAGERDUTY;
+use surehook_outbox::store::endpoints::{EndpointError, endpoint_rows};
 use surehook_outbox::store::monitoring::monitor::{self, Progress};
 use surehook_outbox::store::publishing::routing::enqueue_routed;
-use surehook_outbox::{Database, DatabaseError, NewEvent, Rendering, Transaction};
+use surehook_outbox::{NewEvent, Rendering};
+use surehook_runtime::{Database, DatabaseError, Transaction};
 use surehook_store::alerts;
 use surehook_store::alerts::changes::{self, Scope};
 
@@ -78,7 +79,7 @@ pub async fn check(
     if monitors::is_earlier_release_deciding(&transaction).await? || !alerts::try_lock(&transaction).await? {
         return Ok(Watched::default());
     }
-    surehook_outbox::internal::mark_outdated_letters(&transaction, subject_of).await?;
+    surehook_outbox::store::operate::outdated::marking::mark_outdated_letters(&transaction, subject_of).await?;
     let [pending_max, lost_max] =
         [settings.oldest_pending_s, settings.worker_stuck_s].map(u64::from).map(Duration::from_secs);
     let found = alerts::outbox_problems(&transaction, pending_max, lost_max).await?.into_iter();
@@ -126,7 +127,7 @@ pub async fn vitals(database: &Database) -> Result<Vitals, DatabaseError> {
 async fn is_for_pagers(transaction: &Transaction<'_>, update: &PageUpdate) -> Result<bool, DatabaseError> {
     let UpdateTopic::MissedPages(_) = update.topic else { return Ok(true) };
     let Some(endpoint_id) = subject_id(&update.page.alert.subject) else { return Ok(false) };
-    match endpoints::find_by_id(transaction, endpoint_id).await {
+    match endpoint_rows::find_by_id(transaction, endpoint_id).await {
         Ok(endpoint) => Ok(endpoint.format == PAGERDUTY),
         Err(EndpointError::Database(error)) => Err(error),
         Err(_) => Ok(false),

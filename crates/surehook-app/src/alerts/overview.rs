@@ -4,12 +4,13 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing::{Routing, configure};
 use surehook_core::model::alerts::problem::Problem;
-use surehook_outbox::DatabaseError;
-use surehook_outbox::internal::admission;
-use surehook_outbox::internal::endpoints::{self, EndpointBatch, EndpointColumns, StoredEndpoint};
+use surehook_outbox::model::send_mode::SendMode;
+use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns};
 use surehook_outbox::store::jobs;
 use surehook_outbox::store::lanes::workers;
 use surehook_outbox::store::monitoring::monitor::{self, Backlog};
+use surehook_runtime::{DatabaseError, admission};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -70,10 +71,10 @@ row_view! {
         pub is_for_alerts: bool = configure::is_for_alerts(&endpoint),
         /// Whether its `send` is `if-missing` or `never`.
         #[serde(default)]
-        pub withholds_webhooks: bool = endpoint.settings.send_mode() != endpoints::SendMode::Always,
+        pub withholds_webhooks: bool = endpoint.settings.send_mode() != SendMode::Always,
         /// Whether its `send` is `never`.
         #[serde(default)]
-        pub only_alerts: bool = endpoint.settings.send_mode() == endpoints::SendMode::Never,
+        pub only_alerts: bool = endpoint.settings.send_mode() == SendMode::Never,
         pub endpoint_id: Uuid,
         pub name: String,
         pub health: HealthState = assessment.health,
@@ -93,7 +94,7 @@ row_view! {
 
 pub async fn show(app: &App) -> Result<Overview, AppError> {
     let mut endpoints = Vec::new();
-    for batch in endpoints::all_batches(&app.database, true).await? {
+    for batch in endpoint_lists::all_batches(&app.database, true).await? {
         endpoints.extend(admission::transient(summaries(app, &batch)).await?);
     }
     let as_of = time::now(app).await?;

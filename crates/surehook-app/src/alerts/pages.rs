@@ -9,9 +9,9 @@ use surehook_core::model::alerts::problem::page::{PageMessage, PageUpdate};
 use surehook_core::model::alerts::problem::scopes::is_outbound_fault;
 use surehook_core::model::alerts::problem::{Kind, OpenProblem};
 use surehook_core::model::alerts::{FOLLOW_UP_EVENT, UPDATE_EVENT};
-use surehook_outbox::internal::clock;
-use surehook_outbox::internal::{dead_alerts, replay_alert};
-use surehook_outbox::{DatabaseError, Transaction};
+use surehook_outbox::store::installation::clock;
+use surehook_outbox::store::monitoring::alert_endpoints::{dead_alerts, replay_alert};
+use surehook_runtime::{DatabaseError, Transaction};
 use surehook_store::alerts::{self, changes};
 
 use super::planner::{self, FLAPPING_QUIET, Facts, HISTORY};

@@ -4,8 +4,9 @@
 use std::time::{Duration, Instant};
 
 use surehook_core::model::alerts::problem::{Kind, Problem};
-use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, PeriodicTask, TaskSpec};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, OnFailure, PeriodicTask, TaskSpec};
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store::alerts::changes::{self, PROCESS_SOURCE, Scope};
 use uuid::Uuid;
 

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use surehook_core::config::file::Config;
-use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, PeriodicTask, TaskSpec};
+use surehook_runtime::{Database, DatabaseError};
 
 use super::sql::pages;
 

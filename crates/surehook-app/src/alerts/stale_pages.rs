@@ -11,10 +11,10 @@ use serde::Deserialize;
 use surehook_core::model::alerts::ALERT_EVENT;
 use surehook_core::model::alerts::problem::page::Page;
 use surehook_core::model::alerts::problem::{Kind, subject_id};
-use surehook_outbox::internal::dead_alerts;
-use surehook_outbox::internal::pending_alerts::{self, PendingAlert};
 use surehook_outbox::model::target::PAGERDUTY;
-use surehook_outbox::{DatabaseError, Transaction};
+use surehook_outbox::store::monitoring::alert_endpoints::dead_alerts;
+use surehook_outbox::store::monitoring::pending_alerts::{self, PendingAlert};
+use surehook_runtime::{DatabaseError, Transaction};
 use surehook_store::alerts;
 use uuid::Uuid;
 

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use surehook_core::config::file::AlertsConfig;
 use surehook_core::model::alerts::message::{Origin, render};
-use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, OnStop, PeriodicTask, TaskSpec};
-use surehook_outbox::supervision::liveness::LoopLiveness;
-use surehook_outbox::{Database, DatabaseError, Wake};
+use surehook_outbox::Wake;
+use surehook_runtime::supervision::liveness::LoopLiveness;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, OnStall, OnStop, PeriodicTask, TaskSpec};
+use surehook_runtime::{Database, DatabaseError};
 
 use super::monitor::{self, WatchSettings};
 use super::sql::outages;

@@ -1,8 +1,8 @@
 //! The advice for a missing build whose commit was built for another ref, as by GitHub's merge queue.
 
 use surehook_core::model::builds::Policy;
-use surehook_outbox::internal::endpoints::BuildDeadline;
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_runtime::{Database, DatabaseError};
 
 use super::label;
 use super::sql::expected::ExpectedBuild;

@@ -14,10 +14,10 @@ use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::{BuildTarget, Policy, QueueEntry};
-use surehook_outbox::internal::endpoints::{self, BuildDeadline};
-use surehook_outbox::internal::feed_cursor_at;
+use surehook_outbox::store::monitoring::endpoint_checks::{self, BuildDeadline};
+use surehook_outbox::store::operate::history::feed::feed_cursor_at;
 use surehook_outbox::store::operate::history::{self, FeedPage, RecordedAttempt};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::declines::is_declined;
@@ -291,7 +291,7 @@ impl Checker {
     }
 
     async fn deadlines(&self) -> Result<Vec<BuildDeadline>, DatabaseError> {
-        endpoints::build_deadlines(&self.database).await
+        endpoint_checks::build_deadlines(&self.database).await
     }
 }
 

@@ -1,10 +1,10 @@
 //! Recognizes the responses by which a CI server says that it builds nothing for a webhook.
 
 use surehook_core::model::builds::{SkipRequest, Update, UpdateKind};
-use surehook_outbox::internal::event_webhooks;
 use surehook_outbox::store::operate;
+use surehook_outbox::store::operate::event_webhooks;
 use surehook_outbox::store::operate::history::RecordedAttempt;
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError};
 
 use super::sql::demands;
 

@@ -6,7 +6,7 @@ use std::collections::hash_map::Entry;
 use jiff::Timestamp;
 use surehook_core::model::builds::record::BuildRecord;
 use surehook_core::model::builds::{Due, LabeledFacts, Update};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::sql::{due, keys, records, status_reads};

@@ -6,7 +6,7 @@ use std::path::Path;
 use surehook_capture::repository::heads;
 use surehook_core::model::builds::Update;
 use surehook_core::model::builds::rescue::{AuthorHistory, RescueEvidence};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError};
 
 use super::heads::read_repository;
 use super::sql::expected::ExpectedBuild;

@@ -8,8 +8,8 @@ use surehook_core::model::builds::{
     Coverage, Decision, ExpectationState, Judgment, LabeledFacts, NeededFact, Queue, QueueEntry, RequestedFacts, Rule,
     UsualBuilds, UsualFacts, judge, step, update_to_judge,
 };
-use surehook_outbox::internal::endpoints::BuildDeadline;
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_runtime::{Database, DatabaseError};
 
 use super::due::DueReader;
 use super::rescue::Rescues;

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use futures_util::future::{join_all, join3};
 use surehook_core::model::builds::{self, ExpectationState, LabeledFacts, Policy, StoredBuild};
 use surehook_forge::{Client, ForkBuild};
-use surehook_outbox::internal::endpoints::{self, BuildDeadline};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::store::monitoring::endpoint_checks::{self, BuildDeadline};
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store::{forges, installation};
 use uuid::Uuid;
 
@@ -31,7 +31,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Makes the reads and surveys that are due for a storage's repositories. Connections are read concurrently.
 pub async fn read_forges(database: &Database, storage_id: Uuid) -> Result<(), DatabaseError> {
-    let deadlines = endpoints::build_deadlines(database).await?;
+    let deadlines = endpoint_checks::build_deadlines(database).await?;
     if deadlines.is_empty() {
         return Ok(());
     }

@@ -6,8 +6,8 @@ use surehook_capture::repository::pull_request;
 use surehook_core::blocking;
 use surehook_core::model::builds::Policy;
 use surehook_core::model::endpoints::filter::has_skip_marker;
-use surehook_outbox::internal::endpoints::{BuildDeadline, with_filters};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::store::monitoring::endpoint_checks::{BuildDeadline, with_filters};
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store::installation::storages;
 use uuid::Uuid;
 

@@ -3,7 +3,7 @@
 use surehook_core::model::builds::excuses::Excuses;
 use surehook_core::model::builds::keys::UpdateKeys;
 use surehook_core::model::builds::{Lesson, Update};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError};
 
 use super::sql::expected::ExpectedBuild;
 use super::sql::{excuses, keys};

@@ -11,11 +11,12 @@ use surehook_core::model::pushes::payload::PushEvent;
 use surehook_core::model::wording::truncate;
 use surehook_forge::Profile;
 use surehook_forge::hooks::PullRequestHeading;
-use surehook_outbox::Database;
-use surehook_outbox::internal::bodies::inspect_payloads;
-use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
+use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::model::target::NATIVE;
+use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
 use surehook_outbox::store::operate;
+use surehook_outbox::store::operate::bodies::inspect_payloads;
+use surehook_runtime::Database;
 use surehook_store::forges;
 use url::Url;
 

@@ -6,8 +6,8 @@ use jiff::SignedDuration;
 use surehook_core::model::alerts::builds::{AlertedBuild, BuildResult};
 use surehook_core::model::alerts::message::missing_builds::{self as words, MissedDeadline};
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
-use surehook_outbox::Database;
-use surehook_outbox::internal::endpoints::BuildDeadline;
+use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_runtime::Database;
 use uuid::Uuid;
 
 use super::missing_facts::MissingBuild;

@@ -48,8 +48,8 @@ pub use surehook_core::model::builds::ExpectationState;
 use surehook_core::model::builds::precedent::Precedents;
 use surehook_core::model::builds::record::BuildRecord;
 use surehook_core::model::builds::{BuildFacts, BuildTarget, LabeledFacts, Policy, UsualBuilds};
-use surehook_outbox::internal::endpoints::BuildDeadline;
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
 pub use self::check::{BuildCheck, CheckExtent, CheckProgress, check, check_to_extent};

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 
 use jiff::Timestamp;
 use surehook_core::model::builds::{ExpectationState, Policy, Queue, QueuePlace};
-use surehook_outbox::internal::endpoints::BuildDeadline;
+use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
 use surehook_outbox::store::operate::database_time;
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::sql::expected::ExpectedBuild;

@@ -9,7 +9,8 @@ use surehook_core::model::builds::status::{AWAITS_APPROVAL, AWAITS_START, Status
 use surehook_core::model::builds::{ContextGlob, LabeledFacts, Update};
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
 use surehook_forge::{ChangeSet, Client, ForkBuild, LatestRuns, PullDetails, if_visible};
-use surehook_outbox::{Database, DatabaseError, error_chain};
+use surehook_runtime::error::error_chain;
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store::forges;
 use uuid::Uuid;
 

@@ -10,8 +10,8 @@ use surehook_core::model::builds::record::BuildRecord;
 use surehook_core::model::builds::{
     CiFile, Due, ExpectationState, LabeledFacts, RecordedUpdate, RequestedFacts, StoredBuild, Update, step,
 };
-use surehook_outbox::internal::endpoints::BuildDeadline;
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::due::{Purpose, find_absent};

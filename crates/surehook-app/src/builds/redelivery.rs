@@ -2,11 +2,10 @@
 
 use surehook_capture::routing::preview;
 use surehook_core::model::builds::ExpectationState;
-use surehook_outbox::internal::bodies::{EventKey, find_built_in};
-use surehook_outbox::internal::event_webhooks;
 use surehook_outbox::model::routing::Decision;
-use surehook_outbox::store::operate::{self, DeliveryStatus, Event};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::store::operate::events::{EventKey, find_built_in};
+use surehook_outbox::store::operate::{self, DeliveryStatus, Event, event_webhooks};
+use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::sql::expected::{self, ExpectedBuild};

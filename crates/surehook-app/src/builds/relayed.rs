@@ -4,7 +4,7 @@ use serde_json::Value;
 use surehook_core::model::forges::ForgeKind;
 use surehook_forge::hooks::{build_change, built_commit};
 use surehook_outbox::store::publishing::enqueue::NewEvent;
-use surehook_outbox::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, Sql};
 
 use super::sql::{pull_request_changes, status_reads};
 

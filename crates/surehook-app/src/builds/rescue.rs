@@ -4,11 +4,11 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::rescue::RescueObstacle;
 use surehook_core::model::builds::verdict::{RescueFacts, RescueProof, WebhookState};
 use surehook_core::model::builds::{ExpectationState, Policy};
-use surehook_outbox::internal::endpoints::BuildDeadline;
-use surehook_outbox::internal::event_webhooks::{self, EventWebhook};
-use surehook_outbox::store::Sql;
-use surehook_outbox::store::operate::{self, DeliveryStatus, LaneStatus, ReplaySettings, Replayed};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_outbox::store::operate::event_webhooks::{self, EventWebhook};
+use surehook_outbox::store::operate::outdated::{rule, tags};
+use surehook_outbox::store::operate::{self, DeliveryStatus, LaneStatus, ReplaySettings, Replayed, redeliver};
+use surehook_runtime::{Database, DatabaseError, Sql};
 use surehook_store::forges::remotes::polls;
 
 use super::evidence;
@@ -34,7 +34,7 @@ pub(super) async fn has_higher_tag(client: &impl Sql, build: &ExpectedBuild) -> 
     if !build.push.ref_name.starts_with("refs/tags/") {
         return Ok(false);
     }
-    event_webhooks::has_higher_tag(client, build.endpoint_id, build.push.event_id).await
+    tags::has_higher_tag(client, build.endpoint_id, build.push.event_id).await
 }
 
 /// The rescues of one run of the deadline check.
@@ -128,7 +128,7 @@ impl Rescues<'_> {
             return Ok(WebhookState::Unsettled);
         }
         for webhook in webhooks {
-            match event_webhooks::redeliver_in(&transaction, webhook.delivery_id, &ReplaySettings::default()).await? {
+            match redeliver::redeliver_in(&transaction, webhook.delivery_id, &ReplaySettings::default()).await? {
                 Replayed::Appended { .. } => {}
                 Replayed::AlreadyReplaying => return Ok(WebhookState::Unsettled),
                 _ => return Ok(WebhookState::Refused),
@@ -149,7 +149,7 @@ impl Rescues<'_> {
     async fn outdated(&self, build: &ExpectedBuild) -> Result<Option<RescueProof>, DatabaseError> {
         let endpoint_id = build.endpoint_id;
         let session = self.database.session().await?;
-        let Some(newer) = event_webhooks::outdating_event(&session, endpoint_id, build.push.event_id).await? else {
+        let Some(newer) = rule::outdating_event(&session, endpoint_id, build.push.event_id).await? else {
             let has_higher_tag = has_higher_tag(&session, build).await?;
             return Ok(has_higher_tag.then_some(RescueProof::Refuted(RescueObstacle::NewerTag)));
         };

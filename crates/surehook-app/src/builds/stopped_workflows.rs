@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use surehook_core::model::alerts::problem::{Kind, Member, Problem};
 use surehook_core::model::builds::stops::StoppedWorkflow;
-use surehook_outbox::Database;
-use surehook_outbox::internal::endpoints::{self, BuildDeadline};
+use surehook_outbox::store::monitoring::endpoint_checks::{self, BuildDeadline};
+use surehook_runtime::Database;
 
 use super::sql::records::{self, RecordSummary};
 use crate::AppError;
@@ -15,7 +15,7 @@ use crate::wording::list;
 const NAMED_MAX: usize = 5;
 
 pub(crate) async fn find(database: &Database) -> Result<Vec<Problem>, AppError> {
-    let mut deadlines = endpoints::build_deadlines(database).await?;
+    let mut deadlines = endpoint_checks::build_deadlines(database).await?;
     deadlines.retain(|deadline| deadline.expects_only_usual);
     if deadlines.is_empty() {
         return Ok(Vec::new());

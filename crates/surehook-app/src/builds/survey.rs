@@ -19,8 +19,8 @@ use surehook_core::model::builds::{
     FormerHead, Policy, RecordedUpdate, Update, UpdateClass, is_only_documentation, short_ref_name,
 };
 use surehook_forge::{LatestPulls, ListedPull};
-use surehook_outbox::internal::endpoints::BuildDeadline;
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::heads::read_repository;

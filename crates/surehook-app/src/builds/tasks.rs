@@ -3,9 +3,11 @@
 
 use std::time::Duration;
 
-use surehook_outbox::internal::conditions::{Condition, HAS_BUILD_DEADLINES};
-use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::store::monitoring::work::HAS_BUILD_DEADLINES;
+use surehook_runtime::postgres::conditions::Condition;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec};
+use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::checker::Checker;

@@ -7,7 +7,7 @@ use surehook_core::model::builds::actions::{ActionsHistory, ActionsOutlook, Judg
 use surehook_core::model::builds::record::BuildRecord;
 use surehook_core::model::builds::triggers::TriggerInput;
 use surehook_core::model::builds::{LabeledFacts, Report, Update};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::heads::read_repository;

@@ -8,8 +8,8 @@ use surehook_core::model::alerts::builds::{AlertedBuild, BuildLinks, BuildResult
 use surehook_core::model::alerts::message::unbuilt_heads as words;
 use surehook_core::model::builds::{ExpectationState, short_ref_name};
 use surehook_core::model::wording::truncate;
-use surehook_outbox::Database;
-use surehook_outbox::internal::endpoints::{BuildDeadline, build_deadlines};
+use surehook_outbox::store::monitoring::endpoint_checks::{BuildDeadline, build_deadlines};
+use surehook_runtime::Database;
 use utoipa::ToSchema;
 use uuid::Uuid;
 

@@ -10,8 +10,8 @@ use surehook_core::model::builds::{
     BuildFacts, BuildState, BuildTarget, Due, Ending, ExpectationState, Judgment, LabeledFacts, Lack, Policy,
     QueuePlace, Rule, Update, is_decided_by_own_commit, judge, show, update_to_judge,
 };
-use surehook_outbox::internal::admission;
-use surehook_outbox::internal::endpoints::{self, BuildDeadline};
+use surehook_outbox::store::monitoring::endpoint_checks::{self, BuildDeadline};
+use surehook_runtime::admission;
 use url::Url;
 use uuid::Uuid;
 
@@ -101,7 +101,7 @@ pub(crate) async fn builds_of(app: &App, recipients: &Recipients) -> Result<Hash
 
 /// For each endpoint at which an event's build is missing, sentences about the response and the likely causes.
 pub(crate) async fn missing_build_notes(app: &App, event_id: Uuid) -> Result<HashMap<Uuid, Vec<String>>, AppError> {
-    let deadlines = endpoints::build_deadlines(&app.database).await?;
+    let deadlines = endpoint_checks::build_deadlines(&app.database).await?;
     let mut notes = HashMap::new();
     for build in expected::of_event(&app.database, event_id).await? {
         let deadline = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id);
@@ -141,7 +141,7 @@ impl<'a> StoredBuilds<'a> {
         repository_ids: &[Uuid],
     ) -> Result<Self, AppError> {
         let database = &app.database;
-        let deadlines = endpoints::build_deadlines(database).await?;
+        let deadlines = endpoint_checks::build_deadlines(database).await?;
         let checked_at = deadline_checks::checked_at(database).await?;
         let now = crate::time::now(app).await?;
         let builds = expected::of_events(database, event_ids).await?;

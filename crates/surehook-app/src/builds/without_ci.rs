@@ -1,7 +1,9 @@
 //! The advice for missing builds in repositories that have never had a status, and so may have no CI.
 
-use surehook_outbox::internal::endpoints::{self, EndpointColumns, SCOPES_MAX, Selector, SendMode};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::model::scope::{SCOPES_MAX, Selector};
+use surehook_outbox::model::send_mode::SendMode;
+use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store::endpoints::scopes;
 
 use super::sql::expected::ExpectedBuild;
@@ -16,7 +18,9 @@ pub(crate) async fn advice(database: &Database, build: &ExpectedBuild) -> Result
     if statuses::has_had_any(database, repository_id).await? {
         return Ok(None);
     }
-    let Some(batch) = endpoints::batches(database, &[build.endpoint_id], false).await?.pop() else { return Ok(None) };
+    let Some(batch) = endpoint_lists::batches(database, &[build.endpoint_id], false).await?.pop() else {
+        return Ok(None);
+    };
     let found = batch.read(database, EndpointColumns::Subscription).await?;
     let Some(endpoint) = found.first() else { return Ok(None) };
     let names = scopes::repository_names(&database.session().await?, std::slice::from_ref(endpoint)).await?;

@@ -4,8 +4,9 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_core::model::json::Document;
-use surehook_outbox::internal::bodies::{find_dead_letter, load_letter_body};
 pub use surehook_outbox::store::operate::DeadLetterState;
+use surehook_outbox::store::operate::bodies::load_letter_body;
+use surehook_outbox::store::operate::dead_letters::find_dead_letter;
 use surehook_outbox::store::operate::{
     self, DeadLetter, DeadLetterFilter, DeadLetterReason, DeadLetterSelection, Dismissed,
 };

@@ -3,9 +3,9 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::state::StateWord as _;
-use surehook_outbox::internal::admission;
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::operate::{self, Blocker, Delivery, DeliveryStatus, LaneStatus};
+use surehook_runtime::admission;
 use utoipa::ToSchema;
 use uuid::Uuid;
 

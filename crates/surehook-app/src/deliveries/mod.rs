@@ -20,20 +20,17 @@ mod request;
 pub mod statistics;
 mod views;
 
-pub use explanation::{DeliveryExplanation, explain, explain_many};
-pub use request::request;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_core::model::state::StateWord as _;
-use surehook_outbox::internal::deliveries_except;
-use surehook_outbox::internal::event_webhooks::withheld_among;
 pub use surehook_outbox::store::operate::DeliveryStatus;
+use surehook_outbox::store::operate::event_webhooks::withheld_among;
+use surehook_outbox::store::operate::history::deliveries::deliveries_except;
 use surehook_outbox::store::operate::history::{DeliverySelection, EventSelection};
 use surehook_outbox::store::operate::{self, Delivery, HeadOutcome};
 use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
-pub use views::{AttemptView, DeliveryDetail, DeliveryView};
 
 use super::time::{self, TimeSpec};
 use super::wording::count;
@@ -42,6 +39,9 @@ use crate::access;
 use crate::lookup::filters;
 use crate::lookup::ids::delivery_not_found;
 use crate::pushes::labels::{Pushes, parse_commit};
+pub use explanation::{DeliveryExplanation, explain, explain_many};
+pub use request::request;
+pub use views::{AttemptView, DeliveryDetail, DeliveryView};
 
 /// How to send the events of a removed endpoint.
 const REMOVED_ENDPOINT_HINT: &str =

@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 use surehook_core::model::alerts::problem::advice::unhandled_event_steps;
-use surehook_outbox::internal::pending_alerts::STALE_ALERT;
-use surehook_outbox::internal::subject_of;
 use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::model::subject::subject_of;
 use surehook_outbox::store::lanes::workers;
+use surehook_outbox::store::monitoring::pending_alerts::STALE_ALERT;
 use surehook_outbox::store::operate::{
     self, Blocker, DeadLetter, DeadLetterReason, DeadLetterState, DeliveryStatus, Explanation, LaneStatus, Replayed,
 };
@@ -205,6 +205,6 @@ fn reason_label(reason: DeadLetterReason) -> &'static str {
 }
 
 async fn last_failure(app: &App, delivery_id: uuid::Uuid) -> Result<Option<Cause>, AppError> {
-    let mut failures = surehook_outbox::internal::last_failures(&app.database, &[delivery_id]).await?;
+    let mut failures = surehook_outbox::store::operate::causes::last_failures(&app.database, &[delivery_id]).await?;
     Ok(failures.remove(&delivery_id).map(Cause::new))
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_outbox::internal::subject_of;
+use surehook_outbox::model::subject::subject_of;
 use surehook_outbox::store::jobs::{NewReplay, create_replay};
 use surehook_outbox::store::operate::{
     self, DeadLetterCount, DeadLetterReason, DeadLetterSelection, ReplaySettings, Replayed,

@@ -2,10 +2,10 @@
 
 use surehook_capture::routing::render_path;
 use surehook_outbox::http::SentRequest;
-use surehook_outbox::internal::bodies::read_excerpt;
-use surehook_outbox::internal::endpoints;
-use surehook_outbox::internal::paths::{PathUpdate, update_path};
+use surehook_outbox::store::endpoints::endpoint_rows;
 use surehook_outbox::store::lanes::claim::{self, Range};
+use surehook_outbox::store::operate::bodies::read_excerpt;
+use surehook_outbox::store::operate::new_paths::{PathUpdate, update_path};
 
 use super::DeliveryView;
 use crate::endpoints::probe::TestRequest;
@@ -19,7 +19,7 @@ const BODY_BYTES_MAX: usize = 256 * 1024;
 /// body has expired, the current URL cannot be rendered for it, or the endpoint was removed or does not use HTTP.
 pub async fn request(app: &App, delivery: &DeliveryView) -> Result<Option<TestRequest>, AppError> {
     let session = app.database.session().await?;
-    let endpoint = endpoints::find_by_id(&session, delivery.endpoint_id).await?;
+    let endpoint = endpoint_rows::find_by_id(&session, delivery.endpoint_id).await?;
     let Some(target) = claim::target_of(&session, delivery.endpoint_id).await? else { return Ok(None) };
     let range = Range {
         lane_id: delivery.lane_id,

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::state::StateWord;
-use surehook_outbox::internal::event_webhooks::WITHHELD;
+use surehook_outbox::model::send_mode::WITHHELD;
 use surehook_outbox::store::operate::{Attempt, Delivery, DeliveryStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -109,7 +109,7 @@ row_view! {
 impl AttemptView {
     /// Adds the response headers to the attempts of a delivery.
     pub(crate) async fn load(app: &App, id: Uuid, attempts: Vec<Attempt>) -> Result<Vec<Self>, AppError> {
-        let mut headers = surehook_outbox::internal::response_headers(&app.database, id).await?;
+        let mut headers = surehook_outbox::store::operate::deliveries::response_headers(&app.database, id).await?;
         let view = |attempt: Attempt| Self {
             response_headers: headers.remove(&(attempt.seq, attempt.started_at)).unwrap_or_default(),
             ..attempt.into()

@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 
-use surehook_outbox::internal::event_webhooks::withheld_among;
-use surehook_outbox::internal::{Summary, last_failures, summaries};
 use surehook_outbox::store::lanes::workers;
+use surehook_outbox::store::operate::causes::last_failures;
+use surehook_outbox::store::operate::event_webhooks::withheld_among;
+use surehook_outbox::store::operate::explain::{Summary, summaries};
 use surehook_outbox::store::operate::{self, DeliveryStatus, Explanation};
 use uuid::Uuid;
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use surehook_core::model::alerts::problem::Cause as Code;
 use surehook_core::model::alerts::problem::advice::PROXY_FIX;
-use surehook_outbox::internal::Failure;
+use surehook_outbox::store::operate::causes::Failure;
 use url::Url;
 use utoipa::ToSchema;
 

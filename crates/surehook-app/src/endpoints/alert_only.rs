@@ -4,7 +4,7 @@ use surehook_capture::payload::formats::Format;
 use surehook_capture::payload::relayed::Relayed;
 use surehook_capture::routing::configure::default_event_types;
 use surehook_core::model::forges::ForgeKind;
-use surehook_outbox::internal::endpoints::SendMode;
+use surehook_outbox::model::send_mode::SendMode;
 
 use super::{CreateEndpoint, EndpointPatch};
 

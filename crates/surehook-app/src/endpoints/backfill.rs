@@ -5,8 +5,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::routing::EventRouter;
 use surehook_capture::routing::warnings::unrouted_warning;
-use surehook_outbox::internal::backfill::{self, LateEvents, OutdatedPushes};
-use surehook_outbox::store::jobs::{Backfill, BackfillCount, BackfillError};
+use surehook_outbox::store::jobs::late::LateEvents;
+use surehook_outbox::store::jobs::outdated::OutdatedPushes;
+use surehook_outbox::store::jobs::{Backfill, BackfillCount, BackfillError, backfill};
 use utoipa::ToSchema;
 
 use super::{find, paused_notice};

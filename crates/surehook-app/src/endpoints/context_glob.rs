@@ -2,7 +2,7 @@
 
 use surehook_core::message;
 use surehook_core::model::message::{Setting, Warning};
-use surehook_outbox::internal::endpoints::StoredEndpoint;
+use surehook_outbox::model::settings::StoredEndpoint;
 
 const RESULTS: [&str; 8] = ["success", "failure", "error", "pending", "passed", "failed", "ok", "true"];
 

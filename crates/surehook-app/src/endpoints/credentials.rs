@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 use surehook_capture::routing::Routing;
 use surehook_core::model::message::{Message, Warning};
-use surehook_outbox::internal::endpoints::{StoredEndpoint, check_owner};
+use surehook_outbox::model::owner::check_owner;
+use surehook_outbox::model::settings::StoredEndpoint;
 use url::Url;
 
 use super::EndpointPatch;

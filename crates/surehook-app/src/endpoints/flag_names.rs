@@ -224,7 +224,7 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for MembersWithoutFlags<'_, A> {
 
 #[cfg(test)]
 mod tests {
-    use surehook_outbox::internal::endpoints::endpoint_options;
+    use surehook_outbox::model::settings::endpoint_options;
 
     use super::*;
 

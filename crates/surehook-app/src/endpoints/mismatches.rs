@@ -3,9 +3,11 @@
 use surehook_capture::routing::Routing;
 use surehook_core::message;
 use surehook_core::model::message::{Message, Part, Setting};
-use surehook_outbox::internal::endpoints::{Selector, StoredEndpoint, recent_aggregates};
 use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::{DatabaseError, Sql};
+use surehook_outbox::model::scope::Selector;
+use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::store::monitoring::endpoint_checks::recent_aggregates;
+use surehook_runtime::{DatabaseError, Sql};
 use surehook_store::endpoints::{branches, scopes};
 use uuid::Uuid;
 

@@ -44,8 +44,9 @@ mod verification;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_outbox::internal::endpoints::{self, EndpointError, StoredEndpoint};
 use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::store::endpoints::{EndpointError, endpoint_lists, endpoint_rows};
 use utoipa::ToSchema;
 
 pub use self::flag_names::flag_schemas;
@@ -100,7 +101,7 @@ pub async fn retry(app: &App, name: &str) -> Result<RetriedEndpoint, AppError> {
         return Err(AppError::conflict(notice));
     }
     let pending = show(app, name).await?.endpoint.pending;
-    let change = surehook_outbox::internal::retry_endpoint(&app.database, endpoint.endpoint_id);
+    let change = surehook_outbox::store::operate::head::retry_endpoint(&app.database, endpoint.endpoint_id);
     let retried = app.audited("endpoint.retry", &endpoint.name, json!({}), change).await?;
     app.wake_workers().await;
     Ok(RetriedEndpoint { name: endpoint.name, retried, pending })
@@ -111,17 +112,17 @@ pub async fn pause(app: &App, name: &str, reason: &str) -> Result<EndpointRecord
     let target = find(app, name).await?.name;
     let details = json!({ "reason": reason });
     Ok(app
-        .audited("endpoint.pause", target, details, endpoints::set_paused(&app.database, name, Some(reason)))
+        .audited("endpoint.pause", target, details, endpoint_rows::set_paused(&app.database, name, Some(reason)))
         .await?
         .into())
 }
 
 /// Finds an endpoint, or suggests a similar name to an administrator.
 pub(super) async fn find(app: &App, name: &str) -> Result<StoredEndpoint, AppError> {
-    let found = endpoints::find(&app.database.session().await?, name).await;
+    let found = endpoint_rows::find(&app.database.session().await?, name).await;
     match found {
         Err(EndpointError::NotFound(_)) if app.actor.is_admin => {
-            let all = endpoints::names(&app.database, None, false).await?;
+            let all = endpoint_lists::names(&app.database, None, false).await?;
             let names = Vec::from_iter(all.iter().map(|found| found.name.clone()));
             let error = AppError::unknown_name("endpoint", name, &names, "surehook endpoint list");
             // An application may show the error to one customer, so it must not name the endpoints of others.

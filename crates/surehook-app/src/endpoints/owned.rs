@@ -4,7 +4,9 @@ use surehook_capture::payload::formats::Format;
 use surehook_capture::routing::Routing;
 use surehook_core::message;
 use surehook_core::model::message::{Setting, Warning};
-use surehook_outbox::internal::endpoints::{self, Selector, StoredEndpoint};
+use surehook_outbox::model::scope::Selector;
+use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::store::endpoints::overlaps;
 use surehook_store::endpoints::scopes;
 
 use crate::{App, AppError};
@@ -59,7 +61,7 @@ pub(super) fn wide_scope_warning(endpoint: &StoredEndpoint) -> Option<Warning> {
 pub(super) async fn overlap_warning(app: &App, endpoint: &StoredEndpoint) -> Option<Warning> {
     let owner = endpoint.settings.owner.as_ref()?;
     // The endpoint is saved by now, so a failed check must not keep its secret from being returned.
-    let problem = match endpoints::has_overlap(&app.database, endpoint.endpoint_id).await {
+    let problem = match overlaps::has_overlap(&app.database, endpoint.endpoint_id).await {
         Ok(Some(false)) => return None,
         Ok(Some(true)) => "overlap another owner's, so one can receive the other's events",
         Ok(None) | Err(_) => "could not be compared with those of other owners",

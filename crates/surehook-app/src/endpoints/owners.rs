@@ -2,9 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_outbox::internal::endpoints::{self, Selector, StoredEndpoint};
-use surehook_outbox::internal::{admission, purges};
 use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::model::scope::Selector;
+use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::store::endpoints::{endpoint_lists, endpoint_rows};
+use surehook_outbox::store::jobs::purges;
+use surehook_runtime::admission;
 use surehook_store::access::{audit, tokens};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -42,7 +45,7 @@ pub(crate) async fn hidden_endpoint_ids(app: &App) -> Result<Vec<Uuid>, AppError
 async fn start_erasure(app: &App, owner: &str) -> Result<ErasedOwner, AppError> {
     let database = &app.database;
     let tokens = tokens::erase_of_owner(database, owner).await?;
-    let owned = endpoints::names(database, Some(owner), true).await?;
+    let owned = endpoint_lists::names(database, Some(owner), true).await?;
     let mut warnings = Vec::new();
     for endpoint in &owned {
         let removed = admission::transient(remove_endpoint(app, endpoint.endpoint_id)).await?;
@@ -55,7 +58,7 @@ async fn start_erasure(app: &App, owner: &str) -> Result<ErasedOwner, AppError> 
 
 /// The removal has its own audit entry, which separates the endpoint's entries from those of a later one with its name.
 async fn remove_endpoint(app: &App, endpoint_id: Uuid) -> Result<StoredEndpoint, AppError> {
-    let endpoint = endpoints::find_by_id(&app.database.session().await?, endpoint_id).await?;
+    let endpoint = endpoint_rows::find_by_id(&app.database.session().await?, endpoint_id).await?;
     if endpoint.state != EndpointState::Removed {
         crate::endpoints::remove(app, &endpoint_id.to_string()).await?;
     }

@@ -2,8 +2,10 @@
 
 use secrecy::ExposeSecret as _;
 use surehook_capture::routing::configure::is_for_alerts;
-use surehook_outbox::internal::endpoints::{self, StoredEndpoint, alert_endpoints};
+use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::model::target::PAGERDUTY;
+use surehook_outbox::store::endpoints::endpoint_rows;
+use surehook_outbox::store::monitoring::alert_endpoints::alert_endpoints;
 
 use crate::alerts::sql::pages;
 use crate::wording::count;
@@ -21,7 +23,7 @@ pub(crate) async fn open_pages_warning(
     }
     let mut replaced = Vec::new();
     for pager in alert_endpoints(&session).await? {
-        let pager = endpoints::find_by_id(&session, pager.target.endpoint_id).await?;
+        let pager = endpoint_rows::find_by_id(&session, pager.target.endpoint_id).await?;
         if is_replaced(&pager) {
             replaced.push(pager.endpoint_id);
         } else {

@@ -11,7 +11,8 @@ use surehook_core::message;
 use surehook_core::model::builds::ContextGlob;
 use surehook_core::model::endpoints::filter::{Pattern, PushFilter};
 use surehook_core::model::message::{Message, Part, Setting};
-use surehook_outbox::internal::endpoints::{CertificateSummary, NewClientIdentity, SettingsChange, endpoint_options};
+use surehook_outbox::model::client_identity::{CertificateSummary, NewClientIdentity};
+use surehook_outbox::model::settings::{SettingsChange, endpoint_options};
 use utoipa::ToSchema;
 
 use crate::{App, AppError, time};

@@ -2,7 +2,8 @@
 
 use surehook_capture::routing::{Routing, configure};
 use surehook_core::model::message::Warning;
-use surehook_outbox::internal::endpoints::{self, StoredEndpoint};
+use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::store::endpoints::endpoint_rows;
 
 use super::{CreateEndpoint, owned};
 use crate::{App, AppError};
@@ -18,7 +19,7 @@ pub(crate) async fn preview(
     // A transaction that is rolled back applies every check, including the table's constraints.
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
-    let endpoint = endpoints::add(&transaction, &request.name, format.as_str(), change).await?;
+    let endpoint = endpoint_rows::add(&transaction, &request.name, format.as_str(), change).await?;
     let mut warnings = configure::save(&transaction, &endpoint, &routing).await?;
     warnings.extend(owned::wide_scope_warning(&endpoint));
     warnings.extend(owned::ci_warning(&endpoint));

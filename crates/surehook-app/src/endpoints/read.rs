@@ -9,14 +9,14 @@ use surehook_capture::routing::{Routing, configure, warnings};
 use surehook_core::model::alerts::ALERT_EVENT;
 use surehook_core::model::builds::keys::describe_accepted;
 use surehook_core::model::message::Warning;
-use surehook_outbox::internal::admission;
-use surehook_outbox::internal::endpoints::{
-    self, EndpointBatch, EndpointColumns, EndpointName, MULTIPLE, Selector, SendMode, StoredEndpoint,
-};
 use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::store::Session;
+use surehook_outbox::model::scope::{MULTIPLE, Selector};
+use surehook_outbox::model::send_mode::SendMode;
+use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns, EndpointName};
 use surehook_outbox::store::lanes::concurrency;
 use surehook_outbox::store::monitoring::monitor::{Backlog, backlogs, endpoint_backlog};
+use surehook_runtime::{Session, admission};
 use surehook_store::endpoints::scopes;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -170,7 +170,7 @@ pub async fn list_page(app: &App, query: EndpointQuery, page: PageRequest) -> Re
     let key = |endpoint: &EndpointName| (endpoint.is_removed, endpoint.name.clone(), endpoint.endpoint_id);
     let Page { items: names, next_cursor } = page.slice(matching_names(app, &query).await?, key)?;
     let mut items: Vec<EndpointView> = Vec::new();
-    for batch in endpoints::batches(&app.database, &ids_of(&names), query.removed).await? {
+    for batch in endpoint_lists::batches(&app.database, &ids_of(&names), query.removed).await? {
         if let Some(EndpointView { record, .. }) = items.last().filter(|_| admission::is_filling_up()) {
             let last = paging::encode(&(record.state == EndpointState::Removed, &record.name, record.endpoint_id));
             return Ok(Page { items, next_cursor: Some(last) });
@@ -188,11 +188,11 @@ pub async fn summarize_page<T>(
     page: PageRequest,
     mut summarize: impl FnMut(&EndpointView) -> Option<T>,
 ) -> Result<Page<T>, AppError> {
-    let mut names = endpoints::names(&app.database, owner, false).await?;
+    let mut names = endpoint_lists::names(&app.database, owner, false).await?;
     page.skip_earlier(&mut names, |endpoint| endpoint.name.clone())?;
     let mut found = Vec::new();
     for ids in ids_of(&names).chunks(SUMMARIZED_TOGETHER) {
-        for batch in endpoints::batches(&app.database, ids, false).await? {
+        for batch in endpoint_lists::batches(&app.database, ids, false).await? {
             for view in admission::transient(views(app, &batch)).await? {
                 if let Some(summary) = summarize(&view) {
                     found.push((view.record.name, summary));
@@ -210,7 +210,7 @@ pub async fn summarize_page<T>(
 pub async fn list_of(app: &App, repository_id: Uuid, limit: usize) -> Result<(Vec<EndpointView>, usize), AppError> {
     let ids = surehook_store::endpoints::routes::endpoints_of(&app.database.session().await?, repository_id).await?;
     let mut found = Vec::new();
-    for batch in endpoints::batches(&app.database, &ids[..ids.len().min(limit)], true).await? {
+    for batch in endpoint_lists::batches(&app.database, &ids[..ids.len().min(limit)], true).await? {
         found.extend(views(app, &batch).await?);
     }
     Ok((found, ids.len()))
@@ -219,7 +219,7 @@ pub async fn list_of(app: &App, repository_id: Uuid, limit: usize) -> Result<(Ve
 /// The first `limit` endpoints whose names contain `text` in any case.
 pub(crate) async fn named_like(app: &App, text: &str, limit: usize) -> Result<Vec<EndpointView>, AppError> {
     let text = text.to_lowercase();
-    let mut found = endpoints::names(&app.database, None, false).await?;
+    let mut found = endpoint_lists::names(&app.database, None, false).await?;
     found.retain(|endpoint| endpoint.name.to_lowercase().contains(&text));
     found.truncate(limit);
     if found.is_empty() { Ok(Vec::new()) } else { list_by_id(app, &ids_of(&found), false).await }
@@ -227,7 +227,7 @@ pub(crate) async fn named_like(app: &App, text: &str, limit: usize) -> Result<Ve
 
 async fn matching_names(app: &App, query: &EndpointQuery) -> Result<Vec<EndpointName>, AppError> {
     access::check_owner(query.owner.as_deref())?;
-    let mut names = endpoints::names(&app.database, query.owner.as_deref(), query.removed).await?;
+    let mut names = endpoint_lists::names(&app.database, query.owner.as_deref(), query.removed).await?;
     let hidden = super::owners::hidden_endpoint_ids(app).await?;
     names.retain(|endpoint| !hidden.contains(&endpoint.endpoint_id));
     Ok(names)
@@ -239,7 +239,7 @@ fn ids_of(names: &[EndpointName]) -> Vec<Uuid> {
 
 async fn list_by_id(app: &App, ids: &[Uuid], with_removed: bool) -> Result<Vec<EndpointView>, AppError> {
     let mut found = Vec::new();
-    for batch in endpoints::batches(&app.database, ids, with_removed).await? {
+    for batch in endpoint_lists::batches(&app.database, ids, with_removed).await? {
         found.extend(complete_views(app, &batch).await?);
     }
     Ok(found)
@@ -248,7 +248,7 @@ async fn list_by_id(app: &App, ids: &[Uuid], with_removed: bool) -> Result<Vec<E
 async fn complete_views(app: &App, batch: &EndpointBatch) -> Result<Vec<EndpointView>, AppError> {
     let mut views = views(app, batch).await?;
     let ids = Vec::from_iter(views.iter().map(|view| view.record.endpoint_id));
-    let mut subjects = endpoints::ca_subjects(&app.database, &ids).await?;
+    let mut subjects = endpoint_lists::ca_subjects(&app.database, &ids).await?;
     for EndpointView { record, .. } in &mut views {
         record.options.ca_subjects = subjects.remove(&record.endpoint_id).unwrap_or_default();
     }

@@ -6,8 +6,9 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::payload::formats::template::Template;
 use surehook_core::model::endpoints::filter::{Pattern, PushFilter};
-use surehook_outbox::internal::endpoints::{CertificateSummary, Settings, StoredEndpoint, endpoint_options};
+use surehook_outbox::model::client_identity::CertificateSummary;
 use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::model::settings::{Settings, StoredEndpoint, endpoint_options};
 use utoipa::ToSchema;
 use uuid::Uuid;
 

@@ -2,8 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_outbox::internal::endpoints::{self, EndpointError, StoredEndpoint};
-use surehook_outbox::internal::purges;
+use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::store::endpoints::{EndpointError, endpoint_lists, endpoint_rows};
+use surehook_outbox::store::jobs::purges;
 use surehook_store::access::audit;
 use utoipa::ToSchema;
 
@@ -64,7 +65,7 @@ pub async fn remove(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> 
     let stored = find(app, name).await?;
     let warning = pagers::replacement_warning(app, &stored).await?;
     let (endpoint, cancelled) =
-        app.audited("endpoint.remove", stored.name, json!({}), endpoints::remove(&app.database, name)).await?;
+        app.audited("endpoint.remove", stored.name, json!({}), endpoint_rows::remove(&app.database, name)).await?;
     Ok(RemovedEndpoint { record: endpoint.into(), cancelled, purge: None, warning })
 }
 
@@ -75,13 +76,13 @@ pub async fn purge(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
     let StoredEndpoint { endpoint_id, name, created_at, .. } = stored;
     let database = &app.database;
     let change = async {
-        let (_, cancelled) = endpoints::remove(database, &endpoint_id.to_string()).await?;
+        let (_, cancelled) = endpoint_rows::remove(database, &endpoint_id.to_string()).await?;
         audit::erase_endpoint_details(database, &name, created_at).await?;
         Ok::<_, AppError>((cancelled, purges::start(database, endpoint_id).await?))
     };
     let (cancelled, job) = app.audited("endpoint.remove", &name, json!({ "purge": true }), change).await?;
 
-    let endpoint = endpoints::find_by_id(&database.session().await?, endpoint_id).await?;
+    let endpoint = endpoint_rows::find_by_id(&database.session().await?, endpoint_id).await?;
     let mut erases = Vec::from(ERASES.map(String::from));
     if endpoint.settings.owner.is_some() {
         erases.push(ERASES_FOR_OWNER.into());
@@ -92,11 +93,11 @@ pub async fn purge(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
 
 /// A name selects a removed endpoint only if no other endpoint has it.
 async fn find_including_removed(app: &App, name: &str) -> Result<StoredEndpoint, AppError> {
-    let found = endpoints::find(&app.database.session().await?, name).await;
+    let found = endpoint_rows::find(&app.database.session().await?, name).await;
     if !matches!(found, Err(EndpointError::NotFound(_))) {
         return Ok(found?);
     }
-    let mut removed = endpoints::names(&app.database, None, true).await?;
+    let mut removed = endpoint_lists::names(&app.database, None, true).await?;
     removed.retain(|endpoint| endpoint.name == name);
     if removed.len() > 1 {
         let ids = Vec::from_iter(removed.iter().map(|endpoint| endpoint.endpoint_id.to_string()));
@@ -104,7 +105,7 @@ async fn find_including_removed(app: &App, name: &str) -> Result<StoredEndpoint,
             .hint(format!("Purge each by its id. Oldest first: {}", ids.join(", "))));
     }
     match removed.pop() {
-        Some(endpoint) => Ok(endpoints::find_by_id(&app.database.session().await?, endpoint.endpoint_id).await?),
+        Some(endpoint) => Ok(endpoint_rows::find_by_id(&app.database.session().await?, endpoint.endpoint_id).await?),
         None => find(app, name).await,
     }
 }

@@ -3,10 +3,11 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::routing::Routing;
-use surehook_outbox::internal::endpoints::{self, StoredEndpoint};
-use surehook_outbox::internal::subject_of;
-use surehook_outbox::internal::{self, CaughtUp, Resumed};
 use surehook_outbox::model::routing::HIDDEN_TEMPLATE;
+use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::model::subject::subject_of;
+use surehook_outbox::store::endpoints::endpoint_rows;
+use surehook_outbox::store::jobs::catch_up::{self, CaughtUp, Resumed};
 use utoipa::ToSchema;
 
 use super::{EndpointRecord, find};
@@ -64,7 +65,7 @@ impl ResumedEndpoint {
 /// Resumes delivery. A disabled endpoint catches up, and one that was only paused does not. May be repeated.
 pub async fn resume(app: &App, name: &str) -> Result<ResumedEndpoint, AppError> {
     let StoredEndpoint { endpoint_id, name, disabled_at, .. } = find_resumable(app, name).await?;
-    let change = Box::pin(internal::resume(&app.database, endpoint_id, subject_of, DEFAULT_RATE));
+    let change = Box::pin(catch_up::resume(&app.database, endpoint_id, subject_of, DEFAULT_RATE));
     let resumed = app.audited("endpoint.resume", name, json!({ "catch_up": disabled_at.is_some() }), change).await?;
     app.wake_workers().await;
     match resumed {
@@ -76,7 +77,7 @@ pub async fn resume(app: &App, name: &str) -> Result<ResumedEndpoint, AppError> 
 /// Resumes delivery, beginning with the dead letters and the events since the endpoint was disabled. May be repeated.
 pub async fn catch_up(app: &App, name: &str) -> Result<ResumedEndpoint, AppError> {
     let StoredEndpoint { endpoint_id, name, .. } = find_resumable(app, name).await?;
-    let change = Box::pin(internal::catch_up(&app.database, endpoint_id, subject_of, DEFAULT_RATE));
+    let change = Box::pin(catch_up::catch_up(&app.database, endpoint_id, subject_of, DEFAULT_RATE));
     let caught_up = app.audited("endpoint.resume", name, json!({ "catch_up": true }), change).await?;
     app.wake_workers().await;
     describe(app, caught_up).await
@@ -85,7 +86,7 @@ pub async fn catch_up(app: &App, name: &str) -> Result<ResumedEndpoint, AppError
 /// Resumes delivery with the pending deliveries and new events, even if the endpoint was disabled. Idempotent.
 pub async fn resume_without_catch_up(app: &App, name: &str) -> Result<ResumedEndpoint, AppError> {
     let target = find_resumable(app, name).await?.name;
-    let change = endpoints::set_paused(&app.database, name, None);
+    let change = endpoint_rows::set_paused(&app.database, name, None);
     let endpoint = app.audited("endpoint.resume", target, json!({ "catch_up": false }), change).await?;
     app.wake_workers().await;
     Ok(ResumedEndpoint { record: endpoint.into(), catch_up: None })

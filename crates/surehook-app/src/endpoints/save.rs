@@ -9,13 +9,16 @@ use surehook_capture::routing::{Routing, configure};
 use surehook_core::message;
 use surehook_core::model::alerts::{ALERT_EVENT, PAGERDUTY_URL};
 use surehook_core::model::message::{Message, Part, Setting, Warning};
-use surehook_outbox::Transaction;
-use surehook_outbox::internal::backfill::{OutdatedPushes, create_in};
-use surehook_outbox::internal::endpoints::{self, Selector, SendMode, SettingsChange, StoredEndpoint};
 use surehook_outbox::model::endpoint::Scope;
+use surehook_outbox::model::scope::Selector;
+use surehook_outbox::model::send_mode::SendMode;
+use surehook_outbox::model::settings::{SettingsChange, StoredEndpoint};
 use surehook_outbox::model::target::PAGERDUTY;
-use surehook_outbox::store::endpoints::undelivered;
+use surehook_outbox::store::endpoints::{endpoint_rows, undelivered};
 use surehook_outbox::store::jobs::Backfill;
+use surehook_outbox::store::jobs::backfill::create_in;
+use surehook_outbox::store::jobs::outdated::OutdatedPushes;
+use surehook_runtime::Transaction;
 use surehook_store::repositories::departures;
 use utoipa::ToSchema;
 
@@ -80,7 +83,7 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     // One transaction, so that no event reaches the endpoint without its filter or ahead of its backfill.
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
-    let endpoint = endpoints::add(&transaction, &request.name, format.as_str(), change).await?;
+    let endpoint = endpoint_rows::add(&transaction, &request.name, format.as_str(), change).await?;
     kinds::check(&transaction, &endpoint).await?;
     let mut warnings = configure::save(&transaction, &endpoint, &routing).await?;
     warnings.extend(owned::wide_scope_warning(&endpoint));
@@ -140,7 +143,7 @@ async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> R
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
     let sets_scopes = change.scopes.is_some() || change.use_default_scope;
-    let mut endpoint = endpoints::update(&transaction, &endpoint_id.to_string(), change).await?;
+    let mut endpoint = endpoint_rows::update(&transaction, &endpoint_id.to_string(), change).await?;
     if !kinds::is_undecided(&before) {
         kinds::check(&transaction, &endpoint).await?;
     }
@@ -203,7 +206,7 @@ async fn add_secret(app: &App, stored: &StoredEndpoint) -> Result<SavedEndpoint,
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
     // The empty change locks the row, so that concurrent rotations cannot overwrite each other's secret.
-    let current = endpoints::update(&transaction, &id, SettingsChange::default()).await?;
+    let current = endpoint_rows::update(&transaction, &id, SettingsChange::default()).await?;
     if current.format == PAGERDUTY {
         return Err(AppError::invalid("Only PagerDuty can generate a routing key.").hint(Message::either(
             format!("Enter the new key with: surehook endpoint set {name} --secret-file -"),
@@ -216,9 +219,9 @@ async fn add_secret(app: &App, stored: &StoredEndpoint) -> Result<SavedEndpoint,
             Message::either(format!("run: surehook endpoint rotate-secret {name} --finish"), "finish the rotation.")
         ]));
     }
-    let secret = surehook_outbox::internal::generate_secret()?.expose_text().to_owned();
+    let secret = surehook_outbox::model::random::generate_secret()?.expose_text().to_owned();
     let change = SettingsChange { secret_next: Some(Some(secret.clone().into())), ..SettingsChange::default() };
-    let endpoint = endpoints::update(&transaction, &id, change).await?;
+    let endpoint = endpoint_rows::update(&transaction, &id, change).await?;
     transaction.commit().await?;
     drop(session);
     Ok(SavedEndpoint { secret: Some(secret), ..saved(app, endpoint, Vec::new()).await? })
@@ -314,7 +317,7 @@ async fn end_rotation(transaction: &Transaction<'_>, endpoint: StoredEndpoint) -
             .hint(format!("Start a rotation with: surehook endpoint rotate-secret {name}")));
     }
     let change = SettingsChange { secret: secret_next, secret_next: Some(None), ..SettingsChange::default() };
-    Ok(endpoints::update(transaction, &endpoint_id.to_string(), change).await?)
+    Ok(endpoint_rows::update(transaction, &endpoint_id.to_string(), change).await?)
 }
 
 /// Applies the new templates to undelivered webhooks, and says what is left for the operator to do.

@@ -2,7 +2,7 @@
 
 use surehook_core::message;
 use surehook_core::model::message::{Message, Part, Setting};
-use surehook_outbox::internal::endpoints::{MULTIPLE, SCOPES_MAX, Selector};
+use surehook_outbox::model::scope::{MULTIPLE, SCOPES_MAX, Selector};
 
 use super::EndpointPatch;
 use crate::{App, AppError, ErrorKind, repositories};

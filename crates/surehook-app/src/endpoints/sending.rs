@@ -5,9 +5,10 @@ use surehook_capture::payload::relayed::Relayed;
 use surehook_core::message;
 use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::message::{Part, Setting, Warning, WarningCode};
-use surehook_outbox::Sql;
-use surehook_outbox::internal::endpoints::{SendMode, StoredEndpoint};
+use surehook_outbox::model::send_mode::SendMode;
+use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::model::target::NATIVE;
+use surehook_runtime::Sql;
 use surehook_store::forges::relay;
 
 use super::{EndpointPatch, alert_only, receiver_needs_secret};

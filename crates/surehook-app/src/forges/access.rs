@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::forges::{ForgeError, ForgeRepository, ForgeSettings};
 use surehook_core::model::message::Warning;
 use surehook_forge::{Client, Credential, Profile};
-use surehook_outbox::DatabaseError;
+use surehook_runtime::DatabaseError;
 use surehook_store::forges::{Forge, access};
 
 use crate::App;

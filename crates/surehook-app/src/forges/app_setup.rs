@@ -6,8 +6,8 @@ use std::time::Duration;
 use surehook_capture::payload::relayed::Relayed;
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_forge::{AppNeeds, AppSetup, Client, ReceivedHooks};
-use surehook_outbox::internal::endpoints;
-use surehook_outbox::{DatabaseError, Sql};
+use surehook_outbox::store::monitoring::endpoint_checks;
+use surehook_runtime::{DatabaseError, Sql};
 use surehook_store::forges::{Forge, access, app_setup};
 
 use super::ForgeView;
@@ -58,7 +58,7 @@ async fn read(client: &impl Sql, forge: &ForgeView) -> Result<Option<(AppSetup, 
 async fn selected_events(client: &impl Sql, forge: &ForgeView) -> Result<Vec<String>, DatabaseError> {
     let selectable = Vec::from_iter(Relayed::selectable(forge.kind));
     let names = Vec::from_iter(selectable.iter().map(|event| event.name));
-    let named = endpoints::named_event_types(client, forge.kind.as_str(), &names).await?;
+    let named = endpoint_checks::named_event_types(client, forge.kind.as_str(), &names).await?;
     let mut selected = Vec::new();
     for event in selectable {
         let is_named = named.iter().any(|name| name == event.name);
@@ -71,7 +71,7 @@ async fn selected_events(client: &impl Sql, forge: &ForgeView) -> Result<Vec<Str
 
 /// Whether an endpoint with a build deadline gets the pushes or pull requests of one of the connection's repositories.
 async fn expects_builds(client: &impl Sql, forge: &ForgeView) -> Result<bool, DatabaseError> {
-    let expecting = endpoints::expecting_builds(client).await?;
+    let expecting = endpoint_checks::expecting_builds(client).await?;
     if expecting.is_empty() {
         return Ok(false);
     }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::forges::budget::Budget;
 use surehook_core::model::message::Warning;
-use surehook_outbox::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, Sql};
 use surehook_store::forges::budgets;
 use utoipa::ToSchema;
 use uuid::Uuid;

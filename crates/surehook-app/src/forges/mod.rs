@@ -44,7 +44,7 @@ use surehook_core::model::forges::first_fetch::FirstFetch;
 use surehook_core::model::forges::{ForgeError, ForgeKind, ForgeSettings};
 use surehook_core::model::message::{Message, Setting, Warning};
 use surehook_forge::{Client, Credential, Profile};
-use surehook_outbox::internal::admission;
+use surehook_runtime::admission;
 use surehook_store::forges::{
     self, Forge, SecretKind, Unfollowed, budgets, credentials, members, remotes as remote_rows, silence,
 };

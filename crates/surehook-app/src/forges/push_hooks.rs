@@ -1,7 +1,7 @@
 //! Stores a forge's webhook about a ref update, and what it shows about its repository and its subscriptions.
 
 use surehook_forge::hooks::{PushedBranch, ReceivedHook};
-use surehook_outbox::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, Sql};
 use surehook_store::forges::reports::{self, NewReport, UpstreamKey};
 use surehook_store::forges::silence::{self, HookTopic};
 use surehook_store::forges::{self, Forge, identities};

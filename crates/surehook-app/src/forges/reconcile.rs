@@ -20,7 +20,7 @@ use surehook_core::model::message::Message;
 use surehook_forge::{Client, if_visible};
 use surehook_git::backend::ObjectFormat;
 use surehook_git::name::RepoName;
-use surehook_outbox::DatabaseError;
+use surehook_runtime::DatabaseError;
 use surehook_store::forges::listings::Listed;
 use surehook_store::forges::members::{self, Member, Stopped};
 use surehook_store::forges::remotes::{self, Remote};

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::forges::{ForgeError, Hook, HookDelivery};
 use surehook_forge::Client;
-use surehook_outbox::DatabaseError;
+use surehook_runtime::DatabaseError;
 use surehook_store::forges::relay::{self, ID_BYTES_MAX, Position, Run};
 use surehook_store::forges::{self, access, silence};
 use uuid::Uuid;

@@ -11,7 +11,7 @@ use surehook_forge::Profile;
 use surehook_forge::hooks::{Change, HookError, PullHook, ReceivedHook, Subject};
 use surehook_outbox::store::publishing::enqueue::NewEvent;
 use surehook_outbox::store::publishing::routing::{Router, enqueue_routed};
-use surehook_outbox::{DatabaseError, Sql, Transaction};
+use surehook_runtime::{DatabaseError, Sql, Transaction};
 use surehook_store::forges::pull_requests::{self, PullKey};
 use surehook_store::forges::relay::{self, ID_BYTES_MAX};
 use surehook_store::forges::reports::UpstreamKey;

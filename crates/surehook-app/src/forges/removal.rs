@@ -6,7 +6,8 @@ use surehook_capture::payload::formats::Format;
 use surehook_capture::payload::relayed::Relayed;
 use surehook_core::model::message::Warning;
 use surehook_core::model::pushes::payload::EVENT_TYPE;
-use surehook_outbox::internal::endpoints::{self, EndpointColumns, SendMode};
+use surehook_outbox::model::send_mode::SendMode;
+use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
 use surehook_store::forges::{Forge, comparisons};
 
 use crate::{App, AppError};
@@ -47,7 +48,7 @@ pub(crate) async fn always_sending_endpoints(app: &App, forge: &Forge) -> Result
 
     let ids = Vec::from_iter(ids);
     let mut names = Vec::new();
-    for batch in endpoints::batches(&app.database, &ids, false).await? {
+    for batch in endpoint_lists::batches(&app.database, &ids, false).await? {
         for endpoint in batch.read(&app.database, EndpointColumns::Subscription).await? {
             let is_chat = Format::parse(&endpoint.format) == Some(Format::Slack);
             if endpoint.settings.send_mode() == SendMode::Always && !is_chat {

@@ -6,7 +6,7 @@ use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::forges::remote::{PollError, RemoteProblem};
 use surehook_core::model::forges::schedule::Work;
 use surehook_core::model::forges::{CloneUrlFrom, ForgeKind};
-use surehook_outbox::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, Sql};
 use surehook_store::forges::access::{self, InvisibleRepository};
 use surehook_store::forges::members::{self, Member, Stopped};
 use surehook_store::forges::reports::bodies::{self, BodyReplacement};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use surehook_core::model::alerts::problem::Problem;
 use surehook_core::model::builds::unmatched;
-use surehook_outbox::internal::endpoints::BuildDeadline;
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_runtime::{DatabaseError, Sql};
 use uuid::Uuid;
 
 use crate::builds::sql::contexts;

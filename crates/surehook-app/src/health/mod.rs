@@ -16,8 +16,8 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::problem::{Kind, Problem, Severity};
-use surehook_outbox::Database;
-use surehook_outbox::internal::endpoints::build_deadlines;
+use surehook_outbox::store::monitoring::endpoint_checks::build_deadlines;
+use surehook_runtime::Database;
 use utoipa::ToSchema;
 use uuid::Uuid;
 

@@ -6,7 +6,7 @@ use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::problem::{Kind, Problem, subject_id};
 use surehook_core::model::forges::remote::RemoteProblem;
 use surehook_core::model::forges::schedule::Work;
-use surehook_outbox::internal::failures::aggregate_backlogs;
+use surehook_outbox::store::monitoring::aggregate_backlogs::aggregate_backlogs;
 use surehook_store::repositories::{Repository, RepositoryState};
 use uuid::Uuid;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use surehook_core::model::alerts::problem::{Kind, Problem};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, Sql};
 use uuid::Uuid;
 
 use crate::builds::sql::rescues::{self, BuiltCommit};

@@ -1,8 +1,6 @@
 //! Reads what the health of endpoints and repositories depends on. Each function is one statement for any number of them.
 
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use surehook_store::alerts::{ALERT_COLUMNS, Alert, read_alert};
 use tokio_postgres::Row;
 use uuid::Uuid;

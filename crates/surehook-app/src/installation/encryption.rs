@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::routing::Routing;
 use surehook_core::model::message::Warning;
-use surehook_outbox::internal::finish_encryption;
-use surehook_outbox::internal::{admission, endpoints};
-use surehook_outbox::store::MasterKeys;
+use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
+use surehook_outbox::store::installation::encryption::rekey::finish_encryption;
 use surehook_outbox::store::installation::encryption::{self, IfUnreadable, Rekey};
-use surehook_outbox::{Database, DatabaseError, error_chain};
+use surehook_runtime::error::error_chain;
+use surehook_runtime::{Database, DatabaseError, MasterKeys, admission};
 use surehook_store::forges::remotes::secrets::{self as remote_secrets, Table};
 use utoipa::ToSchema;
 
@@ -174,9 +174,9 @@ async fn rekey(
 
 /// Decrypts every secret, and returns a warning if some are not encrypted.
 async fn check_secrets(database: &Database) -> Result<Option<String>, DatabaseError> {
-    for batch in endpoints::all_batches(database, false).await? {
+    for batch in endpoint_lists::all_batches(database, false).await? {
         let decrypt = async {
-            let found = batch.read(database, endpoints::EndpointColumns::WithoutAuthorities).await?;
+            let found = batch.read(database, EndpointColumns::WithoutAuthorities).await?;
             let ids = Vec::from_iter(found.iter().map(|endpoint| endpoint.endpoint_id));
             Routing::load_many(&database.session().await?, &ids).await
         };

@@ -5,12 +5,11 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use surehook_outbox::internal::{has_worker_records, workers_before};
-use surehook_outbox::store::Schema;
-use surehook_outbox::store::installation::migrate::{self, Component, Migrated};
+use surehook_outbox::store::lanes::worker_records::{has_worker_records, workers_before};
 use surehook_outbox::store::monitoring::diagnostics;
-use surehook_outbox::{Database, DatabaseError};
 use surehook_receiver::store::INBOX;
+use surehook_runtime::migrate::{self, Component, Migrated};
+use surehook_runtime::{Database, DatabaseError, Schema};
 use surehook_store as store;
 use surehook_store::postgres::Role;
 use utoipa::ToSchema;

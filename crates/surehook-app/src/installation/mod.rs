@@ -21,10 +21,10 @@ use surehook_capture::repository::hosted::{
     HostingError, STORAGE_DIRECTORY, Storage, forget_database, is_of_another_database,
 };
 use surehook_core::manual;
-use surehook_outbox::Database;
-use surehook_outbox::internal::has_own_workers;
-use surehook_outbox::internal::pause::{self, PauseState};
+use surehook_outbox::store::lanes::worker_records::has_own_workers;
 use surehook_outbox::store::lanes::workers;
+use surehook_runtime::Database;
+use surehook_runtime::pause::{self, PauseState};
 use surehook_store::installation::{self, rewinds};
 use uuid::Uuid;
 
@@ -179,7 +179,7 @@ pub async fn require_connections(database: &Database) -> Result<(), AppError> {
     /// The heartbeat and the watchdog keep one each, and some work needs two at a time.
     const CONNECTIONS_MIN: i32 = 4;
     // Behind a pooler, the process's connections share those of the server. A role may also be unable to read the limit.
-    let is_direct = database.pooler() == surehook_outbox::Pooler::None;
+    let is_direct = database.pooler() == surehook_runtime::Pooler::None;
     match surehook_store::alerts::capacity::connection_limit(database).await {
         Ok(Some(limit)) if is_direct && limit < CONNECTIONS_MIN => {
             let message = format!("PostgreSQL allows {limit} connections, but a worker needs {CONNECTIONS_MIN}.");

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_core::model::alerts::problem::Kind;
-use surehook_outbox::internal::forget_lost_workers;
+use surehook_outbox::store::lanes::worker_records::forget_lost_workers;
 use surehook_store::alerts;
 use surehook_store::installation::storages::{self, StorageStatus};
 use utoipa::ToSchema;

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use surehook_outbox::Database;
+use surehook_runtime::Database;
 use surehook_store::repositories::identity;
 use url::Url;
 use uuid::Uuid;

@@ -8,11 +8,12 @@ use surehook_capture::payload::formats::Format;
 use surehook_capture::routing::warnings::event_type_warning;
 use surehook_capture::routing::{Routing, configure};
 use surehook_core::model::message::{Warning, WarningCode};
-use surehook_outbox::internal::admission;
-use surehook_outbox::internal::endpoints::{
-    self as rows, EndpointBatch, EndpointColumns, Selector, SendMode, Settings, StoredEndpoint, endpoint_options,
-};
+use surehook_outbox::model::scope::Selector;
+use surehook_outbox::model::send_mode::SendMode;
+use surehook_outbox::model::settings::{self, Settings, StoredEndpoint, endpoint_options};
+use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns};
 use surehook_outbox::store::monitoring::monitor::endpoint_backlog;
+use surehook_runtime::admission;
 use surehook_store::endpoints::scopes;
 use uuid::Uuid;
 
@@ -65,7 +66,7 @@ pub(super) fn dependent_defaults(values: &Values) -> Values {
     defaults.retain(|key, value| has_owner && general.get(key) != Some(value));
     if values.get("expect_status").and_then(Value::as_str).is_some_and(|glob| !glob.is_empty()) {
         let within_s = values.get("expect_within_s").and_then(|seconds| seconds.as_i64()?.try_into().ok());
-        defaults.insert("expect_result_within_s".into(), rows::default_result_within_s(within_s).into());
+        defaults.insert("expect_result_within_s".into(), settings::default_result_within_s(within_s).into());
     }
     defaults
 }
@@ -133,7 +134,7 @@ fn describe_stored(endpoint: &StoredEndpoint, routing: Routing, repositories: BT
 pub(super) async fn read(app: &App, declared: Option<&BTreeSet<String>>) -> Result<Vec<(String, Values)>, AppError> {
     let mut declared_ids = Vec::new();
     let mut other_ids = Vec::new();
-    for endpoint in rows::names(&app.database, None, false).await? {
+    for endpoint in endpoint_lists::names(&app.database, None, false).await? {
         if declared.is_none_or(|names| names.contains(&endpoint.name)) {
             declared_ids.push(endpoint.endpoint_id);
         } else {
@@ -141,10 +142,10 @@ pub(super) async fn read(app: &App, declared: Option<&BTreeSet<String>>) -> Resu
         }
     }
     let mut found = Vec::new();
-    for batch in rows::batches(&app.database, &declared_ids, false).await? {
+    for batch in endpoint_lists::batches(&app.database, &declared_ids, false).await? {
         found.extend(read_batch(app, &batch).await?);
     }
-    for batch in rows::batches(&app.database, &other_ids, false).await? {
+    for batch in endpoint_lists::batches(&app.database, &other_ids, false).await? {
         let mut others = admission::transient(batch.read(&app.database, EndpointColumns::Subscription)).await?;
         others.retain(|endpoint| Format::parse(&endpoint.format).is_some());
         for StoredEndpoint { name, settings, .. } in others {

@@ -289,7 +289,7 @@ impl Problems {
 mod tests {
     use surehook_core::model::message::Setting;
     use surehook_outbox::InvalidSetting;
-    use surehook_outbox::internal::endpoints::InvalidReason;
+    use surehook_outbox::model::invalid_reason::InvalidReason;
 
     use super::*;
 

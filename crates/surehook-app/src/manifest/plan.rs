@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use surehook_outbox::internal::admission;
+use surehook_runtime::admission;
 use surehook_store::repositories::former_names::{self, FormerNames};
 use uuid::Uuid;
 

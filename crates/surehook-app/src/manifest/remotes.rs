@@ -5,7 +5,7 @@ use serde_json::json;
 use surehook_core::message;
 use surehook_core::model::forges::remote::{RemoteSettings, Transport};
 use surehook_core::model::message::Warning;
-use surehook_outbox::internal::admission;
+use surehook_runtime::admission;
 use surehook_store::forges::remotes::secrets::{self, SecretKind};
 use surehook_store::forges::remotes::{self as rows, Remote};
 use surehook_store::manifest;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use surehook_core::model::message::Warning;
-use surehook_outbox::internal::endpoints::Selector;
+use surehook_outbox::model::scope::Selector;
 use surehook_store::repositories::former_names::{self, FormerNames};
 use uuid::Uuid;
 

@@ -3,7 +3,7 @@
 //! An omitted key always means its default. The author of an older manifest cannot know of such a value, so the
 //! resource's table must name its key once. That apply deletes the record of the value.
 
-use surehook_outbox::internal::endpoints;
+use surehook_outbox::store::monitoring::endpoint_checks;
 use surehook_store::forges as connections;
 
 use super::document::Entry;
@@ -23,7 +23,7 @@ impl RetainedSettings {
     pub(super) async fn read(app: &App) -> Result<Self, AppError> {
         let session = app.database.session().await?;
         let kinds = [
-            (Kind::Endpoint, endpoints::retained_settings(&session).await?),
+            (Kind::Endpoint, endpoint_checks::retained_settings(&session).await?),
             (Kind::Forge, connections::retained_settings(&session).await?),
         ];
         let mut values = Installation::new();
@@ -64,7 +64,7 @@ impl RetainedSettings {
             if *kind == Kind::Forge {
                 connections::forget_retained_settings(&session, name).await?;
             } else {
-                endpoints::forget_retained_settings(&session, name).await?;
+                endpoint_checks::forget_retained_settings(&session, name).await?;
             }
         }
         Ok(())

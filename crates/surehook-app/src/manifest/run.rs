@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use surehook_core::model::message::{Interface, Warning};
-use surehook_outbox::internal::admission;
+use surehook_runtime::admission;
 use tokio_util::sync::CancellationToken;
 
 use super::document::{self, Entry};

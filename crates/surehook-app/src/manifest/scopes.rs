@@ -3,7 +3,7 @@
 use serde_json::Value;
 use surehook_core::model::forges::name_in;
 use surehook_core::model::message::Setting;
-use surehook_outbox::internal::endpoints::Selector;
+use surehook_outbox::model::scope::Selector;
 use surehook_store::repositories::find_by_name;
 
 use super::plan::Plan;

@@ -1,6 +1,6 @@
 //! Estimates the memory that parsing a manifest takes. It depends far more on the number of values than on the bytes.
 
-use surehook_outbox::internal::admission;
+use surehook_runtime::admission;
 use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
 

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use surehook_core::config::document::invalid_value;
 use surehook_core::telemetry::terminal;
-use surehook_outbox::internal::certificates_only;
+use surehook_runtime::tls::certificates_only;
 
 use super::Kind;
 use crate::AppError;

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::alerts::{ALERT_EVENT, ALERT_KEYS, FOLLOW_UP_EVENT, UPDATE_EVENT};
-use surehook_outbox::internal::bodies::inspect_payloads;
+use surehook_outbox::store::operate::bodies::inspect_payloads;
 use utoipa::ToSchema;
 use uuid::Uuid;
 

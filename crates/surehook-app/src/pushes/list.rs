@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_forge::hooks::PullRequestHeading;
-use surehook_outbox::internal::bodies::inspect_payloads;
+use surehook_outbox::store::operate::bodies::inspect_payloads;
 use surehook_store::pushes::list::{self, PushKey};
 use utoipa::ToSchema;
 use uuid::Uuid;

@@ -6,7 +6,7 @@ use surehook_core::message;
 use surehook_core::model::message::{Message, Part, Setting};
 use surehook_git::head::SetHeadError;
 use surehook_git::imported::{ImportedError, migrate_refs_command, unset_id_command};
-use surehook_outbox::error_chain;
+use surehook_runtime::error::error_chain;
 
 use crate::AppError;
 use crate::ErrorKind::{self, Conflict, Forbidden, Invalid, Unavailable};

@@ -4,8 +4,10 @@
 //! remaining records that are only for the operator.
 
 use jiff::Timestamp;
-use surehook_outbox::internal::endpoints::{EndpointError, StoredEndpoint, find_by_id};
-use surehook_outbox::internal::{attempt_causes, last_failures};
+use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::store::endpoints::EndpointError;
+use surehook_outbox::store::endpoints::endpoint_rows::find_by_id;
+use surehook_outbox::store::operate::causes::{attempt_causes, last_failures};
 use surehook_store::access::TokenKey;
 use uuid::Uuid;
 

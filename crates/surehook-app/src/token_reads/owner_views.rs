@@ -8,8 +8,8 @@
 use std::collections::HashMap;
 
 use jiff::Timestamp;
-use surehook_outbox::internal::Failure;
-use surehook_outbox::internal::endpoints::MULTIPLE;
+use surehook_outbox::model::scope::MULTIPLE;
+use surehook_outbox::store::operate::causes::Failure;
 use uuid::Uuid;
 
 use crate::deliveries::{AttemptView, DeliveryView};

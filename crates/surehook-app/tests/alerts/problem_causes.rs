@@ -3,7 +3,7 @@
 use serde_json::json;
 use surehook_app::alerts::doctor::monitor::Monitor;
 use surehook_core::model::alerts::problem::{Cause, Kind, LocalProblems, Problem};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError};
 use surehook_test_app::{ForgeSite, TestApp};
 use surehook_testkit::forge::{Dialect, Fault};
 use surehook_testkit::receiver::{MockResponse, Receiver};

@@ -1,7 +1,8 @@
 //! Processes that keep dying open an alert. Orderly restarts, and one crash of many processes, do not.
 
 use surehook_app::alerts::restarts::RestartCheck;
-use surehook_outbox::internal::periodic::{LoopProgress, PeriodicTask as _};
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::PeriodicTask as _;
 use surehook_test_app::TestApp;
 
 async fn start(test: &TestApp) -> RestartCheck {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use surehook_app::alerts::monitor::{WatchSettings, check};
 use surehook_core::model::alerts::message::{Origin, RenderedAlert};
-use surehook_outbox::Database;
+use surehook_runtime::Database;
 use surehook_test_app::TestApp;
 use surehook_testkit::receiver::Receiver;
 use surehook_testkit::{DEADLINE, eventually};

@@ -6,7 +6,7 @@ use jiff::SignedDuration;
 use serde_json::{Value, json};
 use surehook_app::App;
 use surehook_app::builds::{self, CheckExtent};
-use surehook_outbox::Database;
+use surehook_runtime::Database;
 use surehook_test_app::{ForgeSite, view};
 use surehook_testkit::forge::{Dialect, Fault, TokenKind};
 

@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 use surehook_app::deliveries::replay;
 use surehook_app::endpoints::probe::{self, TestSubject};
-use surehook_outbox::internal::{catch_up, retry_endpoint};
+use surehook_outbox::store::jobs::catch_up::catch_up;
+use surehook_outbox::store::operate::head::retry_endpoint;
 use surehook_test_app::{TestApp, request, view};
 use surehook_testkit::git::Checkout;
 use surehook_testkit::receiver::{MockResponse, Receiver};
@@ -60,7 +61,7 @@ impl<'a> Releases<'a> {
     }
 
     async fn catch_up(&self) {
-        let subject_of = surehook_outbox::internal::subject_of;
+        let subject_of = surehook_outbox::model::subject::subject_of;
         Box::pin(catch_up(&self.test.database, self.endpoint_id().await, subject_of, 100)).await.unwrap();
     }
 }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde_json::json;
 use surehook_app::deliveries::{self, replay};
-use surehook_outbox::internal::{catch_up, retry_endpoint};
+use surehook_outbox::store::jobs::catch_up::catch_up;
+use surehook_outbox::store::operate::head::retry_endpoint;
 use surehook_store::forges::remotes::{self, polls};
 use surehook_store::repositories::{self, recapture};
 use surehook_test_app::{ForgeSite, TestApp, request};
@@ -54,7 +55,7 @@ async fn no_command_releases_a_parked_lane() {
     assert!(refusal.contains("waits for a capture after the restore"), "{refusal}");
     deliveries::skip(&test.app, pushes[0], false).await.unwrap();
     assert_eq!(retry_endpoint(&test.database, endpoint_id).await.unwrap(), 0);
-    let subject_of = surehook_outbox::internal::subject_of;
+    let subject_of = surehook_outbox::model::subject::subject_of;
     Box::pin(catch_up(&test.database, endpoint_id, subject_of, 100)).await.unwrap();
     assert_eq!(test.count(DUE_LANES).await, 0);
 

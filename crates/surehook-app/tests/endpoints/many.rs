@@ -3,7 +3,7 @@
 use surehook_app::PageRequest;
 use surehook_app::alerts::overview;
 use surehook_app::endpoints::{self, EndpointQuery};
-use surehook_outbox::internal::endpoints::{EndpointColumns, all_batches};
+use surehook_outbox::store::endpoints::endpoint_lists::{EndpointColumns, all_batches};
 use surehook_store::endpoints::scopes;
 use surehook_test_app::TestApp;
 

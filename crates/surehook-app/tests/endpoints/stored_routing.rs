@@ -1,8 +1,8 @@
 //! The migrations that find duplicate ids, default scopes and former receivers of review refs in the data of 0.6.0.
 
 use surehook_app::alerts::sql::duplicate_ids;
-use surehook_outbox::Database;
-use surehook_outbox::store::installation::migrate::{Component, migrate_all};
+use surehook_runtime::Database;
+use surehook_runtime::migrate::{Component, migrate_all};
 use surehook_store::COMPONENTS;
 use surehook_testkit::postgres::{self, TestDatabase};
 

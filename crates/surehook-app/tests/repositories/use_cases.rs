@@ -8,7 +8,7 @@ use surehook_app::repositories::lifecycle::DeleteRepository;
 use surehook_app::repositories::*;
 use surehook_app::{App, AppError, PageRequest, WithWarnings};
 use surehook_capture::repository::hosted;
-use surehook_outbox::Database;
+use surehook_runtime::Database;
 use uuid::Uuid;
 
 /// The `Send` bound is what an HTTP handler requires.

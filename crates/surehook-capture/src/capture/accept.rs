@@ -5,11 +5,13 @@
 
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_core::model::repositories::cursor::{HighWater, Position};
-use surehook_outbox::crash::point;
-use surehook_outbox::internal::{RoutedBatch, parking, rehearsal};
 use surehook_outbox::store::lanes::repeats::note_restored;
+use surehook_outbox::store::monitoring::rehearsal;
+use surehook_outbox::store::operate::parking;
+use surehook_outbox::store::publishing::batch::RoutedBatch;
 use surehook_outbox::store::publishing::enqueue::NewEvent;
-use surehook_outbox::store::{DatabaseError, Transaction};
+use surehook_runtime::crash::point;
+use surehook_runtime::{DatabaseError, Transaction};
 use surehook_store::repositories::cursors::{Advance, Advanced, advance_refs};
 use surehook_store::repositories::sequence::{self, LockedRepository};
 use surehook_store::repositories::{RepositoryState, recapture};

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
 use surehook_core::model::repositories::cursor::HighWater;
-use surehook_outbox::crash::point;
-use surehook_outbox::store::{DatabaseError, Transaction};
+use surehook_runtime::crash::point;
+use surehook_runtime::{DatabaseError, Transaction};
 use surehook_store::forges::reports::captured;
 use surehook_store::repositories::evidence;
 use surehook_store::repositories::sequence::LockedRepository;

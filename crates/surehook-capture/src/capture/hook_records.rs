@@ -7,7 +7,7 @@ use surehook_core::config::urls;
 use surehook_core::files::if_exists;
 use surehook_core::model::repositories::unproven::UNPROVEN_REFS_MAX;
 use surehook_git::hooks::records::Records;
-use surehook_outbox::store::Sql;
+use surehook_runtime::Sql;
 use surehook_store::repositories::{Origin, identity};
 
 use super::capturer::CaptureError;

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use surehook_git::owner::Owner;
-use surehook_outbox::internal::bodies::find_event;
+use surehook_outbox::store::operate::events::find_event;
 use surehook_store::repositories::Origin;
 use surehook_store::repositories::sequence::LockedRepository;
 

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use surehook_core::text::text;
-use surehook_outbox::crash::point;
-use surehook_outbox::error_chain;
 use surehook_outbox::store::publishing::enqueue::FORMAT_NOT_RENDERED;
+use surehook_runtime::crash::point;
+use surehook_runtime::error::error_chain;
 use surehook_store::repositories::{self, Reason, Repository, RepositoryState, StateChange, cursors as store};
 
 use super::backlog::Backlog;

@@ -16,7 +16,7 @@ use surehook_git::backend::ObjectFormat;
 use surehook_git::command::Git;
 use surehook_git::hosted::{self, HostedRepositories};
 use surehook_git::stale;
-use surehook_outbox::store::{DatabaseError, Transaction};
+use surehook_runtime::{DatabaseError, Transaction};
 use surehook_store::installation::leases::Lease;
 use surehook_store::installation::self_checks;
 use surehook_store::pushes::running;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
 use surehook_core::{blocking, config};
-use surehook_outbox::DatabaseError;
+use surehook_runtime::DatabaseError;
 use surehook_store::repositories::lifecycle::Relocated;
 use surehook_store::repositories::links::{self, Linked};
 use surehook_store::repositories::watches;

@@ -6,12 +6,13 @@ use surehook_core::model::endpoints::filter::PushFilter;
 use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::message::{Setting, Warning};
 use surehook_forge::hooks::event_name;
-use surehook_outbox::internal::bodies::{EventKey, load_event};
-use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::Event;
+use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::store::endpoints::undelivered;
+use surehook_outbox::store::operate::bodies::load_event;
+use surehook_outbox::store::operate::events::EventKey;
 use surehook_outbox::store::publishing::routing;
-use surehook_outbox::{Database, DatabaseError, Transaction};
+use surehook_runtime::{Database, DatabaseError, Transaction};
 use surehook_store::endpoints::routes;
 use uuid::Uuid;
 
@@ -186,7 +187,10 @@ pub async fn render_undelivered(database: &Database, endpoint_id: Uuid) -> Resul
     let mut identities = Identities::new();
     let mut result = Rerendered::default();
     for delivery in undelivered {
-        let Some((stored, payload)) = load_event(database, EventKey { event_id: delivery.event_id, created_at: delivery.event_created_at }).await? else {
+        let Some((stored, payload)) =
+            load_event(database, EventKey { event_id: delivery.event_id, created_at: delivery.event_created_at })
+                .await?
+        else {
             result.failed += 1;
             continue;
         };

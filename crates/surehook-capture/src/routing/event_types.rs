@@ -3,7 +3,7 @@
 use surehook_core::message;
 use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::message::{Message, Part, Setting};
-use surehook_outbox::internal::endpoints::Selector;
+use surehook_outbox::model::scope::Selector;
 
 use crate::payload::relayed::{self, Relayed};
 

@@ -2,13 +2,12 @@
 
 use std::collections::HashMap;
 
-use surehook_outbox::internal::admission;
-use surehook_outbox::internal::bodies::load_payload;
 use surehook_outbox::model::routing::{self, Decision};
 use surehook_outbox::store::operate::Event;
 use surehook_outbox::store::operate::audience::EndpointMatch;
+use surehook_outbox::store::operate::bodies::load_payload;
 use surehook_outbox::store::publishing::routing::subscriptions;
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, admission};
 use uuid::Uuid;
 
 use super::rule::Rule;

@@ -17,9 +17,9 @@ pub mod warnings;
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-use surehook_outbox::Transaction;
 use surehook_outbox::model::routing::{Decision, Event, Subscription};
 use surehook_outbox::store::publishing::routing::{Decisions, Router};
+use surehook_runtime::Transaction;
 
 pub use self::paths::render_path;
 use self::rule::Rule;

@@ -8,11 +8,12 @@ use std::collections::HashSet;
 
 use serde_json::json;
 use surehook_core::model::pushes::payload::PING_EVENT;
-use surehook_outbox::internal::admission;
-use surehook_outbox::internal::bodies::{find_by_key, list_subscribed_keys, load_event};
-use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::Webhook;
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::store::operate::bodies::load_event;
+use surehook_outbox::store::operate::events::find_by_key;
+use surehook_outbox::store::operate::lists::list_subscribed_keys;
+use surehook_runtime::{Database, DatabaseError, admission};
 use surehook_store::repositories::lookup::first_repository_names;
 use uuid::Uuid;
 

@@ -1,9 +1,10 @@
 //! Renders the path of a stored delivery again, after the URL of its endpoint has changed.
 
-use surehook_outbox::internal::bodies::{EventKey, load_event};
-use surehook_outbox::internal::paths::{PathRendering, RenderedPath};
 use surehook_outbox::model::routing::{Event, Subscription};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::store::operate::bodies::load_event;
+use surehook_outbox::store::operate::events::EventKey;
+use surehook_outbox::store::operate::new_paths::{PathRendering, RenderedPath};
+use surehook_runtime::{Database, DatabaseError};
 
 use super::Routing;
 use super::source::{Identities, Source};

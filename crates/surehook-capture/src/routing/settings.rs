@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use surehook_core::model::endpoints::filter::PushFilter;
 use surehook_outbox::store::publishing::routing;
-use surehook_outbox::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, Sql};
 use uuid::Uuid;
 
 use crate::payload::formats::template::Template;

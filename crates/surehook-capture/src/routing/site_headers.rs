@@ -9,7 +9,7 @@ use surehook_core::model::forges::ForgeKind;
 use surehook_forge::Profile;
 use surehook_forge::hooks::SiteHeaders;
 use surehook_outbox::model::routing::{Decision, Event, Subscription};
-use surehook_outbox::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, Sql};
 use surehook_store::forges::site_headers;
 use uuid::Uuid;
 

@@ -3,10 +3,12 @@
 use surehook_core::message;
 use surehook_core::model::alerts::ALERT_EVENT;
 use surehook_core::model::message::{Message, Part, Setting};
-use surehook_outbox::internal::endpoints::{SendMode, StoredEndpoint, has_application_events};
 use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::model::send_mode::SendMode;
+use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::store::monitoring::endpoint_checks::has_application_events;
 use surehook_outbox::store::publishing::routing::subscription;
-use surehook_outbox::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, Sql};
 use surehook_store::endpoints::{routes, scopes};
 use surehook_store::forges::relay;
 

@@ -8,7 +8,7 @@ use surehook_capture::capture::capturer::{Captured, Capturer};
 use surehook_capture::capture::storage::read_or_create_id;
 use surehook_capture::payload::facts::Limits;
 use surehook_git::backend::NotedPush;
-use surehook_outbox::store::Database;
+use surehook_runtime::Database;
 use surehook_store::pushes::running;
 use surehook_store::repositories::{self, NewRepository, Origin, Repository};
 use surehook_testkit::git::{Checkout, Sandbox};

@@ -12,7 +12,7 @@ use surehook_core::model::builds::{
     ANY_CONTEXT, BuildFacts, Judgment, LabeledFacts, Lesson, NeededFact, PUSHED_TOGETHER_WITHIN, Policy, Queue,
     RequestedFacts, Rule, StoredBuild, UsualBuilds, UsualFacts, judge, step,
 };
-use surehook_outbox::internal::endpoints::SendMode;
+use surehook_outbox::model::send_mode::SendMode;
 
 use crate::faults::Fault;
 use crate::history::{Event, ci_file};

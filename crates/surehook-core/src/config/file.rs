@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
-use surehook_outbox::Pooler;
 use surehook_outbox::maintenance::retention::RetentionSettings;
-use surehook_outbox::store::Schema;
+use surehook_runtime::{Pooler, Schema};
 
 pub use super::network::{HttpConfig, MetricsConfig, OutboundConfig};
 use super::watchdog::Hidden;

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::path::Path;
 
-use surehook_outbox::store::ConnectionSettings;
+use surehook_runtime::ConnectionSettings;
 
 use super::file::Config;
 use crate::model::alerts::kind_names;

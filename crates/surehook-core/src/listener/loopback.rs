@@ -12,8 +12,8 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
-use surehook_outbox::internal::endpoints::CertificateSummary;
-use surehook_outbox::internal::{crypto_provider, pem_section};
+use surehook_outbox::model::client_identity::CertificateSummary;
+use surehook_runtime::tls::{crypto_provider, pem_section};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;

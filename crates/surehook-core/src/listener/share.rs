@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use surehook_outbox::internal::LogThrottle;
+use surehook_runtime::supervision::log_throttle::LogThrottle;
 use tokio_util::sync::CancellationToken;
 
 /// Logs at most once a minute that a limit has been reached.

@@ -72,7 +72,7 @@ impl Identity {
     async fn new(chain: Vec<CertificateDer<'static>>, key_file: &Path) -> Result<Self, String> {
         let key = PrivateKeyDer::from_pem_slice(&read(key_file).await?)
             .map_err(|_| format!("{} contains no unencrypted PEM private key", key_file.display()))?;
-        let mut config = ServerConfig::builder_with_provider(surehook_outbox::internal::crypto_provider())
+        let mut config = ServerConfig::builder_with_provider(surehook_runtime::tls::crypto_provider())
             .with_safe_default_protocol_versions()
             .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain.clone(), key))
             .map_err(|error| format!("cannot use the certificate with the key in {}: {error}", key_file.display()))?;

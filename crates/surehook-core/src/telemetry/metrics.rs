@@ -10,11 +10,11 @@ use prometheus::core::{AtomicF64, AtomicI64};
 use prometheus::{
     Encoder, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder,
 };
-use surehook_outbox::Liveness;
 use surehook_outbox::store::jobs::JobKind;
 use surehook_outbox::store::monitoring::gauges::{Bloat, Gauges};
 use surehook_outbox::worker::ObservedAttempt;
 use surehook_outbox::worker::notifications::ListenerState;
+use surehook_runtime::supervision::liveness::Liveness;
 
 use super::family::{counter_vec, gauge_vec, register, set_gauges};
 use super::log_queue;

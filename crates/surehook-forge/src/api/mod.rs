@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
 use surehook_core::model::forges::{ForgeError, ForgeSettings};
-use surehook_outbox::internal::ApiClient;
+use surehook_outbox::http::api::ApiClient;
 
 use self::installation::{Installation, permission_error};
 use self::response::{Content, date_of, next_query, reason, request_failed, status_error};

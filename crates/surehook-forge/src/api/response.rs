@@ -7,8 +7,8 @@ use serde_json::Value;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::forges::ForgeError;
 use surehook_core::model::message::{Message, Part, Setting};
-use surehook_outbox::internal::memory::{Reservation, Share};
-use surehook_outbox::internal::{ApiBody, ApiError};
+use surehook_outbox::http::api::{ApiBody, ApiError};
+use surehook_runtime::memory::{Reservation, Share};
 
 use super::{path_of, text};
 use crate::Credential;

@@ -19,7 +19,7 @@ use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::forges::remote::{PollError, RemoteSettings, Transport};
 use surehook_core::model::message::Message;
 use surehook_outbox::http::ConnectError;
-use surehook_outbox::internal::resolve_public;
+use surehook_outbox::http::connect::resolve_public;
 use tokio::process::Command;
 
 use super::relay::Relay;

@@ -160,7 +160,7 @@ impl<'a> Upstream<'a> {
         };
         finished.map_err(|error| match error {
             GitError::Failed { stderr, .. } if !stderr.is_empty() => failure::explain(&self.access.redact(stderr)),
-            error => PollError::unreachable(surehook_outbox::error_chain(&error)).because(error.cause()),
+            error => PollError::unreachable(surehook_runtime::error::error_chain(&error)).because(error.cause()),
         })
     }
 }

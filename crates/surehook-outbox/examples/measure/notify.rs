@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use surehook_outbox::Database;
-use surehook_outbox::store::installation::migrate::{OUTBOX, migrate};
+use surehook_outbox::store::installation::migrate::OUTBOX;
+use surehook_runtime::migrate::migrate;
 use surehook_testkit::postgres;
 
 use super::Result;

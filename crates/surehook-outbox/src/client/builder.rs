@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use secrecy::{ExposeSecret as _, SecretString};
+use surehook_runtime::{ConnectionSettings, Database, DatabaseError, MasterKeys, Pooler, Schema};
 
 use super::{Error, Outbox};
-use crate::store::{ConnectionSettings, Database, DatabaseError, MasterKeys, Pooler, Schema};
 
 const APPLICATION_NAME: &str = "surehook-outbox";
 const POOL_SIZE_DEFAULT: usize = 4;

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use surehook_runtime::Database;
+
 use super::Error;
 use crate::model::clock::milliseconds;
 use crate::model::endpoint::{Endpoint, Scope, invalid, subscriber_name};
 use crate::model::scope::Selector;
 use crate::model::settings::{APPLICATION_TYPES, SettingsChange, StoredEndpoint};
 use crate::model::target::NATIVE;
-use crate::store::Database;
 use crate::store::endpoints::endpoint_rows::{self, EndpointError};
 use crate::store::endpoints::overlaps::has_overlap;
 use crate::store::monitoring::selections::event_kinds;

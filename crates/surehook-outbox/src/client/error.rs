@@ -1,8 +1,9 @@
 //! The error type of the high-level API.
 
+use surehook_runtime::DatabaseError;
+use surehook_runtime::pause::PauseState;
+
 use crate::model::endpoint::{InvalidSetting, invalid};
-use crate::model::pause::PauseState;
-use crate::store::DatabaseError;
 use crate::store::endpoints::EndpointError;
 
 /// An error from [`Outbox`](crate::Outbox), its builders or [`publish`](crate::publish).

@@ -1,12 +1,12 @@
 //! Builds an event and publishes it in a transaction of any supported driver.
 
 use serde::Serialize;
+use surehook_runtime::{Schema, Transaction};
 use uuid::Uuid;
 
 use super::Error;
 use crate::store::publishing::enqueue::NewEvent;
 use crate::store::publishing::publish::stage;
-use crate::store::{Schema, Transaction};
 
 /// Publishes an event, which is delivered if and only if the transaction commits. Returns its id, or the id of the event
 /// of the same type and aggregate that first used its idempotency key.

@@ -6,6 +6,7 @@ mod error;
 mod event;
 pub mod worker;
 
+use surehook_runtime::{Database, migrate};
 use uuid::Uuid;
 
 pub use self::builder::OutboxBuilder;
@@ -14,8 +15,7 @@ pub use self::error::Error;
 pub use self::event::{Event, TransactionRef, publish};
 pub use self::worker::{WorkerBuilder, WorkerHandle};
 use crate::model::endpoint::SUBSCRIBER_SCHEME;
-use crate::store::Database;
-use crate::store::installation::migrate;
+use crate::store::installation::migrate::OUTBOX;
 use crate::store::monitoring::{diagnostics, gauges};
 
 /// An outbox in a PostgreSQL database. Clones share its connection pool.
@@ -41,7 +41,7 @@ impl Outbox {
 
     /// Creates or upgrades the outbox's tables in one transaction. Every process may call it at every start.
     pub async fn migrate(&self) -> Result<(), Error> {
-        if migrate::migrate(&self.database, "outbox", migrate::OUTBOX).await? != migrate::Migrated::UpToDate {
+        if migrate::migrate(&self.database, "outbox", OUTBOX).await? != migrate::Migrated::UpToDate {
             for notice in diagnostics::access_notices(&self.database).await? {
                 tracing::warn!("{notice}");
             }

@@ -3,6 +3,10 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use surehook_runtime::Database;
+use surehook_runtime::pause::{self, PauseState};
+use surehook_runtime::supervision::liveness;
+use surehook_runtime::supervision::loops::{LoopProgress, Loops};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -11,12 +15,8 @@ use crate::admin::jobs;
 use crate::maintenance::retention::{self, RetentionSettings};
 use crate::maintenance::sweep;
 use crate::model::endpoint::subscriber_name;
-use crate::model::pause::PauseState;
-use crate::store::Database;
 use crate::store::endpoints::endpoint_lists;
-use crate::store::installation::{encryption, pause};
-use crate::supervision::liveness;
-use crate::supervision::loops::{LoopProgress, Loops};
+use crate::store::installation::encryption;
 use crate::worker::notifications::ListenerObserver;
 use crate::worker::subscriber::Subscriber;
 use crate::worker::wake::Wake;

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use http::{HeaderValue, Request, Response, Uri, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
+use surehook_runtime::error::error_chain;
 
-use crate::error::error_chain;
 use crate::http::pool::{Connection, ExchangeError, Pool};
 use crate::http::{Details, failure};
 use crate::model::failure::FailureCause;

@@ -9,9 +9,8 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::sync::{Arc, LazyLock};
 
 use parking_lot::Mutex;
+use surehook_runtime::memory::connections_max;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-
-use crate::model::memory::connections_max;
 
 const THREADS_MAX: usize = 512;
 const CONNECTIONS_PER_THREAD: usize = 4;

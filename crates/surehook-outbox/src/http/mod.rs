@@ -22,17 +22,16 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
+use surehook_runtime::error::{sources, system_code, tls_code};
+use surehook_runtime::tls::failure::connection_error_text;
 use surehook_webhook::envelope::X_WEBHOOK_DUPLICATE;
 
 use self::pool::{Connection, ExchangeError, Pool};
-use crate::error::{sources, system_code, tls_code};
 use crate::model::delivery::Delivery;
 use crate::model::failure::FailureCause;
 use crate::model::redirect;
 use crate::model::retry::{AttemptResponse, parse_retry_after};
 use crate::model::target::Target;
-use crate::tls::failure::connection_error_text;
-
 pub use connect::{ConnectError, Connector, ProxiedServer};
 pub use inspect::{Exchange, SentRequest};
 pub use proxy::Proxy;
@@ -48,7 +47,7 @@ const RESPONSE_BODY_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The TLS configuration of [`Sender::new`], for other clients that should trust the same certificates.
 pub fn tls_config() -> rustls::ClientConfig {
-    crate::tls::client_config()
+    surehook_runtime::tls::client_config()
 }
 
 /// Sends deliveries. Cloning shares its connections.

@@ -19,6 +19,8 @@ use hyper::client::conn::http1;
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use surehook_runtime::memory::{SMALL_SETTINGS_BYTES_MAX, connections_max, settings_bytes_max};
+use surehook_runtime::tls;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout_at;
@@ -27,9 +29,7 @@ use tower::{BoxError, Service};
 use super::connect;
 use super::idle::IdleConnections;
 use super::traffic::{Observed, Traffic};
-use crate::model::memory::{SMALL_SETTINGS_BYTES_MAX, connections_max, settings_bytes_max};
 use crate::model::target::route::{Origin, TlsSettings};
-use crate::tls;
 
 /// An older connection is not reused, so that a busy endpoint follows DNS changes.
 const AGE_MAX: Duration = Duration::from_secs(60);

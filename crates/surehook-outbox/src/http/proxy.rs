@@ -12,12 +12,12 @@ use hyper::client::conn::http1;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
+use surehook_runtime::error::error_chain;
 use tokio::net::TcpStream;
 use tower::{BoxError, ServiceExt as _};
 use url::Url;
 
 use super::connect::Connector;
-use crate::error::error_chain;
 use crate::model::target::Target;
 
 /// The longest head of a response to `CONNECT`.
@@ -172,7 +172,7 @@ mod tests {
             let error = tokio::join!(tunnel(&via, "ci.test:443".into()), respond).0.unwrap_err();
             let text = error.to_string();
             assert!(text.contains(&format!("proxy http://{address}")) && text.contains(words), "{text}");
-            assert_eq!(crate::error::sources(&error).find_map(crate::http::connection_code), code, "{text}");
+            assert_eq!(surehook_runtime::error::sources(&error).find_map(crate::http::connection_code), code, "{text}");
         }
     }
 

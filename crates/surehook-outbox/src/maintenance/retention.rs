@@ -7,19 +7,19 @@ mod summaries;
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use surehook_runtime::error::error_chain;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, TaskSpec, run_unsupervised};
+use surehook_runtime::{Database, DatabaseError, Session};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::error::error_chain;
 use crate::store::retention::compaction::{self, Compacted};
 use crate::store::retention::pins::{self, Pins};
 use crate::store::retention::removal::{self, Stepped};
 use crate::store::retention::rows::{self, Page};
 use crate::store::retention::summaries::{FAILURE_PREFIX, Summarizer};
 use crate::store::retention::{self, Horizons, LeaseOutcome, PARENTS, Partition, PartitionRange, merging};
-use crate::store::{Database, DatabaseError, Session};
-use crate::supervision::loops::LoopProgress;
-use crate::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, TaskSpec, run_unsupervised};
 
 /// How long rows are kept, and how often retention runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,16 +3,16 @@
 
 use std::time::Duration;
 
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, TaskSpec, run_unsupervised};
+use surehook_runtime::{Database, DatabaseError, pause};
 use tokio_util::sync::CancellationToken;
 
 use crate::store::endpoints::cancellation;
-use crate::store::installation::{clock, pause, sequences};
+use crate::store::installation::{clock, sequences};
 use crate::store::lanes::{concurrency, repeats, workers};
 use crate::store::publishing::unmatched;
 use crate::store::retention::{self, partition_roles};
-use crate::store::{Database, DatabaseError};
-use crate::supervision::loops::LoopProgress;
-use crate::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, TaskSpec, run_unsupervised};
 
 /// How often it runs.
 const EVERY: Duration = Duration::from_secs(60);

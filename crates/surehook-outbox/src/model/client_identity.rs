@@ -8,13 +8,13 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::sign::CertifiedKey;
 use secrecy::{ExposeSecret, SecretString};
 use sha2::{Digest as _, Sha256};
+use surehook_runtime::tls;
 use x509_cert::Certificate;
 use x509_cert::der::Decode as _;
 use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 use super::endpoint::{InvalidSetting, invalid};
 use super::invalid_reason::InvalidReason;
-use crate::tls;
 
 /// The most PEM text of a certificate chain, and of a key, in bytes.
 const IDENTITY_BYTES_MAX: usize = 64 * 1024;

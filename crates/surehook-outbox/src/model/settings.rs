@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use secrecy::{ExposeSecret as _, SecretString};
+use surehook_runtime::tls;
 use surehook_webhook::envelope::check_custom_header_for;
 use surehook_webhook::secret::Secret;
 use uuid::Uuid;
@@ -21,7 +22,6 @@ use super::ranges::AddressRanges;
 use super::scope::{self, MULTIPLE, Selector};
 use super::send_mode::SendMode;
 use super::target::NATIVE;
-use crate::tls;
 
 /// The most PEM text that an endpoint can store, in bytes.
 pub const CA_BYTES_MAX: usize = 1024 * 1024;

@@ -23,7 +23,6 @@ pub mod operate;
 pub mod publishing;
 pub mod retention;
 
-
 /// Builds an array parameter with one value per item, in order.
 fn column<'a, Item, Value>(items: &'a [Item], value: impl Fn(&'a Item) -> Value) -> Vec<Value> {
     items.iter().map(value).collect()

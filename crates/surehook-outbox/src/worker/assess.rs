@@ -3,10 +3,12 @@
 
 use std::time::Duration;
 
+use surehook_runtime::error::error_chain;
+use surehook_runtime::{DatabaseError, Session};
+
 use super::Shared;
 use super::concurrency::Feedback;
 use super::limiter::CircuitChange;
-use crate::error::error_chain;
 use crate::http::{Details, Sent};
 use crate::model::delivery::Delivery;
 use crate::model::failure::FailureCause;
@@ -17,7 +19,6 @@ use crate::model::waiting::FailedRetry;
 use crate::store::endpoints::endpoint_failures::has_url_worked;
 use crate::store::lanes::failing_lanes;
 use crate::store::lanes::repeats::{self, Evidence};
-use crate::store::{DatabaseError, Session};
 
 /// The wait for one query. Two of them fit in the margin of a lease.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(4);

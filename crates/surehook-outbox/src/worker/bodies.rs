@@ -10,12 +10,12 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use surehook_runtime::memory::{Reservation, Share};
+use surehook_runtime::{Database, DatabaseError};
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use uuid::Uuid;
 
-use crate::model::memory::{Reservation, Share};
 use crate::store::lanes::body_keys::{BodyKey, StoredWebhook};
-use crate::store::{Database, DatabaseError};
 
 /// After this long, a lane joins no body whose memory others wait for. Overlapping retries could otherwise keep it for ever.
 const SHARED_FOR: Duration = Duration::from_secs(5);

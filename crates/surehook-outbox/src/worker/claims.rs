@@ -8,6 +8,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use jiff::{SignedDuration, Timestamp};
+use surehook_runtime::crash::point;
+use surehook_runtime::error::error_chain;
+use surehook_runtime::supervision::log_throttle::LogThrottle;
+use surehook_runtime::{DatabaseError, Session};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use uuid::Uuid;
@@ -20,14 +24,10 @@ use super::poller::{PolledEndpoint, Workload};
 use super::quotas::{self, Demand};
 use super::reports::{Report, Reports};
 use super::{Shared, contended, orphans};
-use crate::crash::point;
-use crate::error::error_chain;
 use crate::model::target::NATIVE;
 use crate::store::endpoints::endpoint_failures;
 use crate::store::lanes::claim::{self, ClaimedLane, Quota, Range, Reading};
 use crate::store::lanes::contention;
-use crate::store::{DatabaseError, Session};
-use crate::supervision::log_throttle::LogThrottle;
 
 /// The state of the claim loop.
 #[derive(Default)]

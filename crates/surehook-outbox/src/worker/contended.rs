@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use surehook_runtime::error::error_chain;
+use surehook_runtime::{DatabaseError, Sql};
 
 use super::handover::WorkerLink;
 use super::lock_wait::in_time;
 use super::poller::{PolledEndpoint, Workload};
 use super::{Shared, feed};
-use crate::error::error_chain;
 use crate::store::lanes::claim::{ClaimedLane, Quota, Reading, claim_of};
 use crate::store::lanes::contention;
-use crate::store::{DatabaseError, Sql};
 
 /// How often to check while some lane is due.
 const CHECK_EVERY: Duration = Duration::from_millis(200);

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use surehook_runtime::DatabaseError;
+use surehook_runtime::error::error_chain;
+use surehook_runtime::supervision::log_throttle::LogThrottle;
 use uuid::Uuid;
 
 use super::Shared;
-use crate::error::error_chain;
 use crate::http::{Details, Sent};
 use crate::model::clock::DatabaseClock;
 use crate::model::retry::AttemptOutcome;
 use crate::model::target::Target;
-use crate::store::DatabaseError;
 use crate::store::endpoints::endpoint_failures::{self, FailedRequests, LatestResults};
-use crate::supervision::log_throttle::LogThrottle;
 
 const STORE_EVERY: Duration = Duration::from_secs(1);
 /// The interval without new results while an endpoint is failing. `outbox_track_failures` takes a much longer one for an outage.

@@ -4,14 +4,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
+use surehook_runtime::error::error_chain;
+use surehook_runtime::{DatabaseError, Session};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Shared;
 use super::held::Unbuffered;
-use crate::error::error_chain;
 use crate::model::delivery::Delivery;
 use crate::store::lanes::claim::{self, Range};
-use crate::store::{DatabaseError, Session};
 
 /// Up to this many active lanes show a light load.
 const LIGHT_LANES_MAX: usize = 16;

@@ -4,18 +4,17 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use surehook_runtime::error::error_chain;
+use surehook_runtime::pause::{self, PauseState};
+use surehook_runtime::supervision::liveness::Tracker;
+use surehook_runtime::{DatabaseError, Session};
 use tokio::task::JoinSet;
 
 use super::Shared;
 use super::fence::{FenceChange, HEARTBEAT_TIME_MAX};
 use super::observations::Observations;
-use crate::error::error_chain;
-use crate::model::pause::PauseState;
-use crate::store::installation::pause;
 use crate::store::lanes::concurrency;
 use crate::store::lanes::workers::{self, Beat, Heartbeat};
-use crate::store::{DatabaseError, Session};
-use crate::supervision::liveness::Tracker;
 
 /// At this interval, a dead worker is detected within four seconds of its last heartbeat.
 const BEAT_EVERY: Duration = Duration::from_millis(500);

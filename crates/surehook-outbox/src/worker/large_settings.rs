@@ -5,12 +5,12 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use surehook_runtime::memory::settings_bytes_max;
+use surehook_runtime::{DatabaseError, Session};
 use uuid::Uuid;
 
-use crate::model::memory::settings_bytes_max;
 use crate::model::target::Target;
 use crate::store::lanes::claim::{self, ActiveEndpoint};
-use crate::store::{DatabaseError, Session};
 
 /// An endpoint with due lanes keeps its settings for this long while others wait.
 const TURN: Duration = Duration::from_secs(5);

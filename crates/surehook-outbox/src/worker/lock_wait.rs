@@ -4,12 +4,12 @@
 
 use std::time::Duration;
 
+use surehook_runtime::supervision::log_throttle::LogThrottle;
+use surehook_runtime::{Database, DatabaseError, Session, Transaction};
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::store::lanes::contention::{LockedLane, wait_for_lane};
 use crate::store::operate::find_blocker;
-use crate::store::{Database, DatabaseError, Session, Transaction};
-use crate::supervision::log_throttle::LogThrottle;
 
 /// Connections of the general pool have no deadline of their own.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -48,6 +48,8 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use surehook_runtime::Database;
+use surehook_runtime::supervision::loops::{Fault, caught};
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
@@ -57,8 +59,6 @@ pub use self::settings::{ObservedAttempt, Observer, WorkerSettings};
 use self::shared::{Shared, Stops, WorkerLiveness};
 pub use self::supervisor::SupervisedWorker;
 use self::wake::Wake;
-use crate::store::Database;
-use crate::supervision::loops::{Fault, caught};
 
 /// A running worker. Dropping it abandons requests in flight; [`Worker::stop`] stops it gracefully.
 ///

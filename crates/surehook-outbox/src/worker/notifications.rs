@@ -7,12 +7,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use surehook_runtime::error::error_chain;
+use surehook_runtime::postgres::listen::{self, ListenEvent, NotificationReceiver, NotificationSender};
+use surehook_runtime::{Database, DatabaseError, Pooler};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::error::error_chain;
-use crate::store::postgres::listen::{self, ListenEvent, NotificationReceiver, NotificationSender};
-use crate::store::{Database, DatabaseError, Pooler};
 use crate::worker::wake::Wake;
 
 /// The minimum interval between notifications.

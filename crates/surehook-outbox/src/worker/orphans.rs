@@ -6,10 +6,10 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use surehook_runtime::{DatabaseError, Session};
 
 use super::Shared;
 use crate::store::lanes::workers;
-use crate::store::{DatabaseError, Session};
 
 /// How long such a claim may still commit. Broken connections end quickly, and statements are short.
 const SCAN_FOR: Duration = Duration::from_secs(15);

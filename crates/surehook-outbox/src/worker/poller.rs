@@ -8,18 +8,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use surehook_runtime::DatabaseError;
+use surehook_runtime::error::error_chain;
+use surehook_runtime::postgres::conditions;
+use surehook_runtime::supervision::log_throttle::LogThrottle;
 use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
 use super::Shared;
 use super::large_settings::{LargeEndpoint, LargeSettings};
-use crate::error::error_chain;
 use crate::model::target::Target;
-use crate::store::DatabaseError;
 use crate::store::lanes::claim::{self, ActiveEndpoint, Polled};
 use crate::store::monitoring::work::HAS_PENDING_LANES;
-use crate::store::postgres::conditions;
-use crate::supervision::log_throttle::LogThrottle;
 
 /// An endpoint stays in the workload for this long after its last delivery.
 const REMEMBER: Duration = Duration::from_secs(60);

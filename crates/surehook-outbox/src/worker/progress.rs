@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use surehook_runtime::supervision::loops::{Fault, LoopProgress};
 use tokio::sync::watch;
-
-use crate::supervision::loops::{Fault, LoopProgress};
 
 /// How often the loops are checked.
 const CHECK_EVERY: Duration = Duration::from_millis(500);

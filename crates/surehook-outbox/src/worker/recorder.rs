@@ -10,17 +10,17 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use surehook_runtime::error::error_chain;
+use surehook_runtime::supervision::log_throttle::LogThrottle;
+use surehook_runtime::{DatabaseError, Transaction};
 use tokio::sync::{Mutex, Notify, mpsc};
 use uuid::Uuid;
 
 use super::lock_wait::in_time;
 use super::reports::{Report, merge};
 use super::{Shared, orphans};
-use crate::error::error_chain;
 use crate::store::lanes::record::{self, Batch, LaneState, Release, Written};
 use crate::store::lanes::workers::{self, Freed};
-use crate::store::{DatabaseError, Transaction};
-use crate::supervision::log_throttle::LogThrottle;
 
 /// How long a batch fills while reports keep arriving.
 const GATHER: Duration = Duration::from_millis(5);

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use surehook_runtime::supervision::liveness::Liveness;
+
 use super::subscriber::Subscribers;
 use crate::model::retry::AttemptOutcome;
 use crate::store::operate::new_paths::PathRenderer;
-use crate::supervision::liveness::Liveness;
 
 /// Called after each attempt.
 pub type Observer = Arc<dyn Fn(&ObservedAttempt) + Send + Sync>;

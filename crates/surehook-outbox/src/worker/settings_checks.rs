@@ -19,13 +19,13 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use jiff::Timestamp;
+use surehook_runtime::DatabaseError;
+use surehook_runtime::error::error_chain;
 use tokio::sync::{Mutex, watch};
 use tokio::time::MissedTickBehavior;
 use uuid::Uuid;
 
 use super::Shared;
-use crate::error::error_chain;
-use crate::store::DatabaseError;
 use crate::store::lanes::claim;
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);

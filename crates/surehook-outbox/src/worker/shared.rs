@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use surehook_runtime::memory::connections_max;
+use surehook_runtime::supervision::liveness::LoopLiveness;
+use surehook_runtime::{Database, DatabaseError};
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -23,11 +26,8 @@ use super::signals::Signals;
 use super::unrecorded::Unrecorded;
 use crate::http::Sender;
 use crate::model::clock::DatabaseClock;
-use crate::model::memory::connections_max;
 use crate::store::lanes::claim::READ_BYTES_MAX;
 use crate::store::lanes::workers::{self, Freed};
-use crate::store::{Database, DatabaseError};
-use crate::supervision::liveness::LoopLiveness;
 
 /// Above this many buffered body bytes, reads shrink to a quarter.
 const READ_SHRINKS_ABOVE: usize = 16 * 1024 * 1024;

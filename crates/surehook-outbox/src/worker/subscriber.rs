@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use surehook_runtime::error::error_chain;
 use uuid::Uuid;
 
-use crate::error::error_chain;
 use crate::http::Sent;
 use crate::model::delivery::Delivery;
 use crate::model::endpoint::subscriber_name;

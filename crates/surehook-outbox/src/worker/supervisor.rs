@@ -8,15 +8,15 @@
 
 use std::time::Duration;
 
+use surehook_runtime::error::error_chain;
+use surehook_runtime::supervision::loops::{Backoff, Loops};
+use surehook_runtime::{Database, DatabaseError};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use super::{Worker, WorkerSettings};
-use crate::error::error_chain;
 use crate::store::lanes::workers;
-use crate::store::{Database, DatabaseError};
-use crate::supervision::loops::{Backoff, Loops};
 use crate::worker::wake::Wake;
 
 /// How long a failed worker may take to write its reports and end.

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use surehook_outbox::admin::jobs::{self, JobSettings};
-use surehook_outbox::internal::backfill::{OutdatedPushes, preview};
 use surehook_outbox::model::endpoint::{EndpointChange, Scope};
 use surehook_outbox::store::endpoints::NewEndpoint;
+use surehook_outbox::store::jobs::backfill::preview;
+use surehook_outbox::store::jobs::outdated::OutdatedPushes;
 use surehook_outbox::store::jobs::{Backfill, Job, Stepped, find, release_lane, step};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;

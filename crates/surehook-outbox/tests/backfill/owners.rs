@@ -1,9 +1,10 @@
 //! An owner's endpoint catches up in order, and its backfill reads no events of other owners.
 
-use surehook_outbox::internal::backfill::{OutdatedPushes, create_in};
-use surehook_outbox::internal::catch_up;
 use surehook_outbox::store::endpoints;
 use surehook_outbox::store::jobs::Backfill;
+use surehook_outbox::store::jobs::backfill::create_in;
+use surehook_outbox::store::jobs::catch_up::catch_up;
+use surehook_outbox::store::jobs::outdated::OutdatedPushes;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::fixture::{RATE, all, by_aggregate};
@@ -112,7 +113,7 @@ async fn a_catch_up_after_a_declined_one_sends_the_missed_events_once() {
     let settings = "owner = 'acme', aggregate_group = 'acme', state = 'paused', disabled_at = now()";
     let endpoint_id = outbox.endpoint("acme", &receiver.url("/"), settings).await;
     outbox.record_numbered(&["acme/1"], 0, 2).await;
-    surehook_outbox::internal::endpoints::set_paused(&outbox.database, "acme", None).await.unwrap();
+    surehook_outbox::store::endpoints::endpoint_rows::set_paused(&outbox.database, "acme", None).await.unwrap();
     outbox.record_numbered(&["acme/2"], 0, 2).await;
 
     let job = catch_up(&outbox.database, endpoint_id, |_| None, RATE).await.unwrap().backfill.unwrap();

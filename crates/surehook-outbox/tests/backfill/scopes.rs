@@ -1,9 +1,12 @@
 //! A backfill selects the same events as enqueuing does, without reading other endpoints.
 
 use jiff::Timestamp;
-use surehook_outbox::internal::backfill::{OutdatedPushes, create_in};
-use surehook_outbox::internal::endpoints::{self, Selector, SettingsChange};
+use surehook_outbox::model::scope::Selector;
+use surehook_outbox::model::settings::SettingsChange;
+use surehook_outbox::store::endpoints::endpoint_rows;
 use surehook_outbox::store::jobs::Backfill;
+use surehook_outbox::store::jobs::backfill::create_in;
+use surehook_outbox::store::jobs::outdated::OutdatedPushes;
 use surehook_outbox::store::{self, operate};
 use uuid::Uuid;
 
@@ -59,7 +62,7 @@ async fn stored_events_are_selected_by_the_rule_of_enqueuing() {
         let name = format!("ci-{number}");
         let endpoint_id = outbox.endpoint(&name, URL, "").await;
         let settings = SettingsChange { scopes: Some(scopes.split(' ').map(selector).collect()), ..Default::default() };
-        endpoints::update(&session, &name, settings).await.unwrap();
+        endpoint_rows::update(&session, &name, settings).await.unwrap();
         for change in changes {
             outbox.sql.execute(&format!("UPDATE endpoints SET {change} WHERE name = $1"), &[&name]).await.unwrap();
             let rows = outbox.sql.query(matching, &[&endpoint_id]).await.unwrap();

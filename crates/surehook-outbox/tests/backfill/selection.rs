@@ -1,8 +1,9 @@
 //! Backfill selection: counts, matching events and rejected requests.
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_outbox::internal::backfill::{OutdatedPushes, preview};
 use surehook_outbox::store::endpoints;
+use surehook_outbox::store::jobs::backfill::preview;
+use surehook_outbox::store::jobs::outdated::OutdatedPushes;
 use surehook_outbox::store::jobs::{Backfill, BackfillError, JobOutcome, JobState, Stepped, resume};
 use uuid::Uuid;
 

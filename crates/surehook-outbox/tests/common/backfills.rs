@@ -1,7 +1,8 @@
 //! Creates backfills that also send outdated pushes.
 
-use surehook_outbox::internal::backfill::{OutdatedPushes, create, create_in};
 use surehook_outbox::store::endpoints::{self, NewEndpoint};
+use surehook_outbox::store::jobs::backfill::{create, create_in};
+use surehook_outbox::store::jobs::outdated::OutdatedPushes;
 use surehook_outbox::store::jobs::{Backfill, BackfillError, Job};
 use surehook_outbox::{Database, Endpoint};
 use uuid::Uuid;

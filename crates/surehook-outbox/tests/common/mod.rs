@@ -7,13 +7,13 @@ pub mod explain;
 use std::time::Duration;
 
 use surehook_outbox::model::routing::{Event, Subscription};
-use surehook_outbox::store::installation::migrate::{OUTBOX, migrate};
+use surehook_outbox::store::installation::migrate::OUTBOX;
 use surehook_outbox::store::publishing::routing::{Decisions, Router, enqueue_routed};
 use surehook_outbox::{Database, NewEvent, Pooler, Transaction, Wake, Worker, WorkerSettings};
+use surehook_runtime::migrate::migrate;
+pub use surehook_testkit::DEADLINE;
 use surehook_testkit::postgres::{self, Client, Pgbouncer, TestDatabase};
 use uuid::Uuid;
-
-pub use surehook_testkit::DEADLINE;
 
 /// The secret of every endpoint here.
 pub const SECRET: &str = "s3cret";

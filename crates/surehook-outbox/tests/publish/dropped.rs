@@ -1,7 +1,7 @@
 //! Events that no endpoint matches are counted.
 
-use surehook_outbox::internal::unmatched_events;
 use surehook_outbox::maintenance::sweep::sweep;
+use surehook_outbox::store::publishing::unmatched::unmatched_events;
 
 use super::backlog::fan_out;
 use super::client_after;

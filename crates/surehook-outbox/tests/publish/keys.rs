@@ -1,7 +1,8 @@
 //! An idempotency key identifies an event within its type and aggregate.
 
-use surehook_outbox::store::Database;
-use surehook_outbox::store::installation::migrate::{OUTBOX, migrate};
+use surehook_outbox::Database;
+use surehook_outbox::store::installation::migrate::OUTBOX;
+use surehook_runtime::migrate::migrate;
 use surehook_testkit::postgres::{self, Client};
 use uuid::Uuid;
 

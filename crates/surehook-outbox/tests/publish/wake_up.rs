@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use surehook_outbox::store::installation::migrate::{OUTBOX, migrate};
-use surehook_outbox::{Database, Pooler, Sessions, Wake, Worker, WorkerSettings};
+use surehook_outbox::store::installation::migrate::OUTBOX;
+use surehook_outbox::{Database, Pooler, Wake, Worker, WorkerSettings};
+use surehook_runtime::Sessions;
+use surehook_runtime::migrate::migrate;
 use surehook_testkit::postgres::{self, Cluster, Pgbouncer, Settings};
 use surehook_testkit::receiver::Receiver;
 

@@ -2,8 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use surehook_outbox::Database;
-use surehook_outbox::store::Pooler;
+use surehook_outbox::{Database, Pooler};
 use surehook_testkit::receiver::Receiver;
 
 use super::fixture::{DeliveryState, turn};

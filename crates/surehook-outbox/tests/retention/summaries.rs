@@ -1,7 +1,7 @@
 //! Retention summarizes only what kept rows need, and frees space even if that keeps failing.
 
-use surehook_outbox::internal::event_webhooks::outdating_event;
-use surehook_outbox::internal::failures::{self, Undelivered};
+use surehook_outbox::store::monitoring::failures::{self, Undelivered};
+use surehook_outbox::store::operate::outdated::rule::outdating_event;
 use surehook_outbox::store::operate::{ReplaySettings, Replayed, redeliver, replay};
 use uuid::Uuid;
 

@@ -12,7 +12,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use serde_json::Value;
 use surehook_core::text::shortened;
-use surehook_outbox::internal::connection_error_text;
+use surehook_runtime::tls::failure::connection_error_text;
 use url::Url;
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);

@@ -12,7 +12,7 @@ use http::HeaderValue;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use surehook_core::text::shortened;
-use surehook_outbox::store::DatabaseError;
+use surehook_runtime::DatabaseError;
 use tokio::sync::Notify;
 use url::Url;
 

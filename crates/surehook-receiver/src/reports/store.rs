@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use serde::Serialize;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 use uuid::Uuid;
 
 /// A state of a build that is to be sent.

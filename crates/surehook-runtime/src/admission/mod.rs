@@ -14,8 +14,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use crate::memory::{MIB, Pool, Reservation, WAIT_MAX};
 use crate::memory::limit::process_bytes_max;
+use crate::memory::{MIB, Pool, Reservation, WAIT_MAX};
 
 /// The bytes that a request reads exist about three times: as they arrived, decoded, and in the response.
 const COPIES: usize = 3;

@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 
 use super::Migration;
 use super::quoting::{dollar_quoted, literal};
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql};
+use crate::postgres::error::DatabaseError;
+use crate::postgres::session::Sql;
+use crate::postgres::sql::RunStatement as _;
+use crate::statement;
 
 /// How a database's functions compare with those of this release.
 #[derive(Debug, PartialEq, Eq)]

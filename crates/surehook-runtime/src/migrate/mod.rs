@@ -17,8 +17,12 @@ use self::ownership::OwnedObjects;
 use self::plan::Plan;
 pub use self::script::{pending_script, script};
 use crate::error::error_chain;
-use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
-use crate::store::{Database, DatabaseError, Sql};
+use crate::postgres::database::Database;
+use crate::postgres::error::DatabaseError;
+use crate::postgres::session::Sql;
+use crate::postgres::sql::RunStatement as _;
+use crate::statements::Fragment;
+use crate::{fragment, statement};
 
 /// One schema change. Its text must not change once it is applied, because its hash is checked.
 ///
@@ -80,7 +84,7 @@ pub async fn migrate(
     migrate_all(database, &[(component, migrations)]).await
 }
 
-/// Like [`migrate`], for several components in one transaction. Creates the database's [`Schema`](crate::store::Schema) if it
+/// Like [`migrate`], for several components in one transaction. Creates the database's [`Schema`](crate::postgres::schema::Schema) if it
 /// is missing, and gives the owner of the tables any that belong to this login. If nothing is due, it runs no DDL and does
 /// not wait for the lock.
 pub async fn migrate_all(database: &Database, components: &[Component<'_>]) -> Result<Migrated, DatabaseError> {

@@ -11,8 +11,13 @@
 use std::collections::BTreeSet;
 
 use super::{Component, Migration, functions, is_built_in, statements};
-use crate::store::postgres::sql::{Fragment, RunStatement as _, Statement, fragment, statement};
-use crate::store::{Database, DatabaseError, Schema, Sql};
+use crate::postgres::database::Database;
+use crate::postgres::error::DatabaseError;
+use crate::postgres::schema::Schema;
+use crate::postgres::session::Sql;
+use crate::postgres::sql::RunStatement as _;
+use crate::statements::{Fragment, Statement};
+use crate::{fragment, statement};
 
 const FOREIGN_OBJECTS: Fragment = fragment!(include_str!("sql/ownership_foreign_objects.sql"));
 
@@ -69,7 +74,10 @@ pub async fn find_strays(
 
 /// The role that a restore must act as, or `None` if that is the login itself. Creates the schema if it is missing.
 #[expect(clippy::disallowed_methods, reason = "it runs migration scripts")]
-pub async fn prepare_restore(database: &Database, components: &[Component<'_>]) -> Result<Option<String>, DatabaseError> {
+pub async fn prepare_restore(
+    database: &Database,
+    components: &[Component<'_>],
+) -> Result<Option<String>, DatabaseError> {
     statement!(READ_ASSUMED_ROLE = "SELECT nullif(current_user, session_user)::text");
 
     let mut session = database.session().await?;

@@ -6,8 +6,10 @@ use super::functions::{self, Installed};
 use super::ownership::OTHER_OWNERS;
 use super::statements::{PARTITION_IS_MISSING, has_outbox};
 use super::{Component, Migration, is_built_in};
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql};
+use crate::postgres::error::DatabaseError;
+use crate::postgres::session::Sql;
+use crate::postgres::sql::RunStatement as _;
+use crate::statement;
 
 #[derive(Debug, Default)]
 pub(super) struct Plan<'a> {

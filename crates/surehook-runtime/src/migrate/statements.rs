@@ -1,10 +1,10 @@
 //! The SQL around the migrations, shared by a direct run and a printed script.
 
 use super::ownership::OwnedObjects;
-use super::{Component, is_built_in};
-use crate::store::installation::PARTITION_RANGES;
-use crate::store::postgres::schema::{Schema, set_search_path};
-use crate::store::postgres::sql::{Fragment, fragment};
+use super::{Component, PARTITION_RANGES, is_built_in};
+use crate::fragment;
+use crate::postgres::schema::{Schema, set_search_path};
+use crate::statements::Fragment;
 
 const RESTORE_HISTORY: &str = include_str!("schema_only.sql");
 

@@ -10,8 +10,11 @@ use tokio_postgres::error::SqlState;
 pub(crate) use self::state::PauseMemory;
 use self::state::PauseReading;
 pub use self::state::PauseState;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Session};
+use crate::postgres::database::Database;
+use crate::postgres::error::DatabaseError;
+use crate::postgres::session::Session;
+use crate::postgres::sql::RunStatement as _;
+use crate::statement;
 
 /// Whether this process may send. The first call remembers the database's data as this pool's own, and logs nothing.
 pub async fn watch(database: &Database) -> Result<PauseState, DatabaseError> {

@@ -10,10 +10,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::database::Database;
+use super::error::DatabaseError;
 use super::reader_plans::INDEXED_SETTINGS;
-use super::sql::{RunStatement as _, Statement, statement};
+use super::session::Session;
+use super::sql::RunStatement as _;
 use crate::error::error_chain;
-use crate::store::{Database, DatabaseError, Session};
+use crate::statement;
+use crate::statements::Statement;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use deadpool::managed::{PoolError, TimeoutType};
 use tokio::sync::Mutex;
 
+use super::error::DatabaseError;
 use super::error_code::{TOO_MANY_CONNECTIONS, database_code};
 use super::pool::{self, Connections, Object, Pool};
-use crate::store::DatabaseError;
 
 /// How long the first caller in a queue waits before it asks for another connection.
 const OPEN_AFTER: Duration = Duration::from_millis(100);

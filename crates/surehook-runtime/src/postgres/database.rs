@@ -17,10 +17,10 @@ use super::pool::{self, Connections, Manager, Object, Pool};
 use super::pooler::{ParameterTypes, Pooler};
 use super::schema::use_schema;
 use super::session::{DriverCall, Session};
-use super::sql::{RunStatement as _, statement};
+use super::sql::RunStatement as _;
 use super::worker_plans;
-use crate::model::admission;
-use crate::model::pause::PauseMemory;
+use crate::pause::PauseMemory;
+use crate::{admission, statement};
 
 /// How long a worker waits for a statement's response. A pooler or load balancer can keep a connection open after the
 /// server behind it has failed.

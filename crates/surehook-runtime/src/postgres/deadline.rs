@@ -15,7 +15,7 @@ use tokio_postgres::SimpleQueryMessage;
 use tokio_postgres::error::SqlState;
 
 use super::connection::{ConnectError, Connector};
-use super::sql::statement;
+use crate::statement;
 
 /// The time without a response after which a call is checked.
 const CHECK_AFTER: Duration = Duration::from_secs(10);

@@ -131,7 +131,7 @@ impl DatabaseError {
         }
     }
 
-    /// Whether the error indicates an undeclared transaction pooler. To fix it, pass [`crate::store::Pooler::Transaction`] to
+    /// Whether the error indicates an undeclared transaction pooler. To fix it, pass [`super::pooler::Pooler::Transaction`] to
     /// `OutboxBuilder::pooler`, or connect to PostgreSQL directly.
     pub fn is_undeclared_pooler(&self) -> bool {
         match self {

@@ -3,9 +3,8 @@
 use std::error::Error;
 use std::sync::Arc;
 
-use super::error::SessionError;
+use super::error::{DatabaseError, SessionError};
 use crate::error::{sources, system_code};
-use crate::store::DatabaseError;
 
 pub(super) const TOO_MANY_CONNECTIONS: &str = "too_many_connections";
 

@@ -8,9 +8,12 @@ use tokio::sync::Notify;
 use tokio_postgres::{AsyncMessage, Client};
 use tokio_util::sync::CancellationToken;
 
+use super::database::Database;
+use super::error::DatabaseError;
 use super::pool::PING;
-use super::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Session};
+use super::session::Session;
+use super::sql::RunStatement as _;
+use crate::statement;
 
 statement!(NOTIFY = "NOTIFY surehook_work");
 const SCHEDULE_CHANNEL: &str = "surehook_schedule";

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError};
+use super::database::Database;
+use super::error::DatabaseError;
+use super::sql::RunStatement as _;
+use crate::statement;
 
 statement!(
     LIST_HOLDERS = "

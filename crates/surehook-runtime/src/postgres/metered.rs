@@ -6,9 +6,9 @@ use futures_util::{FutureExt as _, TryStreamExt as _};
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Error, Row, RowStream, ToStatement};
 
+use super::error::DatabaseError;
 use super::session::Params;
-use crate::model::admission::{self, MemoryRefusal};
-use crate::store::DatabaseError;
+use crate::admission::{self, MemoryRefusal};
 
 /// The outer error is the statement's. After a refusal the statement still completes, and its rows are discarded.
 type MeteredRows<'a> = BoxFuture<'a, Result<Result<Vec<Row>, MemoryRefusal>, Error>>;

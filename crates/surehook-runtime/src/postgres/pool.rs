@@ -21,12 +21,13 @@ use tokio_util::task::TaskTracker;
 use super::connection::refusals::LastRefusal;
 use super::connection::{ConnectError, Connector};
 use super::deadline::{Deadlines, Traffic};
-use super::error::SessionError;
+use super::error::{DatabaseError, SessionError};
 use super::error_code::TOO_MANY_CONNECTIONS;
+use super::pooler::Pooler;
 use super::schema::Schema;
 use super::session_settings;
-use super::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Pooler};
+use super::sql::RunStatement as _;
+use crate::statement;
 
 /// How long [`Connections::close`] waits for sessions to end by themselves.
 const CLOSE_WITHIN: Duration = Duration::from_secs(2);

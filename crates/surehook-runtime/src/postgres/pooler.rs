@@ -7,10 +7,10 @@ use parking_lot::Mutex;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
+use super::error::DatabaseError;
 use super::schema::{Schema, set_search_path, with_and_without_schema};
 use super::session::Params;
-use super::sql::statement;
-use crate::store::DatabaseError;
+use crate::statement;
 
 /// The kind of connection pooler in front of PostgreSQL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

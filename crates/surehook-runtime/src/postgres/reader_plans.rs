@@ -2,9 +2,12 @@
 
 use tokio_postgres::Row;
 
-use super::session::Params;
-use super::sql::{RunStatement as _, Statement, statement};
-use crate::store::{Database, DatabaseError, Transaction};
+use super::database::Database;
+use super::error::DatabaseError;
+use super::session::{Params, Transaction};
+use super::sql::RunStatement as _;
+use crate::statement;
+use crate::statements::Statement;
 
 /// The settings of [`Plan::Indexed`], for one transaction.
 pub(super) const INDEXED_SETTINGS: &str = "

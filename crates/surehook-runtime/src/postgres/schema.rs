@@ -4,7 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use super::sql::{Statement, statement};
+use crate::statement;
+use crate::statements::Statement;
 
 /// PostgreSQL truncates longer names.
 const NAME_BYTES_MAX: usize = 63;

@@ -19,14 +19,14 @@ use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, Row, SimpleQueryMessage, Statement};
 
 use super::deadline::Traffic;
+use super::error::DatabaseError;
 use super::master_keys::MasterKeys;
 use super::metered::{self, MeteredQueries as _};
 use super::pool::{Checkout, Object};
 use super::pooler::ParameterTypes;
 use super::session_settings::{self, Autocommit};
-use super::sql::statement;
-use crate::model::admission::{self, MemoryRefusal};
-use crate::store::DatabaseError;
+use crate::admission::{self, MemoryRefusal};
+use crate::statement;
 
 /// The values of a statement's parameters `$1`, `$2`, ….
 pub type Params<'a> = &'a [&'a (dyn ToSql + Sync)];

@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::{BoxFuture, join3};
 use tokio_postgres::{Client, Error, SimpleQueryMessage};
 
+use super::error::DatabaseError;
 use super::schema::{Schema, set_search_path, with_and_without_schema};
-use super::sql::statement;
-use crate::store::DatabaseError;
+use crate::statement;
 
 statement! {
     /// For a direct connection. Pinning `synchronous_commit` protects against a reload that turns it off; repeating

@@ -10,9 +10,9 @@ use std::future::Future;
 
 use tokio_postgres::Row;
 
+use super::error::DatabaseError;
 use super::session::{self, Params, Sql};
 use crate::statements::Statement;
-use crate::store::DatabaseError;
 
 /// Runs declared statements on a session, a transaction or a client.
 pub trait RunStatement: Sql {

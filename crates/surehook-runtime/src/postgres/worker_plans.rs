@@ -17,7 +17,7 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 
 use super::connection::ConnectError;
 use super::pool::Connection;
-use super::sql::statement;
+use crate::statement;
 
 type HookResult = Result<(), HookError<ConnectError>>;
 

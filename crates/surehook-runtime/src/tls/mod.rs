@@ -63,10 +63,7 @@ pub fn client_config() -> ClientConfig {
 }
 
 /// A client configuration that also trusts `extra`, and presents `identity` to a server that asks for a certificate.
-pub fn client_config_with(
-    extra: Vec<CertificateDer<'static>>,
-    identity: Option<Arc<CertifiedKey>>,
-) -> ClientConfig {
+pub fn client_config_with(extra: Vec<CertificateDer<'static>>, identity: Option<Arc<CertifiedKey>>) -> ClientConfig {
     let provider = crypto_provider();
     let verifier = Verifier { roots: OnceLock::new(), extra, algorithms: provider.signature_verification_algorithms };
     let builder = ClientConfig::builder_with_provider(provider)

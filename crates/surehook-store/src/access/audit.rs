@@ -3,9 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 use tokio_postgres::Row;
 use utoipa::ToSchema;
 use uuid::Uuid;

@@ -1,8 +1,7 @@
 //! Finds the database roles that have privileges on surehook's tables without needing them, or own them by accident,
 //! and those whose activity surehook cannot see.
 
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
 
 /// Each such role, with the statements that revoke its privileges.
 pub async fn exposed_roles(database: &Database) -> Result<Vec<(String, String)>, DatabaseError> {

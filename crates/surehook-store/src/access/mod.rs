@@ -10,9 +10,7 @@ pub mod sessions;
 pub mod token_expiry;
 pub mod tokens;
 
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 use uuid::Uuid;
 
 use self::tokens::{ALL_GRANTS, GRANT_COVERS_REPOSITORY, IS_USE_OUTDATED, IS_VALID, RECORD_USE, hash, is_well_formed};

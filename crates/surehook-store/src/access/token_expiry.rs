@@ -1,9 +1,7 @@
 //! Finds the push tokens that are still in use at the end of their life.
 
 use jiff::Timestamp;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 use uuid::Uuid;
 
 /// A token that is about to expire or has expired, and that nothing has replaced.

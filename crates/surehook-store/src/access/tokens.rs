@@ -2,9 +2,7 @@
 
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
-use surehook_outbox::store::{Database, DatabaseError, Sql};
+use surehook_runtime::{Database, DatabaseError, Fragment, RunStatement as _, Sql, fragment, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -331,7 +329,7 @@ const TEXT_BYTES: usize = PREFIX.len() + RANDOM_BYTES;
 
 fn new_text(prefix: &str) -> Result<String, TokenError> {
     use base64::Engine;
-    let bytes = surehook_outbox::internal::random_key().map_err(TokenError::Random)?;
+    let bytes = surehook_outbox::model::random::random_key().map_err(TokenError::Random)?;
     Ok(format!("{prefix}{}", base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(bytes)))
 }
 
@@ -381,7 +379,7 @@ mod tests {
             let database = Database::connect(url, "test", 1).unwrap();
             // These migrations must keep working without the outbox's.
             let steps = crate::REPOSITORIES;
-            surehook_outbox::store::installation::migrate::migrate(&database, "repositories", steps).await.unwrap();
+            surehook_runtime::migrate::migrate(&database, "repositories", steps).await.unwrap();
             database.close().await;
         })
         .await;

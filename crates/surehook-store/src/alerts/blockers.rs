@@ -1,8 +1,7 @@
 //! Finds what keeps pushes and deliveries waiting in the database. It reads a table only if none is locked.
 
-use surehook_outbox::internal::LONG_LOCKED_LANES;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_outbox::store::lanes::contention::LONG_LOCKED_LANES;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
 
 /// A reason for which statements wait.
 #[derive(Clone, Copy, PartialEq, Eq)]

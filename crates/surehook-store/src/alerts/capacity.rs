@@ -4,8 +4,7 @@ use std::path::PathBuf;
 
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::message::Message;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
 
 /// The cluster's directory, if the connection is local and the role may see that setting.
 pub async fn local_directory(database: &Database) -> Result<Option<PathBuf>, DatabaseError> {

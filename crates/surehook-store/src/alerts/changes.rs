@@ -3,10 +3,9 @@
 use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::message::title;
 use surehook_core::model::alerts::problem::{Cause, Kind, Listing, OpenProblem, Problem, subject_id};
-use surehook_outbox::internal::receivers;
-use surehook_outbox::internal::sql::{Fragment, RunStatement as _, Statement, fragment, statement};
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_outbox::store::monitoring::receivers;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Sql, Statement, fragment, statement};
 
 use super::{ALERT_COLUMNS, members_json, partial_marker, read_alert};
 

@@ -14,11 +14,11 @@ use jiff::Timestamp;
 use surehook_core::model::alerts::message::title;
 use surehook_core::model::alerts::problem::{AdviceFacts, Cause, Kind, Listing, MEMBERS_MAX, Member, Problem};
 pub use surehook_core::model::alerts::{Alert, kind_names};
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
 use surehook_outbox::store::monitoring::monitor;
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{
+    Database, DatabaseError, Fragment, RunStatement as _, Sql, Transaction, fragment, read_row, statement,
+};
 use uuid::Uuid;
 
 /// The effect of opening or resolving an alert.

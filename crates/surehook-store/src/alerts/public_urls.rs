@@ -1,8 +1,7 @@
 //! The table `public_urls`: the addresses that have led to this installation, and whether they still do.
 
 use surehook_core::model::alerts::problem::Cause;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
 use uuid::Uuid;
 
 /// The `public_url` that a server has now, and that has led to this installation.

@@ -3,9 +3,8 @@
 use std::collections::HashMap;
 
 use serde_json::{Value, json};
-use surehook_outbox::internal::endpoints::StoredEndpoint;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::{DatabaseError, Sql};
+use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
 use super::scopes::{MATCHES, distinct_scopes, inclusions};

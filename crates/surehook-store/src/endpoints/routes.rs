@@ -4,9 +4,8 @@ use std::collections::HashMap;
 
 use surehook_core::model::endpoints::filter::REVIEW_PREFIXES;
 use surehook_core::model::pushes::payload::EVENT_TYPE;
-use surehook_outbox::internal::endpoints::in_scope;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::{DatabaseError, Sql};
+use surehook_outbox::store::endpoints::endpoint_rows::in_scope;
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
 /// Whether an endpoint with this `aggregate_id` can receive the events of a repository.

@@ -4,12 +4,13 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 
 use serde_json::{Value, json};
-use surehook_outbox::Sql;
-use surehook_outbox::internal::admission;
-use surehook_outbox::internal::endpoints::{self, EndpointColumns, Selector, StoredEndpoint, recent_aggregates};
-use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
 use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_outbox::model::scope::Selector;
+use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
+use surehook_outbox::store::endpoints::endpoint_rows;
+use surehook_outbox::store::monitoring::endpoint_checks::{self, recent_aggregates};
+use surehook_runtime::{Database, DatabaseError, Fragment, RunStatement as _, Sql, admission, fragment, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -74,7 +75,7 @@ impl fmt::Display for UnmatchedEndpoint {
 /// Lists the [`unmatched`] scopes of all endpoints.
 pub async fn unmatched_endpoints(database: &Database) -> Result<Vec<UnmatchedEndpoint>, DatabaseError> {
     let mut found = Vec::new();
-    for batch in endpoints::all_batches(database, false).await? {
+    for batch in endpoint_lists::all_batches(database, false).await? {
         let examine = async {
             let endpoints = batch.read(database, EndpointColumns::Subscription).await?;
             unmatched(&database.session().await?, &endpoints).await
@@ -122,7 +123,7 @@ pub async fn unmatched(
     }
     let ids = Vec::from_iter(BTreeSet::from_iter(found.iter().map(|scope| scope.endpoint_id)));
     let was_push = last_event_was_push(session, &ids).await?;
-    for filtered in endpoints::with_filters(session, &ids).await? {
+    for filtered in endpoint_checks::with_filters(session, &ids).await? {
         undecided.remove(&filtered);
     }
     let is_git_only = is_git_only(session, false).await?;
@@ -142,7 +143,7 @@ pub async fn unmatched(
 pub async fn is_git_only(session: &impl Sql, plans_repositories: bool) -> Result<bool, DatabaseError> {
     statement!(CHECK_ANY_REPOSITORY = "SELECT EXISTS (SELECT FROM repositories)");
     let has_repositories: bool = session.fetch_one(&CHECK_ANY_REPOSITORY, &[]).await?.try_get(0)?;
-    Ok((has_repositories || plans_repositories) && !endpoints::has_application_events(session, None).await?)
+    Ok((has_repositories || plans_repositories) && !endpoint_checks::has_application_events(session, None).await?)
 }
 
 /// Whether the endpoint has a setting that makes sense only for Git.
@@ -210,7 +211,7 @@ pub async fn former_names<'a>(
         let successor: Uuid = row.try_get("successor_id")?;
         let former: String = row.try_get("former_name")?;
         let endpoint_id: Uuid = row.try_get("endpoint_id")?;
-        let covering = endpoints::in_scope(session, &successor.to_string(), &former).await?;
+        let covering = endpoint_rows::in_scope(session, &successor.to_string(), &former).await?;
         for endpoint in all.iter().filter(|endpoint| endpoint.endpoint_id == endpoint_id) {
             if repository_ids(endpoint).any(|id| id == renamed)
                 && takes_pushes(endpoint.settings.event_types.as_deref())
@@ -338,8 +339,8 @@ pub async fn lost_by_rename(database: &Database, old: &str, new: &str) -> Result
                           ORDER BY name = $1 LIMIT 1), '')"
     );
     let id: String = session.fetch_one(&FIND_RENAMED_REPOSITORY, &[&old, &new]).await?.try_get(0)?;
-    let kept = BTreeSet::from_iter(endpoints::in_scope(&session, &id, new).await?);
-    let mut lost = endpoints::in_scope(&session, &id, old).await?;
+    let kept = BTreeSet::from_iter(endpoint_rows::in_scope(&session, &id, new).await?);
+    let mut lost = endpoint_rows::in_scope(&session, &id, old).await?;
     lost.retain(|endpoint| !kept.contains(endpoint));
     statement!(LIST_LOST_GRANTS = include_str!("sql/scopes_lost_grants.sql"), ALL_GRANTS);
     let rows = session.fetch_all(&LIST_LOST_GRANTS, &[&old, &new]).await?;

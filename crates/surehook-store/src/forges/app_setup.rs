@@ -1,8 +1,7 @@
 //! The column `forge_access.app_setup`, and what the endpoints of a connection's repositories need from its app.
 
 use surehook_forge::AppSetup;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
 /// `None` until a listing has read the settings of this app.

@@ -8,9 +8,7 @@ use jiff::Timestamp;
 use surehook_core::model::forges::ForgeError;
 use surehook_core::model::forges::budget::{Backlog, Budget, FETCH_REQUESTS, GIT_SPEEDUP, Interval, Priority};
 use surehook_forge::{Meter, MeterFuture};
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError, Sql};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

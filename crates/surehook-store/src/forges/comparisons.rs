@@ -9,9 +9,7 @@ use surehook_core::model::forges::remote::{PollError, RemoteProblem};
 use surehook_core::model::forges::schedule::{Schedule, Streak};
 use surehook_core::model::message::Message;
 use surehook_forge::Profile;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

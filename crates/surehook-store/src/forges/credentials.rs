@@ -3,8 +3,7 @@
 //! If both are stored, the token counts. Release 0.4.0 has then replaced the credential, and left the app's rows.
 
 use surehook_forge::{AppKey, Credential};
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql, Transaction};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, Transaction, statement};
 use uuid::Uuid;
 
 use super::remotes::secrets::{SecretKind, Table};

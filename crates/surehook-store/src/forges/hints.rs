@@ -5,8 +5,7 @@
 use jiff::Timestamp;
 use surehook_core::model::forges::ForgeRepository;
 use surehook_core::model::forges::budget::blind_period;
-use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Sql, fragment, statement};
 use uuid::Uuid;
 
 use super::Forge;

@@ -4,9 +4,7 @@ use std::collections::HashMap;
 
 use surehook_core::model::forges::identity::ForgeIdentity;
 use surehook_core::model::forges::{ForgeRepository, RepositoryFacts};
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

@@ -8,8 +8,7 @@ use jiff::Timestamp;
 use surehook_core::model::forges::budget::EXTRA_LISTING_BACKLOG_MAX;
 use surehook_core::model::forges::remote::{PollError, RemoteProblem};
 use surehook_core::model::forges::schedule::Streak;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError, Sql};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
 use super::remotes::waits;

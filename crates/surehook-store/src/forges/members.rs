@@ -4,10 +4,8 @@ use jiff::Timestamp;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::forges::ForgeRepository;
 use surehook_core::model::forges::first_fetch::FirstFetch;
-use surehook_outbox::internal::endpoints::resubscribe;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql, Transaction};
+use surehook_outbox::store::endpoints::endpoint_rows::resubscribe;
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, Transaction, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

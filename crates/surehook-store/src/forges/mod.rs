@@ -40,9 +40,9 @@ use surehook_core::model::forges::remote::PollError;
 use surehook_core::model::forges::schedule::{Schedule, Work};
 use surehook_core::model::forges::{ForgeError, ForgeSettings, ForgeUrl};
 use surehook_forge::Client;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
-use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
+use surehook_runtime::{
+    Database, DatabaseError, Fragment, RunStatement as _, Sql, Transaction, fragment, read_row, statement,
+};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

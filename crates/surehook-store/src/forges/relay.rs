@@ -6,9 +6,8 @@ use jiff::Timestamp;
 use surehook_core::model::forges::HookDelivery;
 use surehook_core::model::forges::schedule::Work;
 use surehook_forge::Profile;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::internal::{endpoints, read_row};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_outbox::store::monitoring::endpoint_checks;
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
 
 use super::schedule;
@@ -303,7 +302,7 @@ pub async fn has_connection(client: &impl Sql, kind: &str) -> Result<bool, Datab
 
 /// Whether this endpoint, or another one with the same URL, selects ref updates.
 pub async fn url_receives_pushes(client: &impl Sql, endpoint_id: Uuid) -> Result<bool, DatabaseError> {
-    endpoints::url_receives_any(client, endpoint_id, &PUSH_EVENT_TYPES).await
+    endpoint_checks::url_receives_any(client, endpoint_id, &PUSH_EVENT_TYPES).await
 }
 
 /// Whether there is a connection of this kind, and the endpoint takes this event from repositories but from none of those.

@@ -4,8 +4,7 @@
 
 use jiff::Timestamp;
 use surehook_forge::Profile;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
 use super::hints::UNCHANGED_AT;

@@ -2,8 +2,7 @@
 
 use surehook_core::model::forges::ForgeKind;
 use surehook_forge::hooks::SiteHeaders;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
 /// The headers of a connection of this kind. `id` is that of the connection, or of one of its repositories.

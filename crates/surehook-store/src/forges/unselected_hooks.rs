@@ -1,8 +1,7 @@
 //! The table `forge_unselected_hooks`, which limits the storage for webhooks that only a later backfill could send.
 
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::publishing::enqueue::NewEvent;
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
 /// For each connection and day.

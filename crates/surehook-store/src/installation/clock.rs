@@ -1,12 +1,11 @@
 //! The stored times of the server's tables that are corrected after the database's clock was set back.
 
 use std::sync::LazyLock;
-use surehook_outbox::internal::sql::statement;
 
 use surehook_core::model::forges::schedule::Work;
-use surehook_outbox::internal::clock::TimeRule::{Due, Past, PastOr};
-use surehook_outbox::internal::clock::{CHECK_TIMES, TimeColumns, UPDATE_TIMES, correct_times};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_outbox::store::installation::clock::TimeRule::{Due, Past, PastOr};
+use surehook_outbox::store::installation::clock::{CHECK_TIMES, TimeColumns, UPDATE_TIMES, correct_times};
+use surehook_runtime::{Database, DatabaseError, statement};
 
 use crate::forges::schedule::longest_wait;
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
-use surehook_outbox::store::{Database, DatabaseError, Transaction};
+use surehook_runtime::{
+    Database, DatabaseError, Fragment, RunStatement as _, Transaction, fragment, read_row, statement,
+};
 use uuid::Uuid;
 
 /// A lease lasts this long after its last renewal, by the database's clock.

@@ -6,9 +6,7 @@
 use std::collections::HashSet;
 
 use serde::{Deserialize, Serialize};
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError, Session};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Session, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

@@ -1,9 +1,7 @@
 //! The table `self_checks`, and the rows that the self-check writes only to roll them back.
 
 use jiff::Timestamp;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError, Session, Sql, Transaction};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Session, Sql, Transaction, read_row, statement};
 use uuid::Uuid;
 
 use crate::access::tokens;

@@ -6,9 +6,7 @@ use std::path::PathBuf;
 
 use jiff::Timestamp;
 use surehook_core::model::message::ReasonCode;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError, Sql};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
 
 /// Whether a server holds the lease of the storage `s`.

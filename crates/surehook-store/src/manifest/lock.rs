@@ -5,8 +5,7 @@
 
 use std::time::Duration;
 
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
 use uuid::Uuid;
 
 /// How long the lock outlasts a holder that was killed.

@@ -1,8 +1,6 @@
 //! The names of the references with which resources were last applied.
 
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 
 /// A setting whose value comes from a variable or a file.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

@@ -2,7 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
-use surehook_outbox::internal::sql::statement;
+use surehook_runtime::statement;
 use tokio_postgres::{Client, Config, NoTls, error::SqlState};
 
 use super::EmbeddedError;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use surehook_outbox::store::ConnectionSettings;
+use surehook_runtime::ConnectionSettings;
 use tempfile::NamedTempFile;
 
 use super::EmbeddedError;

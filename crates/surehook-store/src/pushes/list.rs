@@ -6,10 +6,9 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::pushes::payload::EVENT_TYPE;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{Fragment, fetch_planned, fragment, statement};
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Plan};
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, Fragment, Plan, fragment, read_row, statement};
 use uuid::Uuid;
 
 use super::search::REPOSITORIES_PROBED_MAX;

@@ -4,9 +4,7 @@ use std::collections::HashSet;
 
 use gix::ObjectId;
 use surehook_core::model::pushes::running::NotedPush;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError, Sql};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, read_row, statement};
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 

@@ -5,11 +5,12 @@ use std::ops::RangeInclusive;
 use jiff::Timestamp;
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_core::model::repositories::cursor::HighWater;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{Fragment, RunStatement as _, Statement, fetch_planned, fragment, statement};
 use surehook_outbox::store::operate::history::{EventKey, EventSelection};
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Plan};
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{
+    Database, DatabaseError, Fragment, Plan, RunStatement as _, Statement, fragment, read_row, statement,
+};
 use uuid::Uuid;
 
 /// With more repositories than this, it is cheaper to filter all pushes to a ref than to read each repository's.

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use gix::ObjectId;
 use surehook_core::model::repositories::cursor::{Cursor, Position};
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql, Transaction};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, Transaction, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

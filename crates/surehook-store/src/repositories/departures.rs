@@ -5,9 +5,9 @@
 
 use jiff::Timestamp;
 use surehook_core::model::forges::name_in;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::internal::{endpoints, read_row};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_outbox::store::endpoints::endpoint_rows;
+use surehook_outbox::store::monitoring::endpoint_checks;
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
 
 use super::Repository;
@@ -34,7 +34,7 @@ pub(crate) async fn record(client: &impl Sql, repository: &Repository, new_name:
     if lost.is_empty() {
         return Ok(());
     }
-    let lost = endpoints::with_deliveries_of(client, &lost, &repository.repository_id.to_string()).await?;
+    let lost = endpoint_checks::with_deliveries_of(client, &lost, &repository.repository_id.to_string()).await?;
     insert(client, repository, &lost, &former).await
 }
 
@@ -60,7 +60,7 @@ pub async fn record_followers(client: &impl Sql, repository: &Repository, new_na
 
 /// The endpoints that would cover the repository under `name`.
 async fn covering(client: &impl Sql, repository: &Repository, name: &str) -> Result<Vec<Uuid>, DatabaseError> {
-    let found = endpoints::in_scope(client, &repository.repository_id.to_string(), name).await?;
+    let found = endpoint_rows::in_scope(client, &repository.repository_id.to_string(), name).await?;
     Ok(found.into_iter().map(|(id, _)| id).collect())
 }
 

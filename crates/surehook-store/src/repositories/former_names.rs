@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
 use super::Repository;

@@ -5,9 +5,7 @@ use std::path::Path;
 use jiff::Timestamp;
 use serde::Serialize;
 use surehook_forge::hooks::RepositoryAddresses;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
-use surehook_outbox::store::{Database, DatabaseError, Sql};
+use surehook_runtime::{Database, DatabaseError, Fragment, RunStatement as _, Sql, fragment, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

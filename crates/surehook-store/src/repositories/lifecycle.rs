@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use gix::ObjectId;
 use jiff::Timestamp;
 use surehook_core::model::repositories::cursor::Position;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, Transaction, read_row, statement};
 use tokio_postgres::error::SqlState;
 use uuid::Uuid;
 

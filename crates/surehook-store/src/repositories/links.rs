@@ -4,9 +4,7 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 use tokio_postgres::error::SqlState;
 use uuid::Uuid;
 

@@ -1,9 +1,7 @@
 //! Read-only lookups: repository names, storages and health.
 
 use jiff::Timestamp;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 use uuid::Uuid;
 
 use super::{REPOSITORY_COLUMNS, Repository, from_row};

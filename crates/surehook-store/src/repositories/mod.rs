@@ -26,9 +26,7 @@ use jiff::Timestamp;
 use surehook_core::model::alerts::kind_names;
 use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
 use surehook_core::model::message::ReasonCode;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError, Sql};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, read_row, statement};
 use tokio_postgres::{Row, error::SqlState};
 use uuid::Uuid;
 

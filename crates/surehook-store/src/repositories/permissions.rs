@@ -1,8 +1,7 @@
 //! Access to a repository: by a token, by public read, and to protected branches. `protection.sh` in `surehook-git`
 //! enforces the patterns that are stored here.
 
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
 use uuid::Uuid;
 
 use super::{REPOSITORY_COLUMNS, Repository};

@@ -1,8 +1,7 @@
 //! The table `repository_reason_codes`: the codes of a repository's stored messages.
 
 use surehook_core::model::message::ReasonCode;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
 /// Saves the code of a message. Call it in the transaction that stores the message.

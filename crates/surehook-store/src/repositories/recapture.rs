@@ -3,9 +3,8 @@
 //! A restore calls [`begin`]. From then on, each capture parks the lanes that it adds to. The repository's server calls
 //! [`finish`] after one complete capture. Both hold the repository's row lock, so no lane stays parked.
 
-use surehook_outbox::internal::parking;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError, Transaction};
+use surehook_outbox::store::operate::parking;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Transaction, statement};
 use uuid::Uuid;
 
 /// A repository that can stop waiting.

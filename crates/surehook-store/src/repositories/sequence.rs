@@ -2,8 +2,7 @@
 
 use gix::ObjectId;
 use surehook_core::model::repositories::cursor::HighWater;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Transaction};
+use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, statement};
 use uuid::Uuid;
 
 use super::RepositoryState;

@@ -1,8 +1,7 @@
 //! Registers the directories that hold repositories in the table `storages`, and records whether they are available.
 
 use surehook_core::model::alerts::problem::Kind;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
 use uuid::Uuid;
 
 use crate::alerts::{self, AlertChange};

@@ -8,10 +8,8 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use surehook_core::model::alerts::problem::{Cause, Kind};
 use surehook_core::telemetry::watches::WatchGauges;
-use surehook_outbox::internal::endpoints::resubscribe;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError, Sql};
+use surehook_outbox::store::endpoints::endpoint_rows::resubscribe;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use surehook_app::token_reads::owner::{self, LogReader};
 use surehook_app::{App, AppError, Caller, PageRequest, access};
 use surehook_core::listener::BodyLimit;
-use surehook_outbox::internal::admission;
+use surehook_runtime::admission;
 use utoipa::ToSchema;
 
 use super::Problem;

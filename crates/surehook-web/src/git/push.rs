@@ -24,7 +24,7 @@ use surehook_git::process::{GitProcess, ProcessGroup};
 use surehook_git::push_request::{Framing, HeadError, HeadLimits, HeadParser, Progress, PushHead};
 use surehook_git::push_response::{Ending, Exit, ResponseFilter};
 use surehook_git::ref_lock::RefLock;
-use surehook_outbox::crash::point;
+use surehook_runtime::crash::point;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::ChildStdout;
 use tokio::sync::OwnedSemaphorePermit;

@@ -9,7 +9,8 @@ use serde_json::json;
 use surehook_outbox::model::retry::AttemptOutcome;
 use surehook_outbox::store::lanes::claim::{self, ClaimedLane, Quota, Reading};
 use surehook_outbox::store::lanes::record::{self, Attempt, Batch, Ends, LaneState, Release};
-use surehook_outbox::store::{Database, SETTINGS};
+use surehook_runtime::Database;
+use surehook_runtime::postgres::worker_plans::SETTINGS;
 use surehook_test_app::TestApp;
 use uuid::Uuid;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use surehook_outbox::store::Database;
+use surehook_runtime::Database;
 use surehook_test_app::TestApp;
 
 /// A connection publishes its counters before it responds to this.

@@ -7,7 +7,7 @@ use serde_json::json;
 use surehook_app::builds::sql::forge_statuses;
 use surehook_app::endpoints;
 use surehook_app::pushes::progress::ProgressResult::Success;
-use surehook_outbox::internal::endpoints::build_deadlines;
+use surehook_outbox::store::monitoring::endpoint_checks::build_deadlines;
 use surehook_test_app::{TestApp, request};
 use surehook_testkit::forge::{Dialect, Fault, MockForge};
 use surehook_testkit::receiver::{MockResponse, Receiver};

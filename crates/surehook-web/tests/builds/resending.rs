@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use surehook_app::deliveries::{self, replay};
 use surehook_app::endpoints;
-use surehook_outbox::internal::event_webhooks;
+use surehook_outbox::store::operate::outdated::rule;
 use surehook_test_app::{TestApp, request};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use uuid::Uuid;
@@ -25,7 +25,7 @@ pub(crate) async fn last_delivery(test: &TestApp) -> DeliveryIds {
 }
 
 pub(crate) async fn outdating_event(test: &TestApp, ids: &DeliveryIds) -> Option<Uuid> {
-    event_webhooks::outdating_event(&test.database.session().await.unwrap(), ids.endpoint, ids.event).await.unwrap()
+    rule::outdating_event(&test.database.session().await.unwrap(), ids.endpoint, ids.event).await.unwrap()
 }
 
 /// Tries every way to send the only dead letter of the endpoint `ci` again.

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use surehook_app::access::tokens;
 use surehook_app::installation::backup::{self, BackupRequest, Restore};
 use surehook_app::repositories::lifecycle;
-use surehook_outbox::Database;
+use surehook_runtime::Database;
 use surehook_test_app::{TestApp, TestResponse};
 use surehook_testkit::postgres;
 use surehook_testkit::receiver::Receiver;

@@ -3,7 +3,7 @@
 use serde_json::json;
 use surehook_app::pushes::list;
 use surehook_app::{App, PageRequest};
-use surehook_outbox::Database;
+use surehook_runtime::Database;
 use surehook_test_app::{TestApp, request};
 use surehook_web::WebState;
 use tokio_util::sync::CancellationToken;

@@ -19,7 +19,8 @@ use surehook_git::backend::{
 use surehook_git::name::RepoName;
 use surehook_git::owner::{Owner, Relation};
 use surehook_git::{ref_lock, stale};
-use surehook_outbox::{Database, DatabaseError, error_chain};
+use surehook_runtime::error::error_chain;
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store::access::tokens::{self, Verdict};
 use surehook_store::installation;
 use surehook_store::installation::leases::Lease;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, PeriodicTask, TaskSpec};
+use surehook_runtime::{Database, DatabaseError};
 
 use super::loops::{ProcessContext, RETRY_AFTER};
 

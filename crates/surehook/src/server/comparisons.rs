@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use surehook_app::App;
 use surehook_app::forges::comparison;
-use surehook_outbox::DatabaseError;
-use surehook_outbox::internal::conditions::Condition;
-use surehook_outbox::internal::memory::listings_max;
-use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};
+use surehook_runtime::DatabaseError;
+use surehook_runtime::memory::listings_max;
+use surehook_runtime::postgres::conditions::Condition;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, OnStall, PeriodicTask, TaskSpec};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use uuid::Uuid;

@@ -13,8 +13,11 @@ use surehook_capture::routing::render_path;
 use surehook_core::config::file::Config;
 use surehook_core::model::alerts::problem::LocalProblems;
 use surehook_core::telemetry::metrics::Metrics;
-use surehook_outbox::internal::{Listener, WorkerParts};
-use surehook_outbox::{Database, Liveness, Loops, Subscribers, Wake, WorkerBuilder, WorkerHandle, WorkerSettings};
+use surehook_outbox::client::worker::{Listener, WorkerParts};
+use surehook_outbox::{Subscribers, Wake, WorkerBuilder, WorkerHandle, WorkerSettings};
+use surehook_runtime::Database;
+use surehook_runtime::supervision::liveness::Liveness;
+use surehook_runtime::supervision::loops::Loops;
 use surehook_store::installation::leases::Lease;
 use surehook_web::health::Health;
 use tokio_util::task::TaskTracker;
@@ -165,7 +168,7 @@ impl Engine {
         let route = CheckRoute::default();
         let router = route.router();
         // The check would stop at a crash point that a test has armed for its own push.
-        if surehook_outbox::crash::is_watched() {
+        if surehook_runtime::crash::is_watched() {
             return router;
         }
         let id = uuid::Uuid::new_v4();
@@ -229,7 +232,7 @@ impl Engine {
 #[cfg(feature = "crash-points")]
 fn enable_loop_control() {
     if let Some(directory) = surehook_core::config::loop_control()
-        && let Err(error) = surehook_outbox::internal::periodic::remote_control::listen(&directory)
+        && let Err(error) = surehook_runtime::supervision::periodic::remote_control::listen(&directory)
     {
         tracing::error!(%error, "cannot listen for the test's loop control");
     }

@@ -14,11 +14,11 @@ use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::forges::budget::Priority;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_core::telemetry::remotes::PollResult;
-use surehook_outbox::internal::ScheduleChanges;
-use surehook_outbox::internal::periodic::{
-    LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec, resume_panic,
-};
-use surehook_outbox::{Database, DatabaseError, Wake};
+use surehook_outbox::Wake;
+use surehook_outbox::worker::schedule::ScheduleChanges;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec, resume_panic};
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store::forges::budgets::{self, Reservation};
 use surehook_store::forges::remotes::polls::{self, Due};
 use surehook_store::forges::remotes::{self, Remote};

@@ -4,12 +4,11 @@ use std::time::{Duration, Instant};
 
 use surehook_app::App;
 use surehook_app::forges::listing;
-use surehook_outbox::DatabaseError;
-use surehook_outbox::internal::conditions::Condition;
-use surehook_outbox::internal::memory::listings_max;
-use surehook_outbox::internal::periodic::{
-    LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec, resume_panic,
-};
+use surehook_runtime::DatabaseError;
+use surehook_runtime::memory::listings_max;
+use surehook_runtime::postgres::conditions::Condition;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec, resume_panic};
 use tokio::task::JoinSet;
 
 use super::loops::{DISPATCH_OVERDUE_AFTER, StorageContext};

@@ -6,8 +6,9 @@ use surehook_app::App;
 use surehook_app::alerts::doctor::monitor::{ALERT_INTERVALS, Monitor};
 use surehook_app::alerts::loops::LoopHealth;
 use surehook_core::config::file::Config;
-use surehook_outbox::DatabaseError;
-use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};
+use surehook_runtime::DatabaseError;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, PeriodicTask, TaskSpec};
 
 /// The alerts of a process expire unless it renews them within three minutes.
 const INTERVAL_MAX: Duration = Duration::from_secs(60);

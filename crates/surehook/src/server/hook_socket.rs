@@ -12,10 +12,9 @@ use std::time::Duration;
 
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::repository::hook_socket::{HookSocket, parse_notification, socket_path};
-use surehook_outbox::Database;
-use surehook_outbox::internal::periodic::{
-    LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec, resume_panic,
-};
+use surehook_runtime::Database;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec, resume_panic};
 use surehook_store::repositories::{self, Origin};
 use tokio::net::UnixDatagram;
 use tokio::sync::Semaphore;

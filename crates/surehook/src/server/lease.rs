@@ -15,10 +15,12 @@ use surehook_app::alerts::sql::outages;
 use surehook_capture::capture::storage::STORAGE_ID_FILE;
 use surehook_capture::repository::hosted::Storage;
 use surehook_core::model::installation::self_check::SelfCheckStatus;
-use surehook_outbox::internal::periodic::{
-    LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, Runner, TaskSpec, resume_panic,
+use surehook_runtime::error::error_chain;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{
+    NextRun, OnFailure, OnStall, PeriodicTask, Runner, TaskSpec, resume_panic,
 };
-use surehook_outbox::{Database, DatabaseError, error_chain};
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store::installation::leases::{self, Candidate, Lease, TERM_S, Takeover};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::Router;
 use surehook_core::config::file::Config;
 use surehook_core::listener::{self, LoopbackClient, Options, Tls};
-use surehook_outbox::Loops;
+use surehook_runtime::supervision::loops::Loops;
 use surehook_web::api::accept_unescaped_slashes;
 use surehook_web::auth_failures::FailureLimiter;
 use surehook_web::health::{self, Health, Series};

@@ -59,7 +59,7 @@ use surehook_capture::repository::hosted::{HostingError, Storage};
 use surehook_capture::repository::maintenance::Preemption;
 use surehook_core::config::file::Config;
 use surehook_git::command::{Git, GitError, GitSettings};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store as store;
 use surehook_web::git::{GitHttpSettings, GitService};
 use tokio::task::JoinHandle;

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use surehook_app::installation::pause_state;
-use surehook_outbox::Database;
-use surehook_outbox::internal::pause::{self, PauseState};
+use surehook_runtime::Database;
+use surehook_runtime::pause::{self, PauseState};
 
 use super::{ServeError, Server};
 

@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use surehook_capture::capture::capturer::{CaptureError, Captured, Capturer};
 use surehook_capture::repository::hosted::Storage;
-use surehook_outbox::internal::conditions::Condition;
-use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};
-use surehook_outbox::{Database, DatabaseError, Wake, error_chain};
+use surehook_outbox::Wake;
+use surehook_runtime::error::error_chain;
+use surehook_runtime::postgres::conditions::Condition;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, PeriodicTask, TaskSpec};
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store::conditions::AWAITS_RECAPTURE;
 use surehook_store::repositories::{self, recapture};
 use uuid::Uuid;

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use surehook_app::forges::{recovery, relay};
 use surehook_app::{App, AppError};
-use surehook_outbox::internal::conditions::Condition;
-use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};
+use surehook_runtime::postgres::conditions::Condition;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, OnStall, PeriodicTask, TaskSpec};
 
 use super::loops::{RETRY_AFTER, StorageContext, stall_timeouts};
 

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use surehook_app::alerts::watchdog::Watchdog;
-use surehook_outbox::Database;
 use surehook_outbox::http::direct::Direct;
-use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};
-use surehook_outbox::supervision::liveness::LoopLiveness;
+use surehook_runtime::Database;
+use surehook_runtime::supervision::liveness::LoopLiveness;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, OnStall, PeriodicTask, TaskSpec};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 

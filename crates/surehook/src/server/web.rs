@@ -2,7 +2,7 @@
 
 use axum::Router;
 use surehook_core::config::file::Config;
-use surehook_outbox::Database;
+use surehook_runtime::Database;
 use surehook_web::{self as web, WebState};
 
 use super::engine::Engine;

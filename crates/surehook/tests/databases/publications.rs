@@ -1,7 +1,8 @@
 //! Delivery on databases that an administrator has configured: publications, unsafe defaults, and rejected writes.
 
-use surehook_outbox::Database;
-use surehook_outbox::store::installation::migrate::{OUTBOX, migrate};
+use surehook_outbox::store::installation::migrate::OUTBOX;
+use surehook_runtime::Database;
+use surehook_runtime::migrate::migrate;
 use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, Pgbouncer};
 use surehook_testkit::receiver::Receiver;

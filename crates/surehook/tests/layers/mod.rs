@@ -8,9 +8,10 @@ mod statements;
 
 use std::collections::BTreeSet;
 
+use surehook_outbox::store::lanes::contention::LONG_LOCKED_LANES;
+use surehook_outbox::store::retention::kept::{HEADS_AWAITING_BUILDS, LETTERS_AWAITING_BUILDS, STORED_EVENTS};
+
 use source::{Reference, Source, crate_directory, files, is_word};
-use surehook_outbox::internal::LONG_LOCKED_LANES;
-use surehook_outbox::internal::kept::{HEADS_AWAITING_BUILDS, LETTERS_AWAITING_BUILDS, STORED_EVENTS};
 
 /// Rows of top-level modules, highest first. Modules in one row may import each other, but not in a cycle.
 type Layers = &'static [&'static [&'static str]];

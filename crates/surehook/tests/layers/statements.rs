@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use surehook_outbox::store::Database;
-use surehook_outbox::store::installation::migrate::migrate;
+use surehook_runtime::Database;
+use surehook_runtime::migrate::migrate;
+use surehook_runtime::statements::{Declaration, Shapes, inventory};
 use surehook_testkit::postgres::{self, TestDatabase};
-use surehook_webhook::statement::{Declaration, Shapes, inventory};
 use tokio_postgres::Client;
 
 use super::source::{crate_directory, files, is_word};

@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use surehook_core::model::endpoints::filter::RefFilter;
-use surehook_outbox::store::Database;
-use surehook_outbox::store::installation::migrate::migrate;
 use surehook_receiver::runner::RunnerCommand;
 use surehook_receiver::store::INBOX;
 use surehook_receiver::store::{self, Build};
 use surehook_receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverError, ReceiverSettings};
+use surehook_runtime::Database;
+use surehook_runtime::migrate::migrate;
 use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, TestDatabase};
 use surehook_webhook::{Secret, Secrets, envelope};

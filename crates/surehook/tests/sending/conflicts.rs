@@ -71,7 +71,7 @@ async fn a_failover_is_detected() {
     add(&world, "ci", &receiver.url("/"), FAST_RETRIES);
     enqueue(&world, "ci", "{}").await;
     let other = postgres::empty_database().await;
-    let database = surehook_outbox::Database::connect(other.url(), "test", 1).unwrap();
+    let database = surehook_runtime::Database::connect(other.url(), "test", 1).unwrap();
     surehook_store::prepare(&database).await.unwrap();
     database.close().await;
     // A dump carries the identity of the database that it was taken from.

@@ -349,7 +349,7 @@ async fn a_failover_repeats_every_lost_push() {
 
     // A promoted standby has the same data as this dump, but is no copy, and no command of surehook has prepared it.
     let standby = postgres::empty_database().await;
-    let settings = surehook_outbox::Database::connect(standby.url(), "test", 1).unwrap();
+    let settings = surehook_runtime::Database::connect(standby.url(), "test", 1).unwrap();
     let version = settings.major_version().await.unwrap();
     let dump = backup.join("database.dump");
     surehook_store::postgres::dump::restore(settings.settings(), version, &dump, None).await.unwrap();

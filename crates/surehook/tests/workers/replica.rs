@@ -101,7 +101,7 @@ async fn every_loop_of_a_server_finds_the_new_primary_after_a_freeze() {
 #[ignore = "long: runs a statement for 16 s"]
 async fn a_slow_statement_is_not_taken_for_a_lost_one() {
     let world = World::new().await;
-    let database = surehook_outbox::Database::connect(&world.database_url, "slow", 1).unwrap();
+    let database = surehook_runtime::Database::connect(&world.database_url, "slow", 1).unwrap();
     database.session().await.unwrap().batch_execute("SELECT pg_sleep(16)").await.unwrap();
     database.close().await;
 }

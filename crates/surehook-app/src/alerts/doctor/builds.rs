@@ -1,8 +1,9 @@
 //! Reports the problems that [`crate::builds`] finds.
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
-use surehook_outbox::Database;
-use surehook_outbox::internal::endpoints::{self, SendMode};
+use surehook_outbox::model::send_mode::SendMode;
+use surehook_outbox::store::monitoring::endpoint_checks;
+use surehook_runtime::Database;
 
 use super::Finding;
 use super::overdue::allow_catching_up;
@@ -14,7 +15,7 @@ use crate::wording::count;
 
 /// Every running server checks its build deadlines, and each endpoint with one sees its statuses.
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
-    let deadlines = endpoints::build_deadlines(database).await?;
+    let deadlines = endpoint_checks::build_deadlines(database).await?;
     let Some(enabled_at) = deadlines.iter().map(|deadline| deadline.updated_at).min() else { return Ok(Vec::new()) };
     let mut problems = Vec::new();
     for (storage_id, node) in deadline_checks::stalled(database, enabled_at).await? {
@@ -31,7 +32,7 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
 }
 
 pub(super) async fn check_missing(database: &Database) -> Result<Vec<Finding>, AppError> {
-    let deadlines = endpoints::build_deadlines(database).await?;
+    let deadlines = endpoint_checks::build_deadlines(database).await?;
     if deadlines.is_empty() {
         return Ok(Vec::new());
     }

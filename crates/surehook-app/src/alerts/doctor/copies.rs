@@ -4,8 +4,8 @@
 //! new process cannot notice it. The command `doctor` is a new process too, so it has to ask.
 
 use surehook_core::model::alerts::problem::Kind;
-use surehook_outbox::Database;
-use surehook_outbox::internal::pause::{self, PauseState};
+use surehook_runtime::Database;
+use surehook_runtime::pause::{self, PauseState};
 use tokio::time::{Instant, timeout_at};
 
 use super::Finding;

@@ -1,9 +1,9 @@
 //! Checks for database conditions that block delivery or weaken its guarantees.
 
 use surehook_core::model::alerts::problem::{DATABASE_SUBJECT, Kind, Member, Problem};
-use surehook_outbox::Database;
-use surehook_outbox::internal::ownership;
 use surehook_outbox::store::monitoring::diagnostics;
+use surehook_runtime::Database;
+use surehook_runtime::migrate::ownership;
 use surehook_store::access::database_roles;
 use surehook_store::alerts::capacity;
 use surehook_store::installation;

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use surehook_core::model::alerts::problem::{Kind, Problem};
-use surehook_outbox::Database;
-use surehook_outbox::internal::{partition_roles, workers_before};
+use surehook_outbox::store::lanes::worker_records::workers_before;
 use surehook_outbox::store::monitoring::diagnostics;
+use surehook_outbox::store::retention::partition_roles;
+use surehook_runtime::Database;
 use surehook_store::repositories::lookup::Health;
 
 use super::{Finding, Purpose};

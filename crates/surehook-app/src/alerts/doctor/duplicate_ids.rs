@@ -1,8 +1,8 @@
 //! Reports the lanes and repositories that share an id, because a sequence went back under an earlier release.
 
 use surehook_core::model::alerts::problem::{Kind, Problem};
-use surehook_outbox::Database;
-use surehook_outbox::internal::DELETE_SHARED_LANES;
+use surehook_outbox::store::lanes::shared_lanes::DELETE_SHARED_LANES;
+use surehook_runtime::Database;
 
 use super::Finding;
 use crate::AppError;

@@ -9,13 +9,13 @@ use surehook_capture::routing::configure::{is_for_alerts, relayed_events};
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_core::model::endpoints::filter::PushFilter;
 use surehook_core::model::pushes::payload::PushEvent;
-use surehook_outbox::internal::admission;
-use surehook_outbox::internal::bodies::inspect_payloads;
-use surehook_outbox::internal::endpoints::{
-    self, CertificateSummary, EndpointBatch, EndpointColumns, FailingEndpoint, StoredEndpoint,
-};
+use surehook_outbox::model::client_identity::CertificateSummary;
+use surehook_outbox::model::settings::{APPLICATION_TYPES, StoredEndpoint};
+use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns};
+use surehook_outbox::store::monitoring::endpoint_checks::{self, FailingEndpoint};
+use surehook_outbox::store::operate::bodies::inspect_payloads;
 use surehook_outbox::store::operate::{DeliveryFilter, list_deliveries};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, admission};
 use surehook_store::endpoints::scopes::{self, FormerName, UnmatchedEndpoint};
 use surehook_store::repositories::departures::{self, Departure};
 use surehook_store::repositories::lookup::Health;
@@ -53,7 +53,7 @@ struct Survey {
 pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Finding>, AppError> {
     let departed = departures::with_missed_pushes(&database.session().await?).await?;
     let mut survey = Survey::default();
-    for batch in endpoints::all_batches(database, false).await? {
+    for batch in endpoint_lists::all_batches(database, false).await? {
         admission::transient(survey.add(database, &batch, &departed, health.now)).await?;
     }
 
@@ -71,7 +71,7 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
 
     let session = database.session().await?;
     let (owned, unowned): (Vec<_>, Vec<_>) =
-        endpoints::failing(&session).await?.into_iter().partition(|endpoint| endpoint.has_owner);
+        endpoint_checks::failing(&session).await?.into_iter().partition(|endpoint| endpoint.has_owner);
     let mut problems = Vec::from_iter(unowned.iter().map(failing));
     members::add(&session, &mut problems, Duration::MAX).await?;
     // These become notices, which need no members.
@@ -80,7 +80,7 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     for name in &health.endpoints_paused {
         findings.push(paused(name, survey.disabled_at.get(name)));
     }
-    if !endpoints::has_alert_endpoint(&session).await? {
+    if !endpoint_checks::has_alert_endpoint(&session).await? {
         problems.push(Problem::new(Kind::NoAlertEndpoint, "alerts", "", "no endpoint receives alerts"));
     }
     findings.extend(problems.into_iter().map(Finding::problem));
@@ -252,8 +252,8 @@ async fn is_for_application(database: &Database, endpoint: &StoredEndpoint) -> R
     if scopes::takes_pushes(types) {
         return Ok(false);
     }
-    let names_all = types.is_some_and(|types| types.iter().any(|name| name == endpoints::APPLICATION_TYPES));
-    Ok(names_all || endpoints::has_application_events(&database.session().await?, types).await?)
+    let names_all = types.is_some_and(|types| types.iter().any(|name| name == APPLICATION_TYPES));
+    Ok(names_all || endpoint_checks::has_application_events(&database.session().await?, types).await?)
 }
 
 /// A suspect pattern such as `origin/*` may be meant literally. A delivered push that it selects shows that it is.

@@ -7,7 +7,7 @@ use surehook_git::command::GitError;
 use surehook_git::imported::reflogs::{self, Unrecorded};
 use surehook_git::imported::{has_notify_hook, keeps_logs};
 use surehook_git::sharing::SharedRepository;
-use surehook_outbox::error_chain;
+use surehook_runtime::error::error_chain;
 use surehook_store::repositories::Repository;
 
 use super::Finding;

@@ -1,8 +1,8 @@
 //! Checks for replays, backfills and purges that have failed or stalled.
 
 use surehook_core::model::alerts::problem::{Kind, Problem};
-use surehook_outbox::Database;
-use surehook_outbox::internal::job_problems;
+use surehook_outbox::store::jobs::problems::job_problems;
+use surehook_runtime::Database;
 
 use super::Finding;
 use crate::AppError;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use surehook_outbox::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, Sql};
 use surehook_store::forges::remotes::waits::{self, WaitingPush};
 use uuid::Uuid;
 

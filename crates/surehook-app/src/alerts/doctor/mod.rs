@@ -45,9 +45,9 @@ use strum::IntoEnumIterator as _;
 use surehook_core::blocking;
 use surehook_core::config::timings::Timings;
 use surehook_git::command::{Git, GitSettings};
-use surehook_outbox::error_chain;
-use surehook_outbox::internal::conditions::{HAS_BUILD_DEADLINES, HAS_JOBS};
-use surehook_outbox::internal::sql::Statement;
+use surehook_outbox::store::monitoring::work::{HAS_BUILD_DEADLINES, HAS_JOBS};
+use surehook_runtime::Statement;
+use surehook_runtime::error::error_chain;
 use surehook_store::conditions::{
     HAS_EXPIRING_TOKENS, HAS_FORGES, HAS_MISSING_BUILDS, HAS_PUBLIC_URLS, HAS_REMOTES, HAS_STOPPED_WORKFLOWS,
     HAS_WATCHES,

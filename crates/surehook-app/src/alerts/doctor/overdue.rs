@@ -1,7 +1,7 @@
 //! Decides whether overdue work is a fault. It is one only if a server has had the time to do it.
 
 use surehook_core::model::alerts::problem::Problem;
-use surehook_outbox::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, Sql};
 
 use crate::alerts::sql::outages;
 

@@ -3,8 +3,10 @@
 use std::collections::HashSet;
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Problem, subject_id};
-use surehook_outbox::Database;
-use surehook_outbox::internal::endpoints::{self, ScopeOverlap, SharedFailure};
+use surehook_outbox::model::shared_failure::SharedFailure;
+use surehook_outbox::store::endpoints::endpoint_failures;
+use surehook_outbox::store::endpoints::overlaps::{self, ScopeOverlap};
+use surehook_runtime::Database;
 use uuid::Uuid;
 
 use super::Finding;
@@ -21,7 +23,7 @@ pub(super) async fn demote(database: &Database, findings: Vec<Finding>) -> Resul
         return Ok(findings);
     }
     let owned: HashSet<Uuid> =
-        endpoints::with_owner(&database.session().await?, &subjects).await?.into_iter().collect();
+        endpoint_failures::with_owner(&database.session().await?, &subjects).await?.into_iter().collect();
     let demoted = |finding: Finding| {
         let is_owned = subject(&finding).is_some_and(|id| owned.contains(&id));
         if is_owned { finding.into_notice() } else { finding }
@@ -31,13 +33,13 @@ pub(super) async fn demote(database: &Database, findings: Vec<Finding>) -> Resul
 
 /// The finding about a failure that many owners share, if there is one.
 pub(super) async fn shared_failure(database: &Database) -> Result<Option<Finding>, AppError> {
-    let found = endpoints::shared_failure(&database.session().await?).await?;
+    let found = endpoint_failures::shared_failure(&database.session().await?).await?;
     Ok(found.map(|shared| Finding::problem(problem(shared))))
 }
 
 /// Warns about endpoints that select another owner's events. That can be intended, so it opens no alert.
 pub(super) async fn overlaps(database: &Database) -> Result<Vec<Finding>, AppError> {
-    let Some(overlaps) = endpoints::overlaps(database).await? else {
+    let Some(overlaps) = overlaps::overlaps(database).await? else {
         let found = "comparing the scopes of all owners took too long";
         return Ok(vec![Finding::warn("endpoint", found, "Begin each scope of an owned endpoint with OWNER/.")]);
     };

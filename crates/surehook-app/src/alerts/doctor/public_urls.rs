@@ -1,7 +1,7 @@
 //! Shows whether each `public_url` that has led to this installation still does.
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
-use surehook_outbox::Database;
+use surehook_runtime::Database;
 use surehook_store::alerts::public_urls::{self, PublicUrl};
 use uuid::Uuid;
 

@@ -8,9 +8,8 @@ use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_core::model::forges::schedule::Work;
 use surehook_core::model::message::Message;
 use surehook_forge::Profile;
-use surehook_outbox::internal::admission;
-use surehook_outbox::internal::endpoints;
-use surehook_outbox::{Database, Sql};
+use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
+use surehook_runtime::{Database, Sql, admission};
 use surehook_store::forges::comparisons;
 use surehook_store::forges::pull_requests::{self, UnsentPull};
 use surehook_store::forges::relay::{self, RelayHealth};
@@ -64,8 +63,8 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
 /// can bring. Polls recover pushes, and comparisons recover pull requests.
 async fn selected_events(database: &Database) -> Result<HashMap<&'static str, BTreeSet<String>>, AppError> {
     let mut selected: HashMap<_, BTreeSet<_>> = HashMap::new();
-    for batch in endpoints::all_batches(database, false).await? {
-        let endpoints = admission::transient(batch.read(database, endpoints::EndpointColumns::Subscription)).await?;
+    for batch in endpoint_lists::all_batches(database, false).await? {
+        let endpoints = admission::transient(batch.read(database, EndpointColumns::Subscription)).await?;
         for (forge, mut names) in endpoints.iter().filter_map(relayed_events) {
             names.retain(|name| *name != Relayed::pull_request(forge).name);
             let events = names.into_iter().filter_map(|name| Relayed::new(forge, name, None));

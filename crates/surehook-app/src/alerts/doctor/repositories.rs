@@ -2,7 +2,7 @@
 
 use surehook_core::model::alerts::problem::{DATABASE_SUBJECT, Kind, Member, Problem};
 use surehook_core::text::text;
-use surehook_outbox::Database;
+use surehook_runtime::Database;
 use surehook_store::installation::leases::{self, Standby};
 use surehook_store::installation::rewinds::{self, RecordedRepository};
 use surehook_store::installation::{self, UnservedStorage, storages};

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use surehook_core::model::alerts::problem::{Kind, Problem};
-use surehook_outbox::Database;
 use surehook_outbox::store::retention::pins::{Pin, PinReason};
 use surehook_outbox::store::retention::{self, RetentionStatus};
+use surehook_runtime::Database;
 
 use super::{Finding, Purpose};
 use crate::AppError;

@@ -2,9 +2,9 @@
 //! loses a webhook that was asked for, so they open no alert.
 
 use surehook_capture::routing::Routing;
-use surehook_outbox::Database;
-use surehook_outbox::internal::admission;
-use surehook_outbox::internal::endpoints::{self, EndpointColumns};
+use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
+use surehook_outbox::store::monitoring::selections;
+use surehook_runtime::{Database, admission};
 use surehook_store::endpoints::routes;
 
 use super::Finding;
@@ -24,7 +24,7 @@ async fn mixed_kinds(database: &Database) -> Result<Option<Finding>, AppError> {
         return Ok(None);
     }
     let mut names = Vec::new();
-    for batch in endpoints::all_batches(database, false).await? {
+    for batch in endpoint_lists::all_batches(database, false).await? {
         let all = admission::transient(batch.read(database, EndpointColumns::Subscription)).await?;
         names.extend(all.into_iter().filter(kinds::is_undecided).map(|endpoint| endpoint.name));
     }
@@ -39,7 +39,7 @@ async fn mixed_kinds(database: &Database) -> Result<Option<Finding>, AppError> {
 
 async fn lost_review_refs(database: &Database) -> Result<Option<Finding>, AppError> {
     let session = database.session().await?;
-    let candidates = endpoints::with_former_review_refs(&session).await?;
+    let candidates = selections::with_former_review_refs(&session).await?;
     if candidates.is_empty() {
         return Ok(None);
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use surehook_core::manual;
 use surehook_core::model::alerts::problem::Kind;
-use surehook_outbox::Database;
+use surehook_runtime::Database;
 use surehook_store::alerts::blockers::{self, Blocker};
 use surehook_store::installation::self_checks::{self, SelfCheck};
 use tokio::time::{Instant, sleep};

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use secrecy::ExposeSecret as _;
 use sha2::{Digest as _, Sha256};
-use surehook_outbox::internal::admission;
-use surehook_outbox::internal::endpoints::{self, EndpointColumns};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
+use surehook_runtime::{Database, DatabaseError, admission};
 
 use super::Finding;
 use crate::AppError;
@@ -23,14 +22,14 @@ struct Signers {
 }
 
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
-    let names = endpoints::names(database, None, false).await?;
+    let names = endpoint_lists::names(database, None, false).await?;
     if !names.iter().any(|endpoint| endpoint.has_owner) {
         return Ok(Vec::new());
     }
     let ids = Vec::from_iter(names.iter().map(|endpoint| endpoint.endpoint_id));
 
     let mut by_secret = BTreeMap::<[u8; 32], Signers>::new();
-    for batch in endpoints::batches(database, &ids, false).await? {
+    for batch in endpoint_lists::batches(database, &ids, false).await? {
         let all = match admission::transient(batch.read(database, EndpointColumns::WithoutAuthorities)).await {
             // The check of secrets reports those that cannot be decrypted.
             Err(DatabaseError::Unsuitable(_)) => continue,

@@ -8,7 +8,7 @@ use std::path::Path;
 use surehook_capture::capture::storage::read_id;
 use surehook_core::blocking;
 use surehook_core::model::alerts::problem::Kind;
-use surehook_outbox::Database;
+use surehook_runtime::Database;
 use surehook_store::repositories::lookup::{self, Storage};
 use surehook_store::repositories::{self, Origin, watches};
 

@@ -1,7 +1,7 @@
 //! Checks that no push token expires while it is in use.
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
-use surehook_outbox::Database;
+use surehook_runtime::Database;
 use surehook_store::access::token_expiry::{self, ExpiringToken};
 
 use super::{Finding, Level};

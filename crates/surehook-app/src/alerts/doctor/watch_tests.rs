@@ -1,7 +1,7 @@
 //! Shows whether the server can write in each watched directory, as its latest test found.
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
-use surehook_outbox::Database;
+use surehook_runtime::Database;
 use surehook_store::repositories::watches::{self, Watch, WriteFailure, WriteTest};
 
 use super::Finding;

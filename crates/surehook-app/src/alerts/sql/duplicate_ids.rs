@@ -1,8 +1,7 @@
 //! Finds the ids that a lagging sequence has assigned twice, before the database enforced their uniqueness.
 
-use surehook_outbox::internal::endpoints_with_shared_lanes;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_outbox::store::lanes::shared_lanes::endpoints_with_shared_lanes;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
 
 /// The names of the affected objects, in order.
 pub struct DuplicateIds {

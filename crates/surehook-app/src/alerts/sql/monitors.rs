@@ -3,8 +3,7 @@
 //! Releases with different rules would resolve and reopen each other's alerts. The oldest one decides, because it
 //! cannot know about the later ones.
 
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 
 use super::outages::LATE_MAX_S;
 

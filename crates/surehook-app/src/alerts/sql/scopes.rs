@@ -2,9 +2,8 @@
 
 use surehook_core::model::alerts::problem::scopes::{Dependencies, Scopes};
 use surehook_core::model::alerts::problem::{Kind, Problem, subject_id};
-use surehook_outbox::internal::receivers;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_outbox::store::monitoring::receivers;
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
 /// The dependencies of these subjects.

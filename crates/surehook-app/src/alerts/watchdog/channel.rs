@@ -9,11 +9,11 @@ use surehook_core::model::alerts::message::{self, MeasuredProblem, Origin};
 use surehook_core::model::alerts::problem::Kind;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::http::{Sender, Sent};
-use surehook_outbox::internal::endpoints::AlertEndpoint;
 use surehook_outbox::model::clock::DatabaseClock;
 use surehook_outbox::model::delivery::Delivery;
 use surehook_outbox::model::retry::AttemptResponse;
 use surehook_outbox::model::target::PAGERDUTY;
+use surehook_outbox::store::monitoring::alert_endpoints::AlertEndpoint;
 
 use super::Counts;
 use super::recipient::{Key, measured_key};

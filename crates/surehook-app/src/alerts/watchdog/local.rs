@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
 use surehook_core::model::alerts::problem::{DATABASE_SUBJECT, Kind, LocalProblems, Member, Problem};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store::alerts::capacity;
 use surehook_store::repositories;
 

@@ -3,7 +3,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, PeriodicTask, TaskSpec};
 
 use super::local::LocalState;
 use super::{FLUSH_TIMEOUT, Outlet, Watchdog};

@@ -7,8 +7,10 @@ use std::time::Instant;
 
 use surehook_core::model::builds::sample::{HeadFacts, SampleFindings, UnbuiltHead};
 use surehook_core::model::builds::{Ending, ExpectationState};
-use surehook_outbox::internal::endpoints::{self, BuildDeadline, EndpointError, StoredEndpoint};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::store::endpoints::{EndpointError, endpoint_rows};
+use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::selection::Selection;
@@ -102,7 +104,7 @@ async fn read(
         return Ok(Some(HeadChange::Ended(Ending::Unfollowed)));
     }
 
-    let endpoint = match endpoints::find_by_id(&database.session().await?, found.endpoint_id).await {
+    let endpoint = match endpoint_rows::find_by_id(&database.session().await?, found.endpoint_id).await {
         Ok(endpoint) if !due.is_stopped => endpoint,
         Err(EndpointError::Database(error)) => return Err(error.into()),
         Ok(_) | Err(_) => return Ok(None),

@@ -4,8 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::try_join_all;
 use surehook_core::model::alerts::problem::Cause;
-use surehook_outbox::DatabaseError;
-use surehook_outbox::internal::admission;
+use surehook_runtime::{DatabaseError, admission};
 use surehook_store::forges::budgets;
 use tokio::sync::Semaphore;
 

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
 use surehook_forge::ListedPull;
-use surehook_outbox::DatabaseError;
+use surehook_runtime::DatabaseError;
 use uuid::Uuid;
 
 use super::CheckRun;

@@ -5,7 +5,8 @@ use surehook_core::message;
 use surehook_core::model::builds::sample::{DisabledBy, IdleWorkflow, SampleFindings, UnbuiltAncestor, UnbuiltHead};
 use surehook_core::model::forges::{DORMANT_AFTER, ForgeError};
 use surehook_core::model::message::{Message, Part, Setting, Warning};
-use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
+use surehook_outbox::model::send_mode::SendMode;
+use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
 
 use super::sampler::Gap;
 use super::{BuildCheck, CheckExtent};

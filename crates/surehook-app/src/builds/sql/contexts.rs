@@ -1,9 +1,7 @@
 //! Reads the contexts that were reported for an endpoint's latest builds, whether or not its glob matches them.
 
 use surehook_core::model::builds::unmatched::RecentBuild;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
 
 const BUILDS_MAX: u32 = 300;

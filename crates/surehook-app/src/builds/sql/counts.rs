@@ -4,11 +4,10 @@ use std::collections::HashMap;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_outbox::internal::endpoints::build_deadlines;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{fetch_planned, statement};
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Plan};
+use surehook_outbox::store::monitoring::endpoint_checks::build_deadlines;
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
 use tokio_postgres::Row;
 use utoipa::ToSchema;
 use uuid::Uuid;

@@ -1,11 +1,9 @@
 //! The `build_checks` table, and the upkeep of expected builds and statuses.
 
 use jiff::Timestamp;
-use surehook_outbox::internal::kept::{HEADS_AWAITING_BUILDS, LETTERS_AWAITING_BUILDS, STORED_EVENTS};
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_outbox::store::retention::kept::{HEADS_AWAITING_BUILDS, LETTERS_AWAITING_BUILDS, STORED_EVENTS};
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 use uuid::Uuid;
 
 use super::expected::{IS_CHECKED_HERE, IS_OPEN};

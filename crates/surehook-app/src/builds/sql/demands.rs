@@ -4,10 +4,9 @@ use std::collections::{BTreeSet, HashMap};
 
 use surehook_core::model::builds::BuildTarget;
 use surehook_core::model::builds::demand::{BuildRules, DeliveredChange, Demand};
-use surehook_outbox::internal::admission;
-use surehook_outbox::internal::endpoints::{BuildFilterBatch, build_filter_batches, build_filters};
-use surehook_outbox::internal::sql::{fetch_planned, statement};
-use surehook_outbox::store::{Database, DatabaseError, Plan};
+use surehook_outbox::store::monitoring::endpoint_checks::{BuildFilterBatch, build_filter_batches, build_filters};
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::{Database, DatabaseError, Plan, admission, statement};
 use surehook_store::forges::reports::bodies::listed_commits;
 use uuid::Uuid;
 

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use surehook_core::model::builds::Due;
-use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
-use surehook_outbox::store::{Database, DatabaseError, Plan};
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, statement};
 use uuid::Uuid;
 
 use super::expected::ExpectedBuild;

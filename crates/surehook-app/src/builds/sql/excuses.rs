@@ -5,10 +5,8 @@ use std::collections::BTreeMap;
 use surehook_core::model::builds::UpdateClass;
 use surehook_core::model::builds::excuses::{BUILDS_TO_PROVE, Excuses, MISSES_TO_EXCUSE, MissCount};
 use surehook_core::model::builds::keys::{ChangeKey, UpdateKeys};
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Sql};
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

@@ -5,11 +5,10 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 use surehook_core::model::builds::rescue::RescueObstacle;
 use surehook_core::model::builds::{BuildTarget, Decision, Ending, Expectation, ExpectationState, StoredBuild};
-use surehook_outbox::internal::endpoints::BuildDeadline;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Plan};
+use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

@@ -8,11 +8,12 @@ use surehook_core::model::builds::BuildTarget;
 use surehook_core::model::builds::status::StatusOrigin;
 use surehook_core::model::forges::ForgeError;
 use surehook_core::model::forges::schedule::Work;
-use surehook_outbox::internal::endpoints::BuildDeadline;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{Fragment, RunStatement as _, Statement, fetch_planned, fragment, statement};
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
+use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{
+    Database, DatabaseError, Fragment, Plan, RunStatement as _, Sql, Statement, fragment, read_row, statement,
+};
 use surehook_store::forges::schedule;
 use tokio_postgres::Row;
 use uuid::Uuid;

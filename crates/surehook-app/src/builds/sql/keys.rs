@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use surehook_core::model::builds::keys::{ChangeKey, EventKeys, MissedUpdate, UpdateKeys};
 use surehook_core::model::builds::{Update, UpdateClass};
 use surehook_forge::hooks::PullRequestHeading;
-use surehook_outbox::internal::bodies::inspect_payloads;
-use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
+use surehook_outbox::store::operate::bodies::inspect_payloads;
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, Sql, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

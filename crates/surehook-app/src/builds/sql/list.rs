@@ -2,9 +2,9 @@
 
 use jiff::Timestamp;
 use surehook_core::model::builds::ExpectationState;
-use surehook_outbox::internal::sql::{Fragment, fetch_planned, fragment, statement};
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Plan};
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, Fragment, Plan, fragment, statement};
 use uuid::Uuid;
 
 use super::expected::{BUILD_COLUMNS, ExpectedBuild, from_row};

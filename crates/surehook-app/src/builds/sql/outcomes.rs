@@ -2,8 +2,7 @@
 
 use surehook_core::model::alerts::builds::{AlertedBuild, BuildOutcome, MissingRef};
 use surehook_core::model::builds::ExpectationState;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use surehook_store::repositories::identity;
 use uuid::Uuid;
 

@@ -4,9 +4,8 @@
 
 use jiff::Timestamp;
 use surehook_core::model::builds::record::BuildRecord;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Sql};
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

@@ -2,10 +2,9 @@
 
 use jiff::Timestamp;
 use surehook_core::model::builds::{BuildTarget, Update};
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, Sql, read_row, statement};
 use surehook_store::forges::remotes::poll_periods;
 use uuid::Uuid;
 

@@ -1,10 +1,8 @@
 //! Chooses the repositories against which an endpoint's expected status is checked.
 
 use jiff::Timestamp;
-use surehook_outbox::internal::endpoints::StoredEndpoint;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 use surehook_store::endpoints::scopes::{MATCHES, distinct_scopes};
 use uuid::Uuid;
 

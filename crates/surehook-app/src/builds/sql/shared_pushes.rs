@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use surehook_core::model::builds::{
     BuildFacts, BuildTarget, PUSHED_TOGETHER_WITHIN, SharedPush, Sighting, SightingKind, Update,
 };
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{fetch_planned, statement};
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Plan};
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
 use surehook_store::forges::remotes::poll_periods;
 use uuid::Uuid;
 

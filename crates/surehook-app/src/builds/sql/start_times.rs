@@ -1,9 +1,7 @@
 //! Measures the time from a push to the first status of its build.
 
 use serde::{Deserialize, Serialize};
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use utoipa::ToSchema;
 use uuid::Uuid;
 

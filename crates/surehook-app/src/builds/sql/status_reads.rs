@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use surehook_core::model::forges::schedule::Work;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Sql};
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

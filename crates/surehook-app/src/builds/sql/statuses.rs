@@ -4,10 +4,9 @@ use std::str::FromStr;
 
 use surehook_core::model::builds::status::{CommitStatus, StatusState};
 use surehook_core::model::pushes::payload::EVENT_TYPE;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, Sql, read_row, statement};
 use surehook_store::access::tokens::GRANT_COVERS_REPOSITORY;
 use surehook_store::repositories::identity::{self, DEFAULT_PUBLIC_URL, RepositoryIdentity, SELECT_IDENTITY};
 use tokio_postgres::Row;

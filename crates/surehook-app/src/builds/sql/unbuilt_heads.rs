@@ -4,11 +4,9 @@ use jiff::Timestamp;
 use surehook_core::model::builds::sample::HeadFacts;
 use surehook_core::model::builds::status::CommitStatus;
 use surehook_core::model::builds::{Ending, ExpectationState};
-use surehook_outbox::internal::endpoints::BuildDeadline;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::postgres::session::Params;
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

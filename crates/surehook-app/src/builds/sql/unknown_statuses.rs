@@ -4,9 +4,9 @@
 //! Old ones are deleted rather than new ones rejected, so that a flood cannot keep a real status out.
 
 use jiff::Timestamp;
-use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
 use surehook_outbox::store::operate::history::EventSelection;
-use surehook_outbox::store::{Database, DatabaseError, Plan};
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, statement};
 use surehook_store::pushes::search::{self, PushFilter};
 use uuid::Uuid;
 

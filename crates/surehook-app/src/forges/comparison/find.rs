@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::forges::budget::{Backlog, Priority, PullSweep};
 use surehook_core::model::forges::comparison::{ListedVerdict, PullSource, PullState, judge_listed};
 use surehook_forge::ListedPull;
-use surehook_outbox::DatabaseError;
+use surehook_runtime::DatabaseError;
 use surehook_store::forges::comparisons::{self, ComparedRepository};
 use surehook_store::forges::pull_reads::{self, ChangedPull, PullRead};
 use surehook_store::forges::pull_requests::PullKey;

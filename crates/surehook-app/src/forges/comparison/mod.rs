@@ -19,8 +19,8 @@ use surehook_core::model::forges::ForgeError;
 use surehook_core::model::forges::remote::PollError;
 use surehook_core::model::forges::schedule::{Schedule, Work};
 use surehook_forge::Client;
-use surehook_outbox::DatabaseError;
-use surehook_outbox::internal::endpoints;
+use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
+use surehook_runtime::DatabaseError;
 use surehook_store::forges::comparisons::{self, ComparedRepository, ComparisonRun};
 use surehook_store::forges::{self, Forge, pull_reads, pull_requests};
 use uuid::Uuid;
@@ -131,8 +131,8 @@ async fn update_selections(
     let event = Relayed::pull_request(format);
     // The id and the last change of each endpoint that selects them.
     let mut selecting = Vec::new();
-    for batch in endpoints::all_batches(&app.database, false).await? {
-        for endpoint in batch.read(&app.database, endpoints::EndpointColumns::Subscription).await? {
+    for batch in endpoint_lists::all_batches(&app.database, false).await? {
+        for endpoint in batch.read(&app.database, EndpointColumns::Subscription).await? {
             if relayed_events(&endpoint).is_some_and(|(forge, names)| forge == format && names.contains(&event.name()))
             {
                 selecting.push((endpoint.endpoint_id, endpoint.updated_at));

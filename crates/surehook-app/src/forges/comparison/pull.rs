@@ -9,7 +9,7 @@ use surehook_core::model::forges::comparison::{
 use surehook_forge::{PullDetails, parse_outline};
 use surehook_outbox::model::routing::{Decision, Event, Subscription};
 use surehook_outbox::store::publishing::routing::{Decisions, Router};
-use surehook_outbox::{DatabaseError, Transaction};
+use surehook_runtime::{DatabaseError, Transaction};
 use surehook_store::forges::comparisons::ComparedRepository;
 use surehook_store::forges::pull_requests::{self, PullKey};
 use surehook_store::forges::silence;

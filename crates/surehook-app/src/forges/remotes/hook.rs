@@ -133,7 +133,7 @@ pub fn unsigned() -> AppError {
 }
 
 pub(crate) fn generate_secret() -> Result<SecretString, AppError> {
-    Ok(hex::encode(surehook_outbox::internal::random_key()?).into())
+    Ok(hex::encode(surehook_outbox::model::random::random_key()?).into())
 }
 
 #[cfg(test)]

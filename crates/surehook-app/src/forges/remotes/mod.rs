@@ -16,7 +16,7 @@ use surehook_capture::repository::remote::{FollowError, NewMirror, PollMode, Pol
 use surehook_core::model::forges::remote::{PollError, RemoteProblem, RemoteSettings, RemoteUrl};
 use surehook_core::model::message::{Message, Part, Setting, Warning};
 use surehook_core::{manual, message};
-use surehook_outbox::error_chain;
+use surehook_runtime::error::error_chain;
 use surehook_store::forges::remotes::secrets::{self, SecretKind};
 use surehook_store::forges::remotes::{self, Remote};
 use surehook_store::repositories::find_by_name;

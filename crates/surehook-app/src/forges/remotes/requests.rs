@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use surehook_core::message;
 use surehook_core::model::forges::remote::{RemoteSettings, RemoteUrl, Transport};
 use surehook_core::model::message::{Message, Setting, Warning};
-use surehook_outbox::internal::certificates_only;
+use surehook_runtime::tls::certificates_only;
 use utoipa::ToSchema;
 
 use crate::access::Channel;

@@ -9,11 +9,9 @@ use surehook_capture::repository::hosted::STORAGE_DIRECTORY;
 use surehook_core::model::message::Warning;
 use surehook_git::owner::hand_over;
 use surehook_outbox::store::installation::migrate::OUTBOX;
-use surehook_outbox::Database;
-use surehook_outbox::internal::{ownership, pause};
-use surehook_outbox::store::Schema;
-use surehook_outbox::store::installation::migrate;
 use surehook_outbox::store::monitoring::diagnostics;
+use surehook_runtime::migrate::{self, ownership};
+use surehook_runtime::{Database, Schema, pause};
 use surehook_store::postgres::{data_directory, dump};
 
 use super::{BackupManifest, BackupRequest, DUMP, REPOSITORIES, file_error, program_error, require_direct_connection};

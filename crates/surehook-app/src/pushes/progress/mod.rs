@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use surehook_capture::routing;
 use surehook_core::model::pushes::result::EndpointResult;
 pub use surehook_core::model::pushes::result::{ProgressResult, PushResult};
-use surehook_outbox::internal::bodies::find_event;
+use surehook_outbox::store::operate::events::find_event;
 use surehook_outbox::store::operate::history::{self, EventSelection};
 use surehook_outbox::store::operate::{Delivery, Event, audience};
 use surehook_store::pushes::search::{self, PushFilter};

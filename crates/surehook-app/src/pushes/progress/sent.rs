@@ -5,9 +5,10 @@ use std::collections::{HashMap, HashSet};
 use jiff::Timestamp;
 use surehook_capture::payload::formats::Format;
 use surehook_core::model::builds::status::StatusState;
-use surehook_outbox::internal::bodies::find_event;
-use surehook_outbox::internal::{admission, endpoints, event_webhooks};
-use surehook_outbox::store::operate::audience;
+use surehook_outbox::store::monitoring::endpoint_checks;
+use surehook_outbox::store::operate::events::find_event;
+use surehook_outbox::store::operate::{audience, event_webhooks};
+use surehook_runtime::admission;
 use uuid::Uuid;
 
 use super::{EndpointProgress, ProgressResult};
@@ -70,7 +71,7 @@ async fn withdraw_unjudged_passes(
     if !events.iter().flat_map(|(_, lines)| lines).any(is_unjudged) {
         return Ok(());
     }
-    let deadlines = endpoints::build_deadlines(&app.database).await?;
+    let deadlines = endpoint_checks::build_deadlines(&app.database).await?;
     let expecting: HashSet<Uuid> = deadlines.iter().map(|deadline| deadline.endpoint_id).collect();
     if expecting.is_empty() {
         return Ok(());

@@ -6,7 +6,7 @@ use surehook_capture::capture::capturer::{CaptureError, Capturer};
 use surehook_capture::capture::holds::{HoldPlan, Resolution};
 use surehook_core::model::alerts::problem::Kind;
 use surehook_core::text::text;
-use surehook_outbox::error_chain;
+use surehook_runtime::error::error_chain;
 use surehook_store::alerts;
 use surehook_store::forges::members::{self, Stopped};
 use surehook_store::forges::remotes;

@@ -9,8 +9,9 @@ use surehook_app::alerts::loops::LoopHealth;
 use surehook_app::alerts::watchdog::{Counts, Role, Watchdog, WatchdogTask};
 use surehook_core::config::file::Config;
 use surehook_core::model::alerts::problem::LocalProblems;
-use surehook_outbox::internal::periodic::{LoopProgress, PeriodicTask as _};
-use surehook_outbox::{Liveness, Loops};
+use surehook_runtime::supervision::liveness::Liveness;
+use surehook_runtime::supervision::loops::{LoopProgress, Loops};
+use surehook_runtime::supervision::periodic::PeriodicTask as _;
 use surehook_test_app::TestApp;
 use surehook_testkit::postgres;
 

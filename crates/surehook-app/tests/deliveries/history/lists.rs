@@ -4,9 +4,9 @@ use serde_json::json;
 use surehook_app::deliveries::{self, dead_letters, replay};
 use surehook_app::pushes::events;
 use surehook_app::{App, PageRequest};
-use surehook_outbox::Database;
 use surehook_outbox::store::operate::DeliveryStatus;
 use surehook_outbox::store::operate::history::{self, DeliverySelection};
+use surehook_runtime::Database;
 use surehook_test_app::{TestApp, request, view};
 use uuid::Uuid;
 

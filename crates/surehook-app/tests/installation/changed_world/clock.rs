@@ -7,7 +7,7 @@ use serde_json::json;
 use surehook_app::installation::migrations;
 use surehook_core::model::forges::remote::PollError;
 use surehook_core::model::forges::schedule::{Schedule, Work};
-use surehook_outbox::internal::clock::{OUTBOX_TIMES, correct_outbox_times};
+use surehook_outbox::store::installation::clock::{OUTBOX_TIMES, correct_outbox_times};
 use surehook_store::installation::clock::{self, SCHEDULED_TIMES, SERVER_TIMES};
 use surehook_store::postgres::Role;
 use surehook_test_app::{ForgeSite, TestApp};

@@ -1,8 +1,8 @@
 //! The sequences go back while the rows stay, as after a move by logical replication.
 
 use serde_json::json;
-use surehook_outbox::internal::DELETE_SHARED_LANES;
 use surehook_outbox::maintenance::sweep::sweep;
+use surehook_outbox::store::lanes::shared_lanes::DELETE_SHARED_LANES;
 use surehook_test_app::TestApp;
 use surehook_testkit::receiver::Receiver;
 use surehook_testkit::{DEADLINE, eventually};

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use surehook_core::model::forges::reports::ReportKind;
 use surehook_core::model::forges::{ForgeKind, RepositoryFacts};
 use surehook_core::model::pushes::payload::{Commit, PushEvent};
-use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::Webhook;
+use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_store::repositories::identity::{FALLBACK_ACCOUNT, RepositoryIdentity};
 
 use super::{gitea, github, gitlab, url_encode};

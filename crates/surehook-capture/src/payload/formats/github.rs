@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 use surehook_core::model::pushes::payload::{Commit, Person};
-use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::Webhook;
+use surehook_outbox::model::settings::StoredEndpoint;
 
 use super::forge::{ForgeEvent, Push, fill, rfc3339};
 use super::url_encode;

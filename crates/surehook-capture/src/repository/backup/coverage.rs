@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::path::Path;
 
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store::forges::remotes;
 use surehook_store::installation::empty_if_undefined;
 use surehook_store::repositories::lookup::{self, Storage};

@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use surehook_git::{backend, head};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store::repositories::{Origin, Repository, lookup};
 
 use super::{LifecycleError, Storage};

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec};
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec};
 
 use super::{HostingError, Storage};
 

@@ -2,7 +2,7 @@
 
 use surehook_git::head::SetHeadError;
 use surehook_git::hosted::HostedError;
-use surehook_outbox::DatabaseError;
+use surehook_runtime::DatabaseError;
 
 use super::HostingError;
 use crate::capture::capturer::CaptureError;

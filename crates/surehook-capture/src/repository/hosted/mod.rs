@@ -22,7 +22,7 @@ use surehook_git::hosted::{HostedError, HostedRepositories, NewRepository as New
 use surehook_git::lock::{self, Locked};
 use surehook_git::name::RepoName;
 use surehook_git::owner;
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store::postgres::data_directory;
 use surehook_store::repositories::{self, Inserted, NewRepository, Origin, Repository, RepositoryState};
 use uuid::Uuid;

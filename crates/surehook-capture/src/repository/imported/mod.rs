@@ -12,7 +12,7 @@ use surehook_git::command::{Git, GitSettings};
 use surehook_git::imported::{Hook, ImportedError, ImportedRepository, NotifyCommand};
 use surehook_git::name::{NameError, RepoName};
 use surehook_git::owner::Owner;
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store::installation::rewinds;
 use surehook_store::repositories::{
     self, Inserted, NewRepository, Origin, Repository, RepositoryState, links, watches,

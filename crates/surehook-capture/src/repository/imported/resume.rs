@@ -11,7 +11,7 @@ use surehook_git::backend::ObjectFormat;
 use surehook_git::imported::{Hook, ImportedRepository};
 use surehook_git::name::RepoName;
 use surehook_git::owner::Owner;
-use surehook_outbox::DatabaseError;
+use surehook_runtime::DatabaseError;
 use surehook_store::repositories::cursors::read_refs;
 use surehook_store::repositories::lifecycle::{self, Location, Relocated};
 use surehook_store::repositories::{self, Origin, Repository, RepositoryState, watches};

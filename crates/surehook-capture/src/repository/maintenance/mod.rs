@@ -17,9 +17,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use plan::STAMP_FILE;
-pub use preemption::Preemption;
-pub use service::MaintenanceService;
 use surehook_core::blocking;
 use surehook_core::config::file::MaintenanceConfig;
 pub use surehook_core::model::repositories::maintenance::{Ended, Task};
@@ -27,9 +24,9 @@ use surehook_git::command::{Git, GitError, GitMaintenance};
 use surehook_git::lock::{self, Locked};
 use surehook_git::owner::Owner;
 use surehook_git::stale;
-use surehook_outbox::internal::periodic::LoopProgress;
 use surehook_outbox::store::operate::database_time;
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store::repositories::cursors::read_refs;
 use surehook_store::repositories::{self, Origin, Repository, RepositoryState};
 use tokio::time::Instant;
@@ -38,6 +35,9 @@ use uuid::Uuid;
 
 use crate::capture::directory;
 use crate::capture::trim::{self, Removable, Trimmed};
+pub use plan::STAMP_FILE;
+pub use preemption::Preemption;
+pub use service::MaintenanceService;
 
 /// A full repack of a very large repository takes hours.
 const TASKS_TIME_MAX: Duration = Duration::from_hours(12);

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use surehook_outbox::DatabaseError;
-use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec};
+use surehook_runtime::DatabaseError;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec};
 
 use super::Maintenance;
 

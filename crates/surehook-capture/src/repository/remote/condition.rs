@@ -5,7 +5,7 @@ use std::path::Path;
 
 use surehook_core::model::repositories::cursor::HighWater;
 use surehook_git::remote::{FETCHER_EMAIL, RefValues};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store::forges::reports::audit;
 use surehook_store::repositories::{Repository, cursors};
 

@@ -4,7 +4,7 @@ use secrecy::SecretString;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::forges::remote::PollError;
 use surehook_git::remote::Upstream;
-use surehook_outbox::internal::admission;
+use surehook_runtime::admission;
 use surehook_store::forges::budgets;
 use surehook_store::forges::remotes::Remote;
 

@@ -14,7 +14,7 @@ use surehook_git::hosted::{GoneRepository, NewRepository};
 use surehook_git::lock::{self, Locked};
 use surehook_git::owner::hand_over;
 use surehook_git::remote::{Listing, RefValues, Upstream};
-use surehook_outbox::DatabaseError;
+use surehook_runtime::DatabaseError;
 use surehook_store::forges::remotes::{self, Remote, polls};
 use surehook_store::installation::storages;
 use surehook_store::repositories::{Repository, RepositoryState, lifecycle};

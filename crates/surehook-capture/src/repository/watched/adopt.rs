@@ -13,7 +13,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use surehook_git::command::{Git, GitSettings};
 use surehook_git::imported::{ImportedError, ImportedRepository, unset_id_command};
 use surehook_git::name::NameError;
-use surehook_outbox::DatabaseError;
+use surehook_runtime::DatabaseError;
 use surehook_store::endpoints::scopes;
 use surehook_store::repositories::lifecycle::{self, Location, Relocated};
 use surehook_store::repositories::{

@@ -1,6 +1,7 @@
 //! The settings of an endpoint that decide about its builds, and what follows from them.
 
-use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
+use surehook_outbox::model::send_mode::SendMode;
+use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
 use uuid::Uuid;
 
 use crate::model::builds::facts::context_glob::{ANY_CONTEXT, ContextGlob};

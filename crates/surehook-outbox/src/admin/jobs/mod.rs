@@ -7,16 +7,16 @@ pub mod service;
 use std::sync::Arc;
 use std::time::Duration;
 
+use surehook_runtime::Database;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::run_unsupervised;
 use tokio_util::sync::CancellationToken;
 
 use crate::model::subject::subject_of;
-use crate::store::Database;
 use crate::store::jobs::JobKind;
 use crate::store::jobs::step::JobDuties;
 use crate::store::operate::SubjectOf;
 use crate::store::publishing::routing::Router;
-use crate::supervision::loops::LoopProgress;
-use crate::supervision::periodic::run_unsupervised;
 use crate::worker::wake::Wake;
 
 /// Called after each step with the kind of job and the numbers of enqueued and skipped items.

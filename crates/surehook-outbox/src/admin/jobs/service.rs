@@ -2,6 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use surehook_runtime::postgres::conditions::Condition;
+use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, OnStall, OnStop, PeriodicTask, TaskSpec};
+use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::JobSettings;
@@ -9,11 +13,7 @@ use crate::store::jobs::purges::{self, PurgeStep};
 use crate::store::jobs::step::{JobDuties, step_among};
 use crate::store::jobs::{Stepped, release_lane};
 use crate::store::monitoring::work::HAS_JOB_WORK;
-use crate::store::postgres::conditions::Condition;
 use crate::store::publishing::routing::Router;
-use crate::store::{Database, DatabaseError};
-use crate::supervision::loops::LoopProgress;
-use crate::supervision::periodic::{NextRun, OnStall, OnStop, PeriodicTask, TaskSpec};
 use crate::worker::wake::Wake;
 
 /// The longest wait between polls. Another process may have created a job.

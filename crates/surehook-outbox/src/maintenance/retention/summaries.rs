@@ -5,13 +5,14 @@
 
 use std::time::Duration;
 
+use surehook_runtime::error::error_chain;
+use surehook_runtime::{DatabaseError, Session};
 use tokio_postgres::error::SqlState;
 
 use super::{BETWEEN_TRIES, Proceed, Run, pause};
-use crate::error::error_chain;
+use crate::store::retention;
 use crate::store::retention::rows::Page;
 use crate::store::retention::summaries::{self, Summarizer};
-use crate::store::{DatabaseError, Session, retention};
 
 /// The rows per statement. After a failure, the next size is tried, which may fit into a `statement_timeout`.
 const PAGE_SIZES: [i64; 3] = [1_000, 100, 10];

@@ -1,9 +1,7 @@
 //! Cancels the pending deliveries of removed endpoints.
 
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, statement};
 use uuid::Uuid;
-
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Session};
 
 /// The result of [`cancel_removed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

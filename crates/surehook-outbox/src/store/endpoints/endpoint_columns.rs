@@ -1,11 +1,10 @@
 //! The SQL fragments that select an endpoint's settings, with or without the large ones.
 
+use surehook_runtime::{DatabaseError, Fragment, fragment};
 use tokio_postgres::Row;
 
 use crate::model::settings::endpoint_options;
 use crate::model::settings_version::SettingsVersion;
-use crate::store::DatabaseError;
-use crate::store::postgres::sql::{Fragment, fragment};
 
 /// Whether the timeout of endpoint `e` was chosen. Release 0.11.0 stores the default as 10000. Any value other than a
 /// default is chosen, however it was stored.

@@ -4,11 +4,11 @@
 use std::collections::HashMap;
 
 use jiff::Timestamp;
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
 
 use crate::model::shared_failure::{self, OWNERS_MIN, OwnedFailure, SharedFailure};
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql, column, read_row};
+use crate::store::column;
 
 /// The results of an endpoint's latest requests, in database time.
 #[derive(Clone, Debug, Default)]
@@ -105,7 +105,10 @@ pub async fn with_owner(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<
 }
 
 /// Whether a delivery to the endpoint's current URL has ever succeeded.
-pub(crate) async fn has_url_worked(session: &crate::store::Session, endpoint_id: Uuid) -> Result<bool, DatabaseError> {
+pub(crate) async fn has_url_worked(
+    session: &surehook_runtime::Session,
+    endpoint_id: Uuid,
+) -> Result<bool, DatabaseError> {
     statement!(
         HAS_URL_WORKED = "
         SELECT FROM endpoints AS e JOIN endpoint_successes AS s USING (endpoint_id)

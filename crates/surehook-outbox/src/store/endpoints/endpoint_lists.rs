@@ -3,17 +3,14 @@
 
 use std::collections::HashMap;
 
+use surehook_runtime::postgres::metered::refused;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, admission, read_row, statement, tls};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::endpoint_columns::{COLUMNS_WITHOUT_AUTHORITIES, SETTINGS_COLUMNS, SUBSCRIPTION_COLUMNS};
 use super::endpoint_rows::{OTHER_COLUMNS, from_row};
-use crate::model::admission;
 use crate::model::settings::StoredEndpoint;
-use crate::store::postgres::metered::refused;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Sql, read_row};
-use crate::tls;
 
 /// A batch ends with the endpoint that reaches this size.
 const BATCH_BYTES: i64 = 4 * 1024 * 1024;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use secrecy::{ExposeSecret, SecretString};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, Statement, statement};
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::ToSql;
@@ -17,9 +18,8 @@ use crate::model::endpoint::{EndpointState, InvalidSetting, invalid};
 use crate::model::ranges::AddressRanges;
 use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};
 use crate::model::{credentials, mask, scope};
+use crate::store::column;
 use crate::store::installation::encryption::{Cipher, EndpointSecrets, new_secret};
-use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
-use crate::store::{Database, DatabaseError, Sql, column};
 
 /// The columns of a [`StoredEndpoint`] that workers do not read. They need `endpoints AS e`.
 pub(super) const OTHER_COLUMNS: &str = "e.state, e.state_reason, e.disabled_at, e.created_at, e.scopes::text AS scopes,

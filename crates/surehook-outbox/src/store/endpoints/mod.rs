@@ -26,12 +26,12 @@ pub(super) mod scoped_events;
 pub mod undelivered;
 
 use secrecy::SecretString;
+use surehook_runtime::{Database, DatabaseError, Sql};
 
 use self::endpoint_rows as rows;
 pub use self::endpoint_rows::EndpointError;
 use self::options::DeliveryOptionsChange;
 pub use super::jobs::catch_up::resume_endpoint as resume;
-use super::{Database, DatabaseError, Sql};
 use crate::model::endpoint::{Endpoint, EndpointChange, Scope};
 use crate::model::settings::SettingsChange;
 use crate::model::target::NATIVE;

@@ -1,14 +1,12 @@
 //! The delivery options of an endpoint: trusted certificates, allowed ranges, accepted statuses and signature prefix.
 
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement, tls};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::EndpointError;
 pub use crate::model::settings::CA_BYTES_MAX;
 use crate::model::settings::{Settings, SettingsChange};
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql};
-use crate::tls;
 
 /// The options of an endpoint, without secrets.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]

@@ -3,13 +3,13 @@
 //! Each scope yields one example of a name that it selects, and so does `OWNER/`. The examples are then matched by the
 //! rules of routing, so a reported overlap is real. Two globs that share only other names are not found.
 
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{
+    Database, DatabaseError, Fragment, RunStatement as _, Statement, fragment, read_row, statement,
+};
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use uuid::Uuid;
-
-use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{Fragment, RunStatement as _, Statement, fragment, statement};
-use crate::store::{Database, DatabaseError, read_row};
 
 /// The most endpoints that are reported.
 const OVERLAPS_MAX: usize = 10;

@@ -1,8 +1,8 @@
 //! The SQL conditions that decide which events a purge may erase. `e` is an event, and `j` the row of the purge.
 
+use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Sql, fragment, statement};
+
 use super::scoped_events::IS_BUILT_IN;
-use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
-use crate::store::{DatabaseError, Sql};
 
 /// Whether `e` belongs to the customer of endpoint `own`, even without a delivery. An endpoint that has no owner or no
 /// scope says nothing about that. `outbox_is_excluded` tests whether any element of a list of scopes matches.

@@ -1,6 +1,6 @@
 //! SQL fragments that find the events of one owner, or in one endpoint's scopes, without reading those of others.
 
-use crate::store::postgres::sql::{Fragment, fragment};
+use surehook_runtime::{Fragment, fragment};
 
 /// A subquery with a superset of the events in the scopes of endpoint `$1`. `{RANGE}` is a condition on `e.created_at`.
 pub(crate) const IN_SCOPES: Fragment = fragment!(include_str!("sql/scoped_events_in_scopes.sql"));

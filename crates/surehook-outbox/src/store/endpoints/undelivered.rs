@@ -1,11 +1,10 @@
 //! Applies a change of an endpoint's settings to its pending deliveries and dead letters.
 
 use jiff::Timestamp;
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
 
 use crate::model::routing::{Subscription, Webhook};
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql, read_row};
 
 /// A dead letter or a pending delivery.
 #[derive(Debug)]

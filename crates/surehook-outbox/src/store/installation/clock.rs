@@ -4,10 +4,8 @@
 //! so that none of those queries needs a case for a wrong clock.
 
 use jiff::Timestamp;
-
-use crate::store::postgres::conditions;
-use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
-use crate::store::{DatabaseError, Session, Sql};
+use surehook_runtime::postgres::conditions;
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, Sql, Statement, statement};
 
 /// The subquery is evaluated once and after the statement's snapshot, so no visible row was written later.
 const NOW: &str = "(SELECT clock_timestamp())";

@@ -5,8 +5,7 @@
 //! A repeated lane id would send events to the wrong endpoint, and a low `staged_id` would reorder them. A check at
 //! startup would come too late, because applications publish while surehook is stopped.
 
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Session};
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, statement};
 
 /// Skips the sequences that this role may not change. May be repeated, also concurrently.
 pub(crate) async fn advance_lagging(session: &Session) -> Result<(), DatabaseError> {

@@ -1,6 +1,8 @@
 //! Counts, creates and restarts backfills. `backfill_step` runs them.
 
 use jiff::Timestamp;
+use surehook_runtime::postgres::reader_plans::disable_jit;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, Transaction, read_row, statement};
 use uuid::Uuid;
 
 use super::fragments::MISSING_DELIVERIES;
@@ -10,11 +12,8 @@ use super::scan::Scanner;
 use super::{COLUMNS, Job, from_row, hold, routed};
 use crate::model::endpoint::{Endpoint, EndpointState};
 use crate::store::endpoints::{EndpointError, endpoint_rows};
-use crate::store::postgres::reader_plans::disable_jit;
-use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::publishing::routing::Router;
 use crate::store::retention::LOCK_RETENTION;
-use crate::store::{Database, DatabaseError, Sql, Transaction, read_row};
 
 /// The time range and rate of a backfill.
 #[derive(Clone, Copy, Debug)]

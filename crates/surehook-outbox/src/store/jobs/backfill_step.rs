@@ -17,6 +17,7 @@
 //! released that lock, so their events are visible.
 
 use jiff::Timestamp;
+use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, Transaction, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -26,9 +27,7 @@ use super::older_transactions::{self, OlderTransactions};
 use super::scan::Scanner;
 use super::step::Progress;
 use super::{Job, JobState, hold, outdated, routed};
-use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::publishing::routing::Router;
-use crate::store::{Database, DatabaseError, Plan, Transaction, read_row};
 
 /// The maximum number of live events per step. They are not rate-limited, because only the job delayed them.
 const LIVE_MAX: i64 = 500;

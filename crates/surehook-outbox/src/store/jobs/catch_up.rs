@@ -4,22 +4,21 @@
 //! enqueued before the backfill holds its lane.
 
 use jiff::Timestamp;
+use surehook_runtime::postgres::reader_plans::disable_jit;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Transaction, admission, statement};
 use uuid::Uuid;
 
 use super::outdated::OutdatedPushes;
 use super::{Backfill, BackfillError, DEFAULT_RATE, Job, backfill};
-use crate::model::admission;
 use crate::model::endpoint::{Endpoint, EndpointState};
 use crate::model::settings::StoredEndpoint;
 use crate::model::subject::subject_of;
+use crate::store::column;
 use crate::store::endpoints::scoped_events::IS_BUILT_IN;
 use crate::store::endpoints::{self, EndpointError, endpoint_rows};
 use crate::store::operate::outdated::Placement;
 use crate::store::operate::outdated::tags::HigherTags;
 use crate::store::operate::{ReplaySettings, SubjectOf, replay_placed};
-use crate::store::postgres::reader_plans::disable_jit;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Transaction, column};
 
 /// The result of [`catch_up`].
 #[derive(Debug)]

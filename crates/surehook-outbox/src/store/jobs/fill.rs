@@ -1,13 +1,13 @@
 //! Appends missing deliveries to the locked lanes of an endpoint that needs no router.
 
 use jiff::Timestamp;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, statement};
 
 use super::fragments::{IS_WANTED, LACKS_DELIVERY, WEBHOOKS};
 use super::held_lanes::Lane;
 use super::hold::Selection;
-use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Transaction, column};
+use crate::store::column;
 
 /// A locked lane, and how far this step has filled it.
 pub(super) struct LaneFill {

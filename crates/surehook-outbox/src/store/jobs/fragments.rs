@@ -3,8 +3,9 @@
 //!
 //! `(SELECT true ... LIMIT 1)` replaces `EXISTS`, which the planner could turn into a join of whole partitions.
 
+use surehook_runtime::{Fragment, fragment};
+
 use crate::store::endpoints::scoped_events::{IN_SCOPES, IS_SELECTED};
-use crate::store::postgres::sql::{Fragment, fragment};
 
 /// The webhooks of `e` in the endpoint's format, as rows of `webhook_name`. The native format has one, which is named
 /// after the event's type. Another format has one for each stored rendering, and so can have none.

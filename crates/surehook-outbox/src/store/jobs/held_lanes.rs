@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::Job;
-use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::column;
 use crate::store::publishing::routing::is_unreadable;
-use crate::store::{DatabaseError, Transaction, column, read_row};
 
 /// The number of attempts to lock the job's current lane, and the delay between attempts. Switching lanes would lose
 /// the cursor, and the later rescan would block that lane's producers.

@@ -4,15 +4,14 @@
 //! may have read its deliveries, and a second lane would have no order with the first.
 
 use jiff::Timestamp;
+use surehook_runtime::postgres::reader_plans::disable_jit;
+use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, statement};
 use uuid::Uuid;
 
 use super::fragments::{ENQUEUED_WEBHOOKS, IS_WANTED, MISSING_DELIVERIES};
 use crate::model::endpoint::Endpoint;
 use crate::store::endpoints::scoped_events::IN_SCOPES;
-use crate::store::postgres::reader_plans::disable_jit;
-use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::publishing::routing;
-use crate::store::{DatabaseError, Transaction};
 
 /// The endpoint settings that select its events.
 pub(super) struct Selection<'a> {

@@ -1,13 +1,12 @@
 //! Predicts whether a backfill will send an event after a newer one of its lane. It stops at the first such event.
 
 use jiff::Timestamp;
+use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, statement};
 
 use super::fragments::{IS_WANTED, LACKS_DELIVERY, WEBHOOKS};
 use super::scan::{Cursor, Scanner};
 use crate::model::endpoint::Endpoint;
-use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::publishing::routing::Router;
-use crate::store::{DatabaseError, Transaction};
 
 /// The most pages of events that are routed before a backfill starts.
 const PAGES_MAX: usize = 10;

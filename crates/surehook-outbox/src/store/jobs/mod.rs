@@ -32,19 +32,17 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, IntoStaticStr, VariantNames};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use super::operate::DeadLetterReason;
+use crate::model::sql_enum::impl_sql_enum;
 pub use backfill::{Backfill, BackfillCount, BackfillError};
 pub use backfill_step::release_lane;
 pub use record::{NewReplay, cancel, create_replay, find, list, resume};
 pub(super) use step::FAILURES_MAX;
 pub use step::{Stepped, step};
-
-use super::operate::DeadLetterReason;
-use super::postgres::sql::{RunStatement as _, statement};
-use super::{Database, DatabaseError, read_row};
-use crate::model::sql_enum::impl_sql_enum;
 
 /// Items per second: 10,000 take under two minutes, and new events are not crowded out.
 pub const DEFAULT_RATE: i32 = 100;

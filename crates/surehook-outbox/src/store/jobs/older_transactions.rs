@@ -1,8 +1,8 @@
 //! Tracks the transactions that were open when a job started, whose writes become visible only when they end.
 
+use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, statement};
+
 use super::Job;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Transaction};
 
 /// The state of those transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,15 +4,14 @@
 //! job. A transaction applies them as a local setting, and [`IS_WANTED`] then rejects outdated events in every query.
 
 use jiff::Timestamp;
+use surehook_runtime::postgres::reader_plans::disable_jit;
+use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Transaction, fragment, statement};
 use uuid::Uuid;
 
 use super::fragments::{ENQUEUED_WEBHOOKS, EVENT_ORDER, IS_WANTED, PUSH_SUBJECT};
 use crate::store::endpoints::scoped_events::IN_SCOPES;
 use crate::store::operate::outdated::rule::{COUNTED_DELIVERY, Counted, OUTDATING_CHANGES, OutdatedRule, SubjectKind};
 use crate::store::operate::outdated::tags::OUTDATED_TAGS;
-use crate::store::postgres::reader_plans::disable_jit;
-use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
-use crate::store::{DatabaseError, Transaction};
 
 /// How a backfill treats an outdated event of a ref or pull request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! Finds the jobs that keep webhooks from being sent. Their events have no deliveries yet, so no backlog shows them.
 
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
+
 use crate::store::monitoring::monitor::Problem;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql, read_row};
 
 /// Lists the failed jobs, the purges that wait for long, and the backfills whose lanes are neither filled nor released.
 /// `name` is the job's id.

@@ -1,11 +1,10 @@
 //! Creates, finds, lists, cancels and resumes jobs.
 
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, Statement, statement};
 use uuid::Uuid;
 
 use super::{BackfillError, COLUMNS, Job, JobKind, JobOutcome, JobState, backfill, from_row};
 use crate::store::operate::{DeadLetterFilter, DeadLetterReason, DeadLetterSelection, count_selected};
-use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
-use crate::store::{Database, DatabaseError, Sql};
 
 /// A replay of many dead letters.
 #[derive(Clone, Debug)]

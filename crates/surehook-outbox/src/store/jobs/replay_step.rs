@@ -5,6 +5,7 @@
 //! others such as bulk loads or index builds.
 
 use jiff::Timestamp;
+use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -12,8 +13,6 @@ use super::older_transactions::{self, OlderTransactions};
 use super::step::Progress;
 use super::{Job, JobState};
 use crate::store::operate::{DeadLetterReason, ReplaySettings, SubjectOf, replay_in};
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Transaction};
 
 pub(super) async fn work(
     transaction: &Transaction<'_>,

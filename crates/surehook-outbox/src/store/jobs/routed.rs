@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
+use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, statement};
 use tokio_postgres::Row;
 
 use super::backfill_step::events_per_step;
@@ -10,8 +11,6 @@ use super::held_lanes::{Lane, LaneEnd, move_ends};
 use super::scan::{Cursor, MissingWebhook, Scanned, Scanner};
 use super::step::Progress;
 use super::{BackfillCount, Job};
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Transaction};
 
 /// Counts the deliveries that a backfill of these ordering keys would create.
 pub(super) async fn count(

@@ -2,19 +2,17 @@
 
 use bytes::Bytes;
 use jiff::Timestamp;
+use surehook_runtime::memory::{Reservation, Share};
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, admission, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::fragments::{ENQUEUED_WEBHOOKS, IS_WANTED};
-use crate::model::admission;
-use crate::model::memory::{Reservation, Share};
 use crate::model::routing::{Decision, Event, Subscription, Webhook};
 use crate::store::lanes::body_keys::length;
-use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::publishing::routing;
 use crate::store::publishing::routing::Router;
-use crate::store::{DatabaseError, Transaction, read_row};
 
 /// The most events per page. It bounds the time for which a lane stays locked.
 const PAGE_EVENTS: usize = 50;

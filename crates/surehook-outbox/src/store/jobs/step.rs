@@ -7,16 +7,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
+use surehook_runtime::crash::point;
+use surehook_runtime::error::error_chain;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Transaction, statement};
 use uuid::Uuid;
 
 use super::{COLUMNS, Job, JobKind, JobState, backfill_step, from_row, replay_step};
-use crate::crash::point;
-use crate::error::error_chain;
 use crate::model::pace;
 use crate::store::operate::SubjectOf;
-use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::publishing::routing::{Router, is_unreadable};
-use crate::store::{Database, DatabaseError, Transaction};
 
 /// The result of [`step`].
 #[derive(Clone, Debug)]

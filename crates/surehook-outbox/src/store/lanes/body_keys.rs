@@ -2,12 +2,11 @@
 
 use bytes::Bytes;
 use jiff::Timestamp;
+use surehook_runtime::postgres::session::{LARGE_MESSAGE_BYTES, expect_large_message};
+use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Sql, fragment, read_row, statement};
 use uuid::Uuid;
 
 use crate::model::delivery::Delivery;
-use crate::store::postgres::session::{LARGE_MESSAGE_BYTES, expect_large_message};
-use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
-use crate::store::{DatabaseError, Sql, read_row};
 
 /// A query for the [`StoredWebhook`] of a delivery.
 pub(in crate::store) const STORED_WEBHOOK: Fragment = fragment!(include_str!("sql/body_keys_stored.sql"));

@@ -21,6 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use jiff::Timestamp;
 use secrecy::ExposeSecret as _;
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, Sql, Statement, statement};
 use surehook_webhook::secret::Secret;
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -33,12 +34,11 @@ use crate::model::clock::milliseconds;
 use crate::model::delivery;
 use crate::model::retry::{Conflict, Head, Policy};
 use crate::model::target::{NATIVE, Prepared, Target};
+use crate::store::column;
 use crate::store::endpoints::endpoint_columns::read_version;
 use crate::store::endpoints::endpoint_rows::read_settings;
 use crate::store::installation::encryption::EndpointSecrets;
 use crate::store::installation::encryption::template::TemplateSecrets;
-use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
-use crate::store::{DatabaseError, Session, Sql, column};
 
 /// The time that a lease allows for recording results, in addition to the request timeouts.
 pub const LEASE_MARGIN: Duration = Duration::from_secs(10);

@@ -1,7 +1,8 @@
 //! The variants of the statements that [`super::claim`] runs. The files in `sql/` explain the statements themselves.
 
+use surehook_runtime::{Fragment, fragment, statement};
+
 use crate::store::endpoints::endpoint_columns::{SETTINGS_COLUMNS, SETTINGS_TEMPLATE, TIMEOUT_MS};
-use crate::store::postgres::sql::{Fragment, fragment, statement};
 
 /// Claims up to a quota of due lanes per endpoint, oldest first, and reads their first deliveries. Skips endpoints
 /// whose settings differ from the caller's version. `$9` selects either suspect lanes or all others.

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use serde::Serialize;
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, read_row, statement};
 use uuid::Uuid;
 
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Session, column, read_row};
+use crate::store::column;
 
 /// One endpoint as one worker sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, Transaction, read_row, statement};
 use uuid::Uuid;
 
 use super::claim::ClaimedLane;
 use crate::model::waiting::FailureHistory;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Session, Transaction, read_row};
 
 /// How many pending deliveries of a lane are searched for one that may overtake.
 const SEARCHED_MAX: i64 = 1_000;

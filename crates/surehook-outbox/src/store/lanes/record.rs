@@ -14,17 +14,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jiff::Timestamp;
+use surehook_runtime::crash::{self, point};
+use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Session, Sql, Transaction, fragment, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::body_keys::STORED_WEBHOOK;
-use crate::crash::{self, point};
 use crate::model::clock::milliseconds;
 use crate::model::delivery::Delivery;
 use crate::model::failure::FailureCause;
 use crate::model::retry::{AttemptOutcome, DeathReason, Head};
-use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
-use crate::store::{DatabaseError, Session, Sql, Transaction, column};
+use crate::store::column;
 
 /// When a released lane becomes due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,9 +2,9 @@
 //!
 //! Workers check when a receiver responds with 409 and nothing else explains it, and when they store a dead letter.
 
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, Sql, statement};
+
 use crate::model::delivery::Delivery;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Session, Sql};
 
 /// Records that a restore lost about `events` events of an aggregate and that the caller is about to enqueue them again
 /// under their old ids. A 409 response to those deliveries then counts as a duplicate.

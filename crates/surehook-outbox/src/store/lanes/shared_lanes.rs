@@ -1,7 +1,6 @@
 //! Finds the lanes that got the same id from a lagging sequence, before the database enforced its uniqueness.
 
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 
 /// Deletes the lanes that share an id, with their deliveries, of which any can be meant for another endpoint.
 /// The events stay, so a backfill can send them.

@@ -1,10 +1,9 @@
 //! Ends pending deliveries anywhere in a lane, without sending them.
 
+use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, statement};
 use uuid::Uuid;
 
 use super::failing_lanes::renumber;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Transaction};
 
 /// How an unsent delivery ends.
 #[derive(Clone, Copy, Debug, strum::IntoStaticStr)]

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, Sql, statement};
 use uuid::Uuid;
-
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Session, Sql};
 
 /// Whether the table of workers exists. It does not before the outbox is installed.
 pub async fn has_worker_records(session: &Session) -> Result<bool, DatabaseError> {

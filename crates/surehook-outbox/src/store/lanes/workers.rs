@@ -14,10 +14,10 @@
 //! dead letter instead, so that it cannot kill workers forever.
 
 use jiff::Timestamp;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Session, statement};
 use uuid::Uuid;
 
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Session, column};
+use crate::store::column;
 
 // Makes the leased lanes of worker `$1` due, except those that are locked.
 statement!(

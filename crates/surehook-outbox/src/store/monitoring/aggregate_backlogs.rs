@@ -1,10 +1,8 @@
 //! Reads the undelivered work of several aggregates, for the health of repositories.
 
 use jiff::Timestamp;
-
-use crate::store::postgres::reader_plans::fetch_planned;
-use crate::store::postgres::sql::statement;
-use crate::store::{Database, DatabaseError, Plan, read_row};
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
 
 /// The undelivered work of one aggregate at one endpoint that is not removed.
 #[derive(Clone, Debug)]

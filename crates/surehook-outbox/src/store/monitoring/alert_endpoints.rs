@@ -2,16 +2,15 @@
 
 use std::sync::Once;
 
+use surehook_runtime::memory::{SMALL_SETTINGS_BYTES_MAX, settings_bytes_max};
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, Transaction, read_row, statement};
 use uuid::Uuid;
 
-use crate::model::memory::{SMALL_SETTINGS_BYTES_MAX, settings_bytes_max};
 use crate::model::routing::Subscription;
 use crate::model::target::Target;
 use crate::store::lanes::claim::target_of;
 use crate::store::operate::{ReplaySettings, replay_in};
-use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::publishing::routing::subscription;
-use crate::store::{DatabaseError, Session, Transaction, read_row};
 
 /// Everything that is needed to send an alert to an endpoint.
 #[derive(Clone, Debug)]

@@ -1,10 +1,8 @@
 //! Checks of the outbox as a whole, for diagnostic and restore tools.
 
 use jiff::Timestamp;
-
-use crate::store::installation::PARTITION_RANGES;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, read_row};
+use surehook_runtime::migrate::PARTITION_RANGES;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 
 /// A snapshot of the outbox and its database.
 #[derive(Clone, Debug)]

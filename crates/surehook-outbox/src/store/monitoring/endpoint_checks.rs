@@ -1,11 +1,10 @@
 //! Read-only queries for the health checks of endpoints. Each reads a bounded sample per endpoint.
 
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
 
 use super::failures::WAITED_FOR_RETRIES;
 use crate::model::send_mode::SendMode;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql, read_row};
 
 /// An endpoint whose latest requests failed.
 #[derive(Clone, Debug)]
@@ -271,7 +270,7 @@ pub async fn build_filters(client: &impl Sql, batch: &BuildFilterBatch) -> Resul
 }
 
 /// Lists the endpoints that have `expect_status` and are not removed.
-pub async fn build_deadlines(database: &crate::store::Database) -> Result<Vec<BuildDeadline>, DatabaseError> {
+pub async fn build_deadlines(database: &surehook_runtime::Database) -> Result<Vec<BuildDeadline>, DatabaseError> {
     statement!(
         LIST_BUILD_DEADLINES = "
         SELECT endpoint_id, name, expect_status AS context, coalesce(expect_within_s, 300) AS within_s,

@@ -1,7 +1,6 @@
 //! The measurements behind per-endpoint metrics.
 
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql, read_row};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 
 /// The current state of one endpoint.
 #[derive(Clone, Debug)]

@@ -1,10 +1,8 @@
 //! Groups the failing, waiting and dead deliveries of endpoints by repository and cause, for the alerts about them.
 
 use jiff::Timestamp;
+use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Sql, fragment, read_row, statement};
 use uuid::Uuid;
-
-use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
-use crate::store::{DatabaseError, Sql, read_row};
 
 /// One call reads about this many deliveries, however many endpoints fail.
 const SAMPLE_MAX: usize = 10_000;

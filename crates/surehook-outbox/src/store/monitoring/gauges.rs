@@ -1,7 +1,6 @@
 //! The measurements behind the health check and the metrics of the whole outbox.
 
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Session, read_row};
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, read_row, statement};
 
 /// Checks that the database responds.
 pub async fn ping(session: &Session) -> Result<(), DatabaseError> {

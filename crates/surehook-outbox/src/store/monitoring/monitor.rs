@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
-
-use crate::store::postgres::reader_plans::fetch_planned;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Plan, Sql, read_row};
 
 /// A condition that needs an operator's attention.
 #[derive(Clone, Debug)]

@@ -1,10 +1,9 @@
 //! Reads the alerts that wait for a chat or a pager, and skips those that are no longer needed.
 
+use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, read_row, statement};
 use uuid::Uuid;
 
 use crate::store::lanes::unsent::{self, UnsentEnd};
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Transaction, read_row};
 
 /// The error that is recorded for a skipped alert.
 pub const STALE_ALERT: &str = "skipped because its alert was resolved before it could be delivered";

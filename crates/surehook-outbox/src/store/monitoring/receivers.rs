@@ -1,10 +1,8 @@
 //! What is known about the receivers of endpoints, for the alerts about them.
 
 use jiff::Timestamp;
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
-
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql, read_row};
 
 /// The state of the receiver behind an endpoint.
 #[derive(Clone, Debug)]

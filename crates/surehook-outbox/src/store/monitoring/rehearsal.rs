@@ -3,6 +3,7 @@
 use http::Request;
 use http_body_util::Full;
 use jiff::Timestamp;
+use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, statement};
 use surehook_webhook::Secret;
 use uuid::Uuid;
 
@@ -13,8 +14,6 @@ use crate::model::target::{NATIVE, Target};
 use crate::store::endpoints::endpoint_rows;
 use crate::store::lanes::claim::{self, Quota, Reading};
 use crate::store::lanes::claim_statements;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Transaction};
 
 /// Endpoints receive an event type with this prefix only if they name it.
 pub const EVENT_TYPE: &str = "surehook.self_check";
@@ -50,7 +49,10 @@ impl TemporaryEndpoint {
         };
         let stored = endpoint_rows::add(transaction, &format!("self-check-{aggregate_id}"), NATIVE, change).await;
         let stored = stored.map_err(|error| {
-            DatabaseError::Unsuitable(format!("cannot add an endpoint: {}", crate::error::error_chain(&error)))
+            DatabaseError::Unsuitable(format!(
+                "cannot add an endpoint: {}",
+                surehook_runtime::error::error_chain(&error)
+            ))
         })?;
         // A rollback does not return a number to its sequence, so the lane gets a negative id. A new lane reads the jobs.
         statement!(

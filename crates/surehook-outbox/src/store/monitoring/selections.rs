@@ -1,9 +1,7 @@
 //! Read-only queries for the checks that an endpoint receives only what it has asked for.
 
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
-
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql, read_row};
 
 /// The kinds of events that are stored.
 #[derive(Clone, Copy, Debug)]

@@ -1,6 +1,6 @@
 //! The conditions under which the outbox's idle loops have work. `postgres::conditions` evaluates them.
 
-use crate::store::postgres::sql::statement;
+use surehook_runtime::statement;
 
 statement!(
     /// A lane has pending deliveries, whether or not they are due.

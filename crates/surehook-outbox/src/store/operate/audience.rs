@@ -1,11 +1,10 @@
 //! Finds the endpoints that receive an event, and the facts that explain why others do not.
 
 use serde::{Deserialize, Serialize};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
 use super::Event;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql};
 
 /// How an endpoint relates to an event.
 #[derive(Debug, Deserialize)]

@@ -1,9 +1,7 @@
 //! Identifies the transaction that holds a lane's row lock.
 
 use jiff::Timestamp;
-
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Sql, read_row};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, read_row, statement};
 
 /// A condition on a lane `l`, given the snapshot's `recent` transaction id. `pg_xact_status` needs the 64-bit id, and
 /// rejects one from the future.

@@ -1,18 +1,16 @@
 //! Reads stored bodies that may be large: within the memory of a request, in pages, or only their start.
 
+use surehook_runtime::postgres::metered::refused;
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::{Database, DatabaseError, Plan, Session, admission, statement};
 use uuid::Uuid;
 
 use super::events::{Event, EventKey, find_by_key, payload_by_key, show_event};
 use super::{DeadLetter, show_dead_letter};
-use crate::model::admission;
 use crate::model::delivery::Delivery;
 use crate::model::routing;
 use crate::store::lanes::body_keys::{BodyKey, length};
 use crate::store::lanes::claim::{self, Range};
-use crate::store::postgres::metered::refused;
-use crate::store::postgres::reader_plans::fetch_planned;
-use crate::store::postgres::sql::statement;
-use crate::store::{Database, DatabaseError, Plan, Session};
 
 /// A page of payloads has at most this many events, and ends with the one that reaches [`PAGE_BYTES`].
 const PAGE_EVENTS: usize = 64;

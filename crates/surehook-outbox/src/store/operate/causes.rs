@@ -3,13 +3,12 @@
 use std::collections::HashMap;
 
 use jiff::Timestamp;
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::{Database, DatabaseError, Plan, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use crate::model::redirect;
-use crate::store::postgres::reader_plans::fetch_planned;
-use crate::store::postgres::sql::statement;
-use crate::store::{Database, DatabaseError, Plan};
 
 /// The dead letters of one endpoint that failed in the same way.
 #[derive(Clone, Debug)]

@@ -3,13 +3,12 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, IntoStaticStr, VariantNames};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, read_row, statement};
 use tokio_postgres::Row;
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
 use crate::model::sql_enum::impl_sql_enum;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Sql, read_row};
 
 /// Why a delivery was dead-lettered.
 #[derive(

@@ -1,10 +1,9 @@
 //! Dismisses dead letters that no longer need to be delivered.
 
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
 use uuid::Uuid;
 
 use super::dead_letters::{DeadLetterFilter, DeadLetterSelection, DeadLetterState, MATCHES_FILTER, find_dead_letter};
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError};
 
 /// The outcome of [`dismiss`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

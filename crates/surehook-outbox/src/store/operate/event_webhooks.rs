@@ -3,16 +3,16 @@
 use std::collections::HashSet;
 
 use jiff::Timestamp;
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, Sql, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::events::EventKey;
 use super::{Delivery, DeliveryStatus};
 use crate::model::routing::{Webhook, private_name};
-use crate::store::postgres::reader_plans::fetch_planned;
-use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::column;
 use crate::store::publishing::routing::subscription;
-use crate::store::{Database, DatabaseError, Plan, Sql, column, read_row};
 
 /// The latest delivery of one of an event's webhooks.
 #[derive(Clone, Debug)]

@@ -1,13 +1,12 @@
 //! Reads `outbox_events`.
 
 use jiff::Timestamp;
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use crate::store::endpoints::scoped_events::IS_BUILT_IN;
-use crate::store::postgres::reader_plans::fetch_planned;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Plan, read_row};
 
 /// A row of `outbox_events`, without the payload.
 #[derive(Clone, Debug, serde::Serialize)]

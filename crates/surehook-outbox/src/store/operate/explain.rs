@@ -1,15 +1,14 @@
 //! Reads the state of a delivery together with that of its lane and endpoint.
 
 use jiff::Timestamp;
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::blocker::IS_LOCKED;
 use super::deliveries::{Attempt, COLUMNS, Delivery, VIEW_COLUMNS, attempts, from_row};
 use crate::model::endpoint::EndpointState;
-use crate::store::postgres::reader_plans::fetch_planned;
-use crate::store::postgres::sql::statement;
-use crate::store::{Database, DatabaseError, Plan, read_row};
 
 /// The state of a lane.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]

@@ -1,6 +1,7 @@
 //! Retries or skips the delivery at the head of a lane.
 
 use jiff::Timestamp;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Transaction, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -8,8 +9,6 @@ use super::deliveries::DeliveryStatus;
 use super::outdated::is_blocker_outdated;
 use crate::store::endpoints::undelivered;
 use crate::store::lanes::repeats;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Transaction};
 
 /// The outcome of [`retry_now`] or [`skip`].
 #[derive(Clone, Debug, PartialEq, Eq)]

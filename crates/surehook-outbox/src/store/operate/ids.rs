@@ -1,9 +1,7 @@
 //! Finds the ids in a range, which is how an abbreviated id is resolved through an index.
 
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
 use uuid::Uuid;
-
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError};
 
 /// The kinds of record that [`ids_between`] searches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

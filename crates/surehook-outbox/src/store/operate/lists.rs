@@ -3,6 +3,9 @@
 //! Each list has a total order, newest first. Those of deliveries and events are first pages of [`history`].
 
 use jiff::{SignedDuration, Timestamp};
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, Plan, statement};
 use uuid::Uuid;
 
 use super::dead_letters::{self, COLUMNS, DeadLetter, DeadLetterFilter, DeadLetterSelection, MATCHES_FILTER};
@@ -11,10 +14,6 @@ use super::events::{Event, EventFilter, EventKey};
 use super::history::{self, DeliverySelection};
 use crate::model::endpoint::Endpoint;
 use crate::store::endpoints::scoped_events::{IN_SCOPES, IS_SELECTED};
-use crate::store::postgres::reader_plans::fetch_planned;
-use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::statement;
-use crate::store::{Database, DatabaseError, Plan};
 
 /// The largest page size. Paged lists allow one more row, which shows whether another page follows.
 pub const LIMIT_MAX: i64 = 10_000;

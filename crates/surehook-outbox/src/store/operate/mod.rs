@@ -45,6 +45,9 @@ mod preview;
 pub mod redeliver;
 mod replay;
 
+use surehook_runtime::{Database, DatabaseError};
+
+use super::installation::clock;
 pub(crate) use blocker::find_blocker;
 pub use blocker::{Blocker, lane_blocker};
 pub use causes::{CauseCount, count_by_cause};
@@ -66,9 +69,6 @@ pub use preview::{ReplayPreview, preview_replay, replay_refusal};
 pub use redeliver::redeliver;
 pub use replay::{ReplaySettings, Replayed, SubjectOf, replay};
 pub(in crate::store) use replay::{replay_in, replay_placed};
-
-use super::installation::clock;
-use super::{Database, DatabaseError};
 
 /// Returns the database's current time, which decides what is due.
 pub async fn database_time(database: &Database) -> Result<jiff::Timestamp, DatabaseError> {

@@ -5,13 +5,14 @@
 
 use std::pin::Pin;
 
+use surehook_runtime::{Database, DatabaseError};
+
 use super::events::EventKey;
 use crate::model::delivery::Delivery;
 use crate::model::routing::Subscription;
 use crate::model::target::Target;
 use crate::model::target::request::PathState;
 use crate::store::publishing::routing::subscription;
-use crate::store::{Database, DatabaseError};
 
 /// Renders an endpoint's URL template for a stored event.
 pub type PathRenderer = for<'a> fn(&'a Database, &'a Subscription, EventKey) -> PathRendering<'a>;

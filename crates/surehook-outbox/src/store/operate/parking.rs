@@ -7,14 +7,14 @@
 //! Two kinds of endpoint are not parked. One with `on_dead = block` needs every event in order, and one that withholds
 //! its webhooks sends none.
 
+use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, statement};
 use uuid::Uuid;
 
 use super::outdated::rule::{COUNTED_DELIVERY, Counted, OutdatedRule};
 use crate::model::retry::DeathReason;
+use crate::store::column;
 use crate::store::lanes::body_keys::STORED_WEBHOOK;
 use crate::store::lanes::unsent::{self, UnsentEnd};
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Transaction, column};
 
 const OUTDATED_PUSH: &str = "not sent after a restore, because its ref has a newer push";
 

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use jiff::Timestamp;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -12,9 +14,7 @@ use super::dismiss::BLOCKS_LANE;
 use super::outdated::tags::HigherTags;
 use super::outdated::{Original, Topic};
 use super::replay::{Replayed, SubjectOf};
-use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Sql, column};
+use crate::store::column;
 
 /// Dead letters read per query.
 const BATCH: i64 = 50;

@@ -1,12 +1,11 @@
 //! Queues a finished delivery again, whether it was published, skipped or dead-lettered.
 
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Transaction, read_row, statement};
 use uuid::Uuid;
 
 use super::dead_letters::{DeadLetterState, find_dead_letter};
 use super::outdated::{Original, Topic};
 use super::replay::{ReplaySettings, Replayed, replay_in};
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Transaction, read_row};
 
 /// Appends a finished delivery to its lane, with the same body. A dead letter is [replayed](super::replay()).
 ///

@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
+use surehook_runtime::crash::point;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Transaction, statement};
 use uuid::Uuid;
 
 use super::dead_letters::{DeadLetter, DeadLetterState, find_dead_letter};
 use super::head::revive_head;
 use super::outdated::tags::HigherTags;
 use super::outdated::{Original, Placement, Topic};
-use crate::crash::point;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Transaction};
 
 /// Extracts a payload's subject, such as the ref of a push. An event is not replayed after a newer one with the same
 /// subject. An event without a subject is never outdated, unless it is a pull request's that a surehook server relayed.

@@ -5,13 +5,12 @@ use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
+use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, statement};
 
 use super::enqueue::{Caller, Enqueued, NewEvent, Rendering, fan_out};
 use super::routing::{COLUMNS, Router, read_subscription};
 use crate::model::routing::{Decision, Event, Subscription, storable};
 use crate::model::target::NATIVE;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Transaction};
 
 /// The routing settings that one decision loads, the smallest first. The job service routes the events of the remaining
 /// endpoints, one endpoint at a time.

@@ -4,12 +4,12 @@
 //! locked until A ends. Transaction B waits, and then gets number 9, or 8 if A has rolled back.
 
 use bytes::BytesMut;
+use surehook_runtime::postgres::session::{LARGE_MESSAGE_BYTES, Params, expect_large_message};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
 use uuid::Uuid;
 
-use crate::store::postgres::session::{LARGE_MESSAGE_BYTES, Params, expect_large_message};
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql, column};
+use crate::store::column;
 
 /// An event to record. Fields that are `None` take their defaults.
 #[derive(Clone, Debug, Default)]

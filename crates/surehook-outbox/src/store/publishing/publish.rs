@@ -10,12 +10,11 @@
 //! in the producer's transaction. Here, B waits for A only if both use the same idempotency key, or for the
 //! moment in which both commit and notify an idle worker.
 
+use surehook_runtime::postgres::schema::with_and_without_schema;
+use surehook_runtime::{DatabaseError, RunStatement as _, Schema, Sql, statement};
 use uuid::Uuid;
 
 use super::enqueue::NewEvent;
-use crate::store::postgres::schema::with_and_without_schema;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Schema, Sql};
 
 pub(crate) async fn stage(
     transaction: &impl Sql,

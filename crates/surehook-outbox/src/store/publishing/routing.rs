@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, Transaction, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -12,8 +13,6 @@ use crate::model::target::TEMPLATE;
 use crate::store::endpoints::endpoint_columns::read_version;
 use crate::store::installation::encryption::Cipher;
 use crate::store::installation::encryption::template::{self, TemplateSecrets};
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql, Transaction, read_row};
 
 /// The columns of endpoint `e` that [`read_subscription`] reads.
 pub(crate) const COLUMNS: &str = "

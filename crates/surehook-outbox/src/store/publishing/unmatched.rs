@@ -1,7 +1,6 @@
 //! The counts of events that matched no endpoint. `outbox_match_events` appends them.
 
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Session};
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, statement};
 
 /// Producers choose the types, so their number needs a limit.
 const TYPES_MAX: i64 = 100;

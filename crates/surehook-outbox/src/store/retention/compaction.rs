@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Session, Transaction, fragment, statement};
 use tokio_postgres::error::SqlState;
 use uuid::Uuid;
 
 use super::merging::PartitionGroup;
 use super::{LOCK_RETENTION, PARENTS, Partition, PartitionRange, pins};
-use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
-use crate::store::{DatabaseError, Session, Transaction, column};
+use crate::store::column;
 
 /// Attempts to lock the parent table, and the pause in which the work that queued behind an attempt runs.
 const LOCK_TRIES: (u32, Duration) = (5, Duration::from_millis(200));

@@ -1,10 +1,8 @@
 //! Finds the rows that retention has kept, so that the product can keep its own facts about them.
 
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::{Database, DatabaseError, Plan, statement};
 use uuid::Uuid;
-
-use crate::store::postgres::reader_plans::fetch_planned;
-use crate::store::postgres::sql::statement;
-use crate::store::{Database, DatabaseError, Plan};
 
 /// A subquery with the stored events.
 pub const STORED_EVENTS: &str = "(SELECT event_id, created_at, payload FROM outbox_events)";

@@ -13,10 +13,10 @@ pub mod rows;
 pub(crate) mod summaries;
 
 use jiff::Timestamp;
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, read_row, statement};
 use uuid::Uuid;
 
-use super::postgres::sql::{RunStatement as _, statement};
-use super::{DatabaseError, Session, column, read_row};
+use super::column;
 use pins::Pin;
 
 /// The lease duration of a retention run.

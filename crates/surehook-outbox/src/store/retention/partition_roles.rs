@@ -1,7 +1,6 @@
 //! Finds out whether any running process has a database role that can create and drop partitions.
 
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql, read_row};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 
 /// The roles that cannot maintain partitions, while no process with another role does.
 #[derive(Clone, Debug)]

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use strum::{Display, EnumString, IntoStaticStr, VariantNames};
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, Sql, read_row, statement};
 use uuid::Uuid;
 
 use super::PartitionRange;
 use crate::model::sql_enum::impl_sql_enum;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Session, Sql, column, read_row};
+use crate::store::column;
 
 /// Why a week is pinned.
 #[derive(

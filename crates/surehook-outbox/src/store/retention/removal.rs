@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, Statement, statement};
 use tokio_postgres::error::SqlState;
 
 use super::pins::{self, Pins};
 use super::{LOCK_RETENTION, Partition, PartitionRange};
-use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
-use crate::store::{DatabaseError, Session, column};
+use crate::store::column;
 
 /// The state of a partition that is marked for removal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,9 +2,7 @@
 //! idle lanes and stale workers.
 
 use jiff::Timestamp;
-
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Session};
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, statement};
 
 /// Rows per statement.
 const PAGE: i64 = 2_000;

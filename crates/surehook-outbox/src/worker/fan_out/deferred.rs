@@ -10,13 +10,13 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use surehook_runtime::error::error_chain;
+use surehook_runtime::supervision::log_throttle::LogThrottle;
+use surehook_runtime::{DatabaseError, Session};
 use tokio::sync::Notify;
 
 use super::wake_for;
-use crate::error::error_chain;
 use crate::store::publishing::staged::{self, BATCH_EVENTS_MAX, Batch, BatchOutcome, Offer, Selection, Via};
-use crate::store::{DatabaseError, Session};
-use crate::supervision::log_throttle::LogThrottle;
 use crate::worker::Shared;
 use crate::worker::lock_wait::in_time;
 

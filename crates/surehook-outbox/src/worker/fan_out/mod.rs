@@ -17,16 +17,18 @@ mod pacing;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use surehook_runtime::crash::point;
+use surehook_runtime::error::error_chain;
+use surehook_runtime::postgres::conditions;
+use surehook_runtime::supervision::log_throttle::LogThrottle;
+use surehook_runtime::{DatabaseError, Pooler};
+
 use self::deferred::{Deferred, may_concern_one_event};
 use self::pacing::Pacing;
 use super::Shared;
 use super::handover::{Open, WorkerLink};
-use crate::crash::point;
-use crate::error::error_chain;
-use crate::store::postgres::conditions;
 use crate::store::publishing::staged::{self, Batch, BatchOutcome, Connection, Floor, Role, Selection, Via};
-use crate::store::{DatabaseError, Pooler, retention};
-use crate::supervision::log_throttle::LogThrottle;
+use crate::store::retention;
 
 /// How long a batch waits for one lock. Claims and the recorder hold theirs for much less.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(100);

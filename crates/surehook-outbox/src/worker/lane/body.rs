@@ -3,9 +3,10 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use surehook_runtime::error::error_chain;
+
 use super::LaneRun;
 use super::sending::Turn;
-use crate::error::error_chain;
 use crate::model::delivery::Delivery;
 use crate::model::retry::Head;
 use crate::store::lanes::body_keys::BodyKey;

@@ -15,6 +15,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use surehook_runtime::crash::point;
+use surehook_runtime::error::error_chain;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
@@ -28,8 +30,6 @@ use super::log::log;
 use super::reports::{Report, Reports};
 use super::settings_checks::{ClaimedSettings, SettingsState};
 use super::unrecorded::LaneAccount;
-use crate::crash::point;
-use crate::error::error_chain;
 use crate::model::delivery::Delivery;
 use crate::model::retry::{AttemptOutcome, DeathReason, Head};
 use crate::model::target::Target;

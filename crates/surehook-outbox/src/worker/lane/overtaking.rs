@@ -11,9 +11,10 @@
 
 use std::time::Duration;
 
+use surehook_runtime::error::error_chain;
+
 use super::sending::Turn;
 use super::{Attempted, LaneRun, Step};
-use crate::error::error_chain;
 use crate::model::delivery::Delivery;
 use crate::model::retry::{Head, Next};
 use crate::store::lanes::claim::Range;

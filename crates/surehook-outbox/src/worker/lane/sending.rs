@@ -15,9 +15,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
+use surehook_runtime::crash::point;
 
 use super::LaneRun;
-use crate::crash::point;
 use crate::http::{Details, Sent};
 use crate::model::delivery::{DATABASE_IS_SLOW, Delivery};
 use crate::model::endpoint::subscriber_name;

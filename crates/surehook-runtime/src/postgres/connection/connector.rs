@@ -17,7 +17,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use super::settings::{ConnectionSettings, Server, Target};
 use super::tls::{self, Handshake, TlsMode};
 use crate::error::{error_chain, sources, system_code, tls_code};
-use crate::store::postgres::sql::statement;
+use crate::statement;
 
 /// After this long without a connection, all hosts are asked at once. It is shorter than every deadline of a caller.
 const ASK_ALL_AFTER: Duration = Duration::from_secs(1);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::error::Error as _;
 
-use crate::store::DatabaseError;
+use crate::postgres::error::DatabaseError;
 
 /// The parameters of libpq 18 and their environment variables.
 pub(super) const KNOWN: &[(&str, Option<&str>)] = &[

@@ -14,8 +14,8 @@ use super::parameters::{KNOWN, Parameters, SettingsError};
 use super::refusals::LastRefusal;
 use super::tls::{self, TlsMode, TlsSettings};
 use super::{files, syntax};
-use crate::store::Schema;
-use crate::store::postgres::master_keys::MasterKeys;
+use crate::postgres::master_keys::MasterKeys;
+use crate::postgres::schema::Schema;
 
 /// These differ from libpq's defaults, with which a service would wait hours for an unreachable server.
 const DEFAULTS: [(&str, &str); 4] =

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::store::DatabaseError;
+use crate::postgres::error::DatabaseError;
 
 /// Shorter runs of failures, such as a deadlock or a reconnect, are not reported.
 const REPORT_AFTER: Duration = Duration::from_secs(3);

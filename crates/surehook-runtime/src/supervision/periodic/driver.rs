@@ -11,7 +11,7 @@ use super::handle::{StepOutcome, TaskHandle};
 use super::health::HealthRecord;
 use super::task::{NextRun, OnStop, PeriodicTask, TaskSpec};
 use crate::error::error_chain;
-use crate::store::postgres::conditions::Condition;
+use crate::postgres::conditions::Condition;
 use crate::supervision::log_throttle::LogThrottle;
 
 /// Drives one start of a task.

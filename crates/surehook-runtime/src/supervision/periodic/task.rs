@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::task::JoinError;
 
-use crate::store::postgres::conditions::Condition;
+use crate::postgres::conditions::Condition;
 use crate::supervision::liveness::LoopLiveness;
 use crate::supervision::loops::LoopProgress;
 

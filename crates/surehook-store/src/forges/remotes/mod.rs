@@ -10,9 +10,7 @@ use std::collections::HashSet;
 use jiff::Timestamp;
 use surehook_core::model::forges::first_fetch::FirstFetch;
 use surehook_core::model::forges::remote::{PollError, RemoteProblem, RemoteSettings, RemoteUrl};
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
-use surehook_outbox::store::{DatabaseError, Sql, Transaction};
+use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Sql, Transaction, fragment, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

@@ -2,8 +2,7 @@
 
 use jiff::Timestamp;
 use surehook_core::model::builds::Update;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError, Sql};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
 use crate::forges::hints::UNCHANGED_AT;

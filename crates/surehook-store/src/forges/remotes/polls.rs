@@ -7,9 +7,7 @@ use surehook_core::model::forges::budget::Priority;
 use surehook_core::model::forges::remote::{PollError, RemoteProblem};
 use surehook_core::model::forges::schedule::{Jitter, Schedule, Streak, Work};
 use surehook_core::telemetry::remotes::RemoteGauges;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{Fragment, RunStatement as _, fragment, statement};
-use surehook_outbox::store::{Database, DatabaseError, Sql};
+use surehook_runtime::{Database, DatabaseError, Fragment, RunStatement as _, Sql, fragment, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

@@ -3,10 +3,8 @@
 use std::collections::BTreeSet;
 
 use secrecy::{ExposeSecret as _, SecretString};
-use surehook_outbox::internal::admission;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::installation::encryption::{Cipher, IfUnreadable};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, admission, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

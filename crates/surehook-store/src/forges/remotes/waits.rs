@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::forges::remote::{PollError, RemoteProblem};
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 

@@ -9,9 +9,7 @@ use surehook_core::model::forges::reports::{
     AwaitedValue, CapturedUpdate, RefEvidence, RefReport, ReplayPlan, ReplayStep, ReportKind,
 };
 use surehook_git::remote::RefValues;
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
 
 use super::{UpstreamKey, parse_claims, parse_kind, stored_value};

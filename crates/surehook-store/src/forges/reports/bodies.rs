@@ -8,9 +8,7 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 use surehook_core::model::forges::reports::ReportKind;
 use surehook_core::model::forges::{ForgeKind, RepositoryFacts};
-use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
 
 use super::{parse_claims, parse_kind};

@@ -3,8 +3,7 @@
 use std::collections::HashMap;
 
 use surehook_forge::hooks::Pusher;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
 use super::stored_value;

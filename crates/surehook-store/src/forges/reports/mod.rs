@@ -10,8 +10,7 @@ use gix::ObjectId;
 use surehook_core::model::forges::reports::ReportKind;
 use surehook_forge::hooks::{BodyClaims, PushHook};
 use surehook_git::remote::is_mirrored;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
 use crate::repositories::cursors::REF_NAME_BYTES_MAX;

@@ -10,9 +10,8 @@ use surehook_core::config::file::DatabaseConfig;
 use surehook_core::config::validate::is_inline_secret;
 use surehook_core::manual;
 use surehook_core::model::alerts::problem::Cause;
-use surehook_outbox::error_chain;
-use surehook_outbox::store::{ConnectionSettings, MasterKeys};
-use surehook_outbox::{Database, Pooler, Sessions};
+use surehook_runtime::error::error_chain;
+use surehook_runtime::{ConnectionSettings, Database, MasterKeys, Pooler, Sessions};
 use surehook_store::postgres::{self, Embedded, EmbeddedError, Role};
 
 use super::installation::{IfMissing, not_installed};

@@ -9,7 +9,7 @@ use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::{Args, ValueEnum};
 use surehook_app::views::mask::Mask;
 use surehook_core::config::file::PoolerKind;
-use surehook_outbox::store::Schema;
+use surehook_runtime::Schema;
 
 pub(crate) use self::configuration::Configuration;
 pub(super) use self::configuration::{DEFAULT_KEY, Selection, Source, invalid, key_beside};

@@ -7,10 +7,9 @@ use surehook_app::AppError;
 use surehook_capture::repository::hosted::HostingError;
 use surehook_capture::repository::imported::ImportError;
 use surehook_core::manual;
-use surehook_outbox::DatabaseError;
-use surehook_outbox::store::SettingsError;
 use surehook_outbox::store::endpoints::EndpointError;
 use surehook_outbox::store::jobs::BackfillError;
+use surehook_runtime::{DatabaseError, SettingsError};
 
 /// A failed command.
 #[derive(Clone, Debug, PartialEq, Eq)]

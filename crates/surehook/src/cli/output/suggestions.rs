@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 use surehook_app::wording::shell_quote;
-use surehook_outbox::store::ConnectionSettings;
+use surehook_runtime::ConnectionSettings;
 
 const PROGRAM: &str = "surehook ";
 const OPTIONS: [&str; 7] = ["config", "data", "database_url", "pooler", "schema", "server", "server_token_file"];

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use surehook_core::config::document::Document;
 use surehook_core::config::file::Config;
 use surehook_core::config::{self, SYSTEM_FILE};
-use surehook_outbox::store::ConnectionSettings;
+use surehook_runtime::ConnectionSettings;
 
 use super::select::{is_configurable, select, system_data_dir};
 use crate::cli::commands::administer::key::KeyCommand;

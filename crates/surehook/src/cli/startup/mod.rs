@@ -40,7 +40,7 @@ pub fn main() -> ExitCode {
 fn run(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> ExitCode {
     #[cfg(feature = "crash-points")]
     if let Some(directory) = surehook_core::config::crash_points() {
-        surehook_outbox::crash::watch(directory);
+        surehook_runtime::crash::watch(directory);
     }
     // These need neither the configuration nor the async runtime.
     let cli = match cli.command {

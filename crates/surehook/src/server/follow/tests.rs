@@ -4,7 +4,7 @@
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::repository::hosted::Storage;
 use surehook_capture::repository::maintenance::Preemption;
-use surehook_outbox::Liveness;
+use surehook_runtime::supervision::liveness::Liveness;
 use surehook_testkit::postgres::{self, Client};
 use surehook_testkit::{DEADLINE, eventually};
 

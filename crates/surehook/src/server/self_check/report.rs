@@ -9,7 +9,7 @@ use std::time::Duration;
 use surehook_core::config::{node_name, process_name};
 use surehook_core::model::alerts::problem::{Cause, DATABASE_SUBJECT, Kind, LocalProblems, Problem};
 use surehook_core::model::installation::self_check::{Dependency, Step};
-use surehook_outbox::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError};
 use surehook_store::alerts::blockers::{self, Blocker};
 use surehook_store::alerts::capacity;
 use surehook_store::alerts::changes::{self, PROCESS_SOURCE, Scope};

@@ -1,6 +1,7 @@
 //! Copies of a database that `pg_dump` has made, with and without data.
 
-use surehook_outbox::{Database, Outbox, Wake, Worker, WorkerSettings};
+use surehook_outbox::{Outbox, Wake, Worker, WorkerSettings};
+use surehook_runtime::Database;
 use surehook_testkit::{DEADLINE, eventually, postgres};
 
 use super::{empty_world, execute, run, subscribe};

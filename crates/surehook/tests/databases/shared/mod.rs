@@ -10,8 +10,9 @@ mod refused_copies;
 mod row_security;
 mod schemas;
 
-use surehook_outbox::Database;
-use surehook_outbox::store::installation::migrate::{OUTBOX, migrate};
+use surehook_outbox::store::installation::migrate::OUTBOX;
+use surehook_runtime::Database;
+use surehook_runtime::migrate::migrate;
 use surehook_testkit::postgres::{self, Client};
 use surehook_testkit::receiver::Receiver;
 

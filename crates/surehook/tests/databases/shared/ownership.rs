@@ -2,9 +2,8 @@
 
 use std::process::Command;
 
-use surehook_outbox::store::ConnectionSettings;
-use surehook_outbox::store::installation::migrate::{Component, Migration, migrate_all};
-use surehook_outbox::{Database, Pooler};
+use surehook_runtime::migrate::{Component, Migration, migrate_all};
+use surehook_runtime::{ConnectionSettings, Database, Pooler};
 use surehook_testkit::prerequisite;
 
 use super::{assert_denied, connect_as, create_role, empty_world, execute, url_as};

@@ -1,7 +1,9 @@
 //! Nothing is sent from a copy of a database until an operator has decided that it replaces the original.
 
-use surehook_outbox::store::installation::migrate::{OUTBOX, migrate};
-use surehook_outbox::{Database, Error, Outbox, Wake, Worker, WorkerSettings};
+use surehook_outbox::store::installation::migrate::OUTBOX;
+use surehook_outbox::{Error, Outbox, Wake, Worker, WorkerSettings};
+use surehook_runtime::Database;
+use surehook_runtime::migrate::migrate;
 use surehook_testkit::postgres::{self, Cluster, Settings};
 use surehook_testkit::receiver::Receiver;
 use surehook_testkit::{DEADLINE, eventually};

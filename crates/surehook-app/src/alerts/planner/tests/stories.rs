@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 use surehook_core::model::alerts::message::slack;
-use surehook_outbox::internal::pending_alerts::PendingAlert;
+use surehook_outbox::store::monitoring::pending_alerts::PendingAlert;
 
 use super::world::{Push, World};
 use super::*;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use surehook_core::model::alerts::message::{self, Origin, RenderedAlert};
-use surehook_outbox::internal::failures::FailureGroup;
+use surehook_outbox::store::monitoring::failures::FailureGroup;
 
 use super::*;
 use crate::alerts::members::{self, FAILING_MAX_S};

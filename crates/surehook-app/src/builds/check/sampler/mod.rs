@@ -23,7 +23,7 @@ use surehook_core::model::builds::sample::{LISTED_COMMITS_MAX, ListedWorkflow, R
 use surehook_core::model::forges::ForgeError;
 use surehook_core::model::message::{Message, Setting};
 use surehook_forge::{Client, LatestRuns};
-use surehook_outbox::DatabaseError;
+use surehook_runtime::DatabaseError;
 
 use super::CheckRun;
 use crate::builds::reader::{ReadError, Reader, has_matching_run};

@@ -10,7 +10,7 @@ use surehook_core::model::builds::actions::ActionsOutlook;
 use surehook_core::model::builds::sample::{LATEST_COMMITS_MAX, SampledHead};
 use surehook_core::model::builds::stops::{MISSES_TO_STOP, REGULAR_RUNS};
 use surehook_core::model::builds::triggers::{TriggerEvent, TriggerInput};
-use surehook_outbox::DatabaseError;
+use surehook_runtime::DatabaseError;
 
 use super::Sampler;
 use crate::builds::check::CheckRun;

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_outbox::internal::endpoints::SendMode;
+use surehook_outbox::model::send_mode::SendMode;
 
 use super::{contexts_of, has_run};
 use crate::model::builds::decision::queue::Queue;

@@ -83,7 +83,7 @@ impl PollError {
 
     /// A failure on this side, such as a full disk.
     pub fn local(error: impl std::error::Error + 'static) -> Self {
-        Self::unreachable(format!("cannot update the mirror: {}", surehook_outbox::error_chain(&error)))
+        Self::unreachable(format!("cannot update the mirror: {}", surehook_runtime::error::error_chain(&error)))
             .because(Cause::of_error(&error))
     }
 

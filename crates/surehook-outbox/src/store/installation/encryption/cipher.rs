@@ -1,12 +1,11 @@
 //! Converts between a secret and its stored form, with the master key that the database names.
 
 use secrecy::SecretString;
+use surehook_runtime::postgres::master_keys::Key;
+use surehook_runtime::postgres::session::master_keys;
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 
 use crate::model::aead;
-use crate::store::postgres::master_keys::Key;
-use crate::store::postgres::session::master_keys;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql};
 
 /// The key id of unencrypted secrets.
 pub(super) const NO_KEY: &str = "none";
@@ -23,7 +22,7 @@ impl Cipher {
         Self::with_key(client, row.try_get(0)?)
     }
 
-    /// The cipher for a stored key id. Fails if the connection's [`MasterKeys`](crate::store::MasterKeys) lack that key.
+    /// The cipher for a stored key id. Fails if the connection's [`MasterKeys`](surehook_runtime::MasterKeys) lack that key.
     pub fn with_key(client: &impl Sql, key_id: &str) -> Result<Self, DatabaseError> {
         if key_id == NO_KEY {
             return Ok(Self(None));

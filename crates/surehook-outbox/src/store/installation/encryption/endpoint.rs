@@ -2,12 +2,12 @@
 
 use secrecy::ExposeSecret as _;
 use serde::{Deserialize, Serialize};
+use surehook_runtime::{DatabaseError, Sql, read_row};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::cipher::{Cipher, NO_KEY, damaged};
 use crate::model::mask::{self, HIDDEN};
-use crate::store::{DatabaseError, Sql, read_row};
 
 pub(super) const COLUMNS: &str =
     "endpoint_id, key_id, ciphertext, url, url_credentials, headers::text AS headers, secret, secret_next, client_key";

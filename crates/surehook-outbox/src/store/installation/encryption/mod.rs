@@ -17,14 +17,13 @@ mod renderings;
 pub(crate) mod template;
 
 use secrecy::SecretString;
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 
 pub use self::cipher::Cipher;
 pub(in crate::store) use self::endpoint::EndpointSecrets;
 pub use self::rekey::{IfUnreadable, Rekey};
 pub use self::template::has_plain_templates;
 use crate::model::random::generate_secret;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql};
 
 /// The id of the key that encrypts the database's secrets, or `None` if they are not encrypted.
 pub async fn key_id(client: &impl Sql) -> Result<Option<String>, DatabaseError> {

@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 
 use secrecy::ExposeSecret as _;
+use surehook_runtime::postgres::lock_holders;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Transaction, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -14,9 +16,7 @@ use crate::model::mask;
 use crate::model::path_keys::PathKeys;
 use crate::model::routing::private_name;
 use crate::model::target::TEMPLATE;
-use crate::store::postgres::lock_holders;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Transaction, column};
+use crate::store::column;
 
 /// The waits between checks for transactions that overlapped a change: 30 s in all.
 const OVERLAP_WAITS_MS: [u64; 300] = [100; 300];

@@ -2,11 +2,11 @@
 
 use std::collections::HashMap;
 
+use surehook_runtime::{DatabaseError, RunStatement as _, Statement, Transaction, statement};
 use uuid::Uuid;
 
 use crate::model::path_keys::PathKeys;
-use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
-use crate::store::{DatabaseError, Transaction, column};
+use crate::store::column;
 
 const BATCH_ROWS: i64 = 500;
 

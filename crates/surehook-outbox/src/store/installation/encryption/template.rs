@@ -3,6 +3,7 @@
 use secrecy::ExposeSecret as _;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -11,8 +12,6 @@ use crate::model::path_keys::PathKeys;
 use crate::model::routing::HIDDEN_TEMPLATE;
 use crate::model::target::TEMPLATE;
 use crate::store::installation::clock;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql};
 
 const POINTER: &str = "/template/path";
 

@@ -1,15 +1,15 @@
 //! Erases one page of a removed endpoint's responses, dead letters or payloads. Each function may be repeated.
 
 use jiff::Timestamp;
+use surehook_runtime::{DatabaseError, RunStatement as _, Statement, Transaction, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::ERASED_URL;
 use super::payloads::{self, IS_CHOSEN, PayloadCounts, PurgeSubject};
+use crate::store::column;
 use crate::store::endpoints::purge_conditions::{IS_OF_ENDPOINT, IS_PURGED};
 use crate::store::endpoints::scoped_events::{IN_SCOPES, WAS_PUBLISHED_BEFORE};
-use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
-use crate::store::{DatabaseError, Transaction, column, read_row};
 
 /// The number of rows that a step erases.
 pub(super) const PAGE_ROWS: usize = 200;

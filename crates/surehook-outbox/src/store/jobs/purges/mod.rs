@@ -8,15 +8,15 @@ mod payloads;
 mod step;
 
 use jiff::Timestamp;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Statement, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 pub use self::step::{PurgeStep, step};
 use super::JobState;
+use crate::store::column;
 use crate::store::endpoints::purge_conditions::{IS_OF_OWNER, STAGED_EVENTS};
 use crate::store::endpoints::scoped_events::HAS_EARLIER_ID;
-use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
-use crate::store::{Database, DatabaseError, column, read_row};
 
 /// Replaces the URL of a purged endpoint. The domain is reserved, and never resolves.
 const ERASED_URL: &str = "https://erased.invalid/";

@@ -1,13 +1,13 @@
 //! Erases one page of the events under `OWNER/`, or of their copies in dead letters. Each function may be repeated.
 
+use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, statement};
 use uuid::Uuid;
 
 use super::erase::{Cursor, ERASED_LETTER, ErasedPage, PAGE_ROWS};
 use super::payloads::{self, PayloadCounts, PurgeSubject};
+use crate::store::column;
 use crate::store::endpoints::purge_conditions::IS_OF_OWNER;
 use crate::store::endpoints::scoped_events::WAS_PUBLISHED_BEFORE;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Transaction, column};
 
 /// Whether the dead letter `e` is unresolved, and can still be replayed.
 const IS_OPEN: &str = "

@@ -1,12 +1,12 @@
 //! Reads who else has or awaits some events, and erases the payloads that the purge may erase.
 
 use jiff::Timestamp;
+use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use crate::store::column;
 use crate::store::endpoints::purge_conditions::IS_PURGED;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Transaction, column, read_row};
 
 /// The row belongs to one of the events `$1` at the times `$2`. An application can use an id twice. The two lists find
 /// the rows, and the pairs spare an event that has the id of one and the time of another.

@@ -1,18 +1,17 @@
 //! Runs one step of the next due purge. A step is one transaction that erases a page of rows and advances the cursor.
 
+use surehook_runtime::error::error_chain;
+use surehook_runtime::postgres::reader_plans::disable_jit;
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Session, Transaction, read_row, statement};
 use uuid::Uuid;
 
 use super::erase::{self, Cursor, ErasedPage};
 use super::owner;
 use super::payloads::PayloadCounts;
-use crate::error::error_chain;
 use crate::store::endpoints::cancellation;
 use crate::store::endpoints::purge_conditions::STAGED_EVENTS;
 use crate::store::jobs::FAILURES_MAX;
-use crate::store::postgres::reader_plans::disable_jit;
-use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::retention::LOCK_RETENTION;
-use crate::store::{Database, DatabaseError, Session, Transaction, read_row};
 
 /// The result of [`step`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

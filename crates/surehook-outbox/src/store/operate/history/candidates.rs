@@ -3,14 +3,13 @@
 //! `endpoint_ids` stands for the endpoint and the owner of a selection.
 
 use strum::VariantNames as _;
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, Fragment, Plan, Statement, fragment, statement};
 use uuid::Uuid;
 
 use super::{DeliveryKey, DeliverySelection, MERGE_NEWEST};
 use crate::store::operate::DeliveryStatus;
-use crate::store::postgres::reader_plans::fetch_planned;
-use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{Fragment, Statement, fragment, statement};
-use crate::store::{Database, DatabaseError, Plan};
 
 /// Sorts the keys that `{CANDIDATES}` selects, and returns the first `$1`.
 const PAGE: &str =

@@ -4,15 +4,15 @@
 //! filled in rounds: read candidate keys from the narrowest source, then keep those that match.
 
 use jiff::Timestamp;
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, statement};
 use uuid::Uuid;
 
 use super::candidates::{self, Source};
+use crate::store::column;
 use crate::store::operate::deliveries::{COLUMNS, VIEW_COLUMNS, from_row};
 use crate::store::operate::{Delivery, DeliveryStatus, LIMIT_MAX};
-use crate::store::postgres::reader_plans::fetch_planned;
-use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Plan, column};
 
 /// The most candidates that are held in memory.
 const BATCH_MAX: i64 = 32_768;

@@ -1,16 +1,16 @@
 //! Pages through events in two steps, keys and then rows, so that callers can find keys through their own indexes.
 
 use jiff::Timestamp;
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, Plan, Statement, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::MERGE_NEWEST;
+use crate::store::column;
 use crate::store::operate::events::{COLUMNS, from_row};
 use crate::store::operate::{DeliveryStatus, Event, EventFilter, SCANNED_MAX};
-use crate::store::postgres::reader_plans::fetch_planned;
-use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{Statement, statement};
-use crate::store::{Database, DatabaseError, Plan, column};
 
 /// Sorts the keys that `{CANDIDATES}` selects, and returns the first `$1`.
 const PAGE: &str = "SELECT created_at, event_id FROM ({CANDIDATES}) AS c ORDER BY created_at DESC, event_id LIMIT $1";

@@ -2,16 +2,15 @@
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::horizon;
 use crate::store::operate::deliveries::{ATTEMPT_COLUMNS, attempt_from_row};
 use crate::store::operate::{Attempt, database_time};
-use crate::store::postgres::reader_plans::fetch_planned;
-use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::statement;
-use crate::store::{Database, DatabaseError, Plan, read_row};
 
 /// The attempts that one call examines, which bounds its cost if few of them match.
 const EXAMINED_MAX: i64 = 2_000;

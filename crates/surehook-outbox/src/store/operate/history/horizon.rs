@@ -5,11 +5,9 @@
 //! backup, do not matter.
 
 use jiff::Timestamp;
-
-use crate::store::postgres::lock_holders;
-use crate::store::postgres::reader_plans::fetch_planned;
-use crate::store::postgres::sql::statement;
-use crate::store::{Database, DatabaseError, Plan};
+use surehook_runtime::postgres::lock_holders;
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::{Database, DatabaseError, Plan, statement};
 
 /// The waits between checks. A writer usually commits within milliseconds.
 const WAITS_MS: [u64; 7] = [2, 5, 15, 40, 100, 250, 600];

@@ -6,13 +6,12 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, Fragment, Plan, RunStatement as _, fragment, statement};
 use uuid::Uuid;
 
 use super::horizon;
-use crate::store::postgres::reader_plans::fetch_planned;
-use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
-use crate::store::{Database, DatabaseError, Plan};
 
 /// The attempts that one transaction of the roll-up counts.
 const STEP: i64 = 50_000;

@@ -8,13 +8,12 @@
 //! A *subject query* reads the event `e`. It returns no row for another kind of event, and otherwise the `subject_hash`,
 //! `happened_at`, `tiebreak` and `lasting_state` that the table describes.
 
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Sql, fragment, statement};
 use uuid::Uuid;
 
 use super::Original;
 use super::rule::{NewerDelivery, OutdatedRule, SubjectKind};
-use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
-use crate::store::{DatabaseError, Sql};
 
 /// A query for the expired delivery that outdates `own`. It contains the subject query `{SUBJECT}`.
 pub(super) const EXPIRED_OUTDATING: Fragment = fragment!(include_str!("sql/expired_outdating.sql"));

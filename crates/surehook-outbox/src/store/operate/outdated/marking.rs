@@ -2,14 +2,13 @@
 //!
 //! A tag that only a higher version outdates gets no mark, because nothing has built it.
 
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use tokio_postgres::Row;
 
 use super::rule::{COUNTED_DELIVERY, Counted, OutdatedRule, SubjectKind};
 use super::{Original, Topic};
 use crate::store::operate::SubjectOf;
 use crate::store::operate::dismiss::BLOCKS_LANE;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql, read_row};
 
 /// The newest dead letters of an endpoint that are checked. An endpoint with more that are not outdated keeps its alert
 /// anyway.

@@ -11,16 +11,15 @@ pub mod tags;
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use rule::{COUNTED_DELIVERY, Counted, NewerDelivery, OutdatedRule, SubjectKind};
-use tags::HigherTags;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
 use super::bodies::IS_INSPECTED;
 use super::dead_letters::{DeadLetter, find_dead_letter};
 use super::replay::{Replayed, SubjectOf};
-use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql};
+use rule::{COUNTED_DELIVERY, Counted, NewerDelivery, OutdatedRule, SubjectKind};
+use tags::HigherTags;
 
 /// A replay is compared with at most this many of the lane's newest deliveries. In a surehook server's database, a push
 /// or a pull request's event is compared with all newer ones about its ref or pull request, in any lane.

@@ -8,12 +8,11 @@
 
 use jiff::Timestamp;
 use strum::VariantArray;
+use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Sql, fragment, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::expired::{self, EXPIRED_OUTDATING, PULL_REQUEST_SUBJECT, REF_SUBJECT};
-use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
-use crate::store::{DatabaseError, Sql, read_row};
 
 /// A query for up to `{LIMIT}` deliveries that outdate the push `own`, among the newest `{EXAMINED_MAX}` events. It
 /// contains `{COUNTED_DELIVERY}`.

@@ -7,11 +7,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Sql, fragment, read_row, statement};
 use uuid::Uuid;
 
 use super::rule::{COUNTED_DELIVERY, Counted, OutdatedRule, SubjectKind};
-use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
-use crate::store::{DatabaseError, Sql, read_row};
 
 /// A query for the `prefix` and `version` of the ref `pushed.ref`, if that is a tag with a version.
 pub(in crate::store) const TAG_VERSION: Fragment = fragment!(include_str!("sql/tags_version.sql"));

@@ -6,16 +6,15 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use surehook_runtime::crash::{self, point};
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::postgres::{session_settings, worker_plans};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Statement, statement};
 use tokio::sync::Notify;
 use tokio_postgres::{AsyncMessage, Client, Row, Statement as Prepared};
 use tokio_util::sync::CancellationToken;
 
 use super::FAN_OUT;
-use crate::crash::{self, point};
-use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
-use crate::store::postgres::{session_settings, worker_plans};
-use crate::store::{Database, DatabaseError};
 
 /// A connection's part in the wake-up protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

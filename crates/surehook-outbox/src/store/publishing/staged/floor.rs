@@ -13,10 +13,9 @@
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, Statement, statement};
 
 use super::{Batch, Via};
-use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
-use crate::store::{DatabaseError, Session};
 
 /// The floor moves only in steps of at least this many ids.
 const STEP_MIN: i64 = 500;

@@ -18,6 +18,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jiff::Timestamp;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, Statement, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -27,10 +29,8 @@ use crate::model::clock::milliseconds;
 use crate::model::delivery::Delivery;
 use crate::model::retry::Head;
 use crate::model::target::Target;
+use crate::store::column;
 use crate::store::lanes::claim::{ClaimedLane, lease};
-use crate::store::postgres::session::Params;
-use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
-use crate::store::{DatabaseError, Session, column};
 
 // `$1` is the floor, which applies only on the server that started at `$12`.
 statement!(

@@ -12,6 +12,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use jiff::Timestamp;
+use surehook_runtime::postgres::reader_plans::disable_jit;
+use surehook_runtime::{DatabaseError, Plan, RunStatement as _, Session, Transaction, statement};
 use uuid::Uuid;
 
 pub(crate) use self::subjects::forget_subjects;
@@ -19,9 +21,6 @@ use self::successes::FailingSource;
 pub(crate) use self::successes::forget_successes;
 use super::PartitionRange;
 use super::pins::{self, Pins};
-use crate::store::postgres::reader_plans::disable_jit;
-use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Plan, Session, Transaction};
 
 /// Starts `outbox_retention.error` after a run whose summaries have failed. While such runs follow each other,
 /// `failed_at` keeps the time of the first.

@@ -2,15 +2,15 @@
 //! Each function handles one page, and is idempotent.
 
 use jiff::Timestamp;
+use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Sql, fragment, statement};
 use uuid::Uuid;
 
+use crate::store::column;
 use crate::store::operate::outdated::expired::any_subject;
 use crate::store::operate::outdated::rule::{COUNTED_DELIVERY, Counted, OutdatedRule, SubjectKind};
 use crate::store::operate::outdated::tags::{OUTDATED_TAGS, TAG_VERSION, TAGS_WITH_PREFIX};
-use crate::store::postgres::sql::{Fragment, RunStatement as _, fragment, statement};
 use crate::store::retention::PartitionRange;
 use crate::store::retention::rows::Page;
-use crate::store::{DatabaseError, Sql, column};
 
 /// Summaries that one statement deletes.
 const FORGOTTEN_PAGE: i64 = 2_000;

@@ -4,11 +4,10 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
-use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::retention::PartitionRange;
-use crate::store::{DatabaseError, Sql};
 
 /// An endpoint and a source of events.
 pub(super) type FailingSource = (Uuid, String);

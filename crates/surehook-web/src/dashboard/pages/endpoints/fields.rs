@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use surehook_app::AppError;
 use surehook_app::endpoints::{EndpointPatch, EndpointView};
 use surehook_app::views::mask::HIDDEN;
-use surehook_outbox::internal::endpoints;
+use surehook_outbox::model::settings;
 
 use super::event_types;
 use crate::dashboard::params::Params;
@@ -78,7 +78,7 @@ fn field_text(value: &Value) -> String {
 /// The value of an emptied field for the result's deadline.
 fn default_result_within_s(form: &Params) -> Option<i32> {
     let within_s = form.text("expect_within_s").parse().ok();
-    form.has("expect_status").then(|| endpoints::default_result_within_s(within_s))
+    form.has("expect_status").then(|| settings::default_result_within_s(within_s))
 }
 
 /// The settings that differ from the form's `original` values. Lists every field, so that a forgotten one does not compile.
@@ -339,7 +339,7 @@ pub(super) fn retries(values: &Params) -> Markup {
 mod tests {
     use surehook_core::model::message::Setting;
     use surehook_outbox::InvalidSetting;
-    use surehook_outbox::internal::endpoints::InvalidReason;
+    use surehook_outbox::model::invalid_reason::InvalidReason;
     use utoipa::PartialSchema as _;
 
     use super::*;

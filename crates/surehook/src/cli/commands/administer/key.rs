@@ -11,7 +11,7 @@ use serde_json::json;
 use surehook_app::App;
 use surehook_app::installation::encryption::{self, EncryptionStatus, KeyChange};
 use surehook_git::owner::Owner;
-use surehook_outbox::store::MasterKeys;
+use surehook_runtime::MasterKeys;
 use surehook_store::postgres::data_directory;
 
 use crate::cli::client::connect::{connect_existing, data_dir};

@@ -3,7 +3,7 @@
 mod other_builds;
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_outbox::internal::endpoints::SendMode;
+use surehook_outbox::model::send_mode::SendMode;
 use uuid::Uuid;
 
 use crate::model::builds::demand::Demand;

@@ -12,8 +12,8 @@ use surehook_core::config::urls;
 use surehook_core::config::validate::{self, InvalidKey};
 use surehook_core::listener::Tls;
 use surehook_git::command::{Git, GitSettings};
-use surehook_outbox::error_chain;
-use surehook_outbox::store::ConnectionSettings;
+use surehook_runtime::ConnectionSettings;
+use surehook_runtime::error::error_chain;
 
 use crate::cli::arguments::inline_values;
 use crate::cli::client::connect::{data_dir, read_master_keys};

@@ -23,13 +23,14 @@ use surehook_app::{App, AppError, ErrorKind};
 use surehook_capture::repository::hosted::Storage;
 use surehook_core::config::file::Config;
 use surehook_core::model::endpoints::filter::RefFilter;
-use surehook_outbox::Database;
-use surehook_outbox::internal::endpoints::{self, SettingsChange};
 use surehook_outbox::model::endpoint::Scope;
+use surehook_outbox::model::settings::SettingsChange;
+use surehook_outbox::store::endpoints::endpoint_rows;
 use surehook_outbox::store::operate::database_time;
 use surehook_receiver::reports::{CONTEXT, ReportSettings};
 use surehook_receiver::runner::RunnerCommand;
 use surehook_receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverSettings};
+use surehook_runtime::Database;
 use surehook_webhook::secret::Secret;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -122,7 +123,7 @@ impl Demo {
         let RepositorySummary { name, repository_id, .. } = create_repository(&app).await?;
         let created = tokens::create(&app, token_request(&name)).await?;
         step("repository", &format!("http://{address}/{name}.git"));
-        let secret = surehook_outbox::internal::generate_secret().map_err(AppError::from)?;
+        let secret = surehook_outbox::model::random::generate_secret().map_err(AppError::from)?;
         let secret_text = SecretString::from(secret.expose_text().to_owned());
         let work = data.join("work").join(name.as_str());
         let statuses = Reporter::authenticate(&app, &created.token).await?;
@@ -174,7 +175,7 @@ impl Demo {
     /// Also removes the endpoints, so that later pushes are not queued for receivers that no longer exist.
     async fn stop(&mut self, database: &Database) {
         for endpoint in &self.endpoints {
-            if let Err(error) = endpoints::remove(database, endpoint).await {
+            if let Err(error) = endpoint_rows::remove(database, endpoint).await {
                 tracing::warn!(%error, "cannot remove the demo's endpoint");
             }
         }
@@ -324,7 +325,8 @@ async fn add_endpoints(
     ];
     let mut ids = [Uuid::nil(); 3];
     for (index, settings) in changes.into_iter().enumerate() {
-        ids[index] = endpoints::add(&database.session().await?, &names[index], "native", settings).await?.endpoint_id;
+        ids[index] =
+            endpoint_rows::add(&database.session().await?, &names[index], "native", settings).await?.endpoint_id;
         step("endpoint", &format!("{}: {}", names[index], roles[index]));
     }
     Ok(ids)

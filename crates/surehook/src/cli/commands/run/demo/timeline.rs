@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use surehook_app::builds::statuses::{CommitStatus, Reporter, StatusState};
 use surehook_app::diagnosis::attempts::has_delivered;
-use surehook_outbox::Database;
 use surehook_outbox::store::operate::{self, DeliveryFilter, EventFilter};
 use surehook_receiver::store::{self, Build};
+use surehook_runtime::Database;
 use uuid::Uuid;
 
 use crate::cli::output::CliError;

@@ -15,7 +15,7 @@ use surehook_core::config::file::Config;
 use surehook_core::config::network::DEFAULT_LISTEN;
 use surehook_core::manual;
 use surehook_core::model::alerts::problem::Cause;
-use surehook_outbox::error_chain;
+use surehook_runtime::error::error_chain;
 
 pub(crate) use self::network::NetworkArgs;
 use crate::cli::arguments::inline_values;

@@ -7,8 +7,9 @@ use clap::Args;
 use surehook_app::endpoints::{EndpointPatch, OptionsView};
 use surehook_core::config::input::{displayed_secret_path, read_text};
 use surehook_core::model::endpoints::filter::Pattern;
-use surehook_outbox::internal::endpoints::{SendMode, default_result_within_s};
 use surehook_outbox::model::endpoint::OnDead;
+use surehook_outbox::model::send_mode::SendMode;
+use surehook_outbox::model::settings::default_result_within_s;
 
 use crate::cli::arguments::filter::RefFilterArgs;
 use crate::cli::arguments::inline_values;
