@@ -12,7 +12,7 @@ use surehook_outbox::model::subject::subject_of;
 use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::endpoints::{EndpointError, endpoint_rows};
 use surehook_outbox::store::monitoring::monitor::{self, Progress};
-use surehook_outbox::store::publishing::routing::enqueue_routed;
+use surehook_outbox::store::publishing::batch::enqueue_routed;
 use surehook_outbox::{NewEvent, Rendering};
 use surehook_runtime::{Database, DatabaseError, Transaction};
 use surehook_store::alerts;

@@ -11,15 +11,11 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use http::Uri;
-use hyper_util::client::proxy::matcher::Intercept;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
-use tower::BoxError;
 
 use super::lookup::resolve;
-use super::proxy;
 use crate::model::ranges::AddressRanges;
-use crate::model::target::route::Origin;
 
 /// How long one address is tried alone before the next joins the race (RFC 8305).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
@@ -83,47 +79,7 @@ impl tower::Service<Uri> for Connector {
     }
 }
 
-/// A server behind the installed [`Proxy`](super::Proxy), for other clients that should connect as webhooks do.
-#[derive(Debug)]
-pub struct ProxiedServer {
-    via: Intercept,
-    uri: Uri,
-    ranges: Option<AddressRanges>,
-}
-
-impl ProxiedServer {
-    /// Returns `None` if the server of this HTTP or HTTPS URL is reached directly.
-    pub fn of(uri: Uri, allow_private: bool) -> Option<Self> {
-        Some(Self { via: proxy::select(&uri)?, uri, ranges: (!allow_private).then(AddressRanges::default) })
-    }
-
-    /// Opens a tunnel, without a timeout. Fails if the address is not allowed, or the proxy is unreachable or refuses.
-    pub async fn connect(&self) -> io::Result<TcpStream> {
-        connect_via(&self.via, &self.uri, self.ranges.as_ref()).await.map_err(io::Error::other)
-    }
-}
-
-/// Connects to an endpoint, through the proxy if there is one for it.
-pub(super) async fn open(origin: Origin) -> Result<TokioIo<TcpStream>, BoxError> {
-    let ranges = (!origin.allow_private).then_some(&origin.allowed_ranges);
-    let stream = match proxy::select(&origin.uri) {
-        None => connect(&origin.uri, ranges).await?,
-        Some(via) => connect_via(&via, &origin.uri, ranges).await?,
-    };
-    Ok(TokioIo::new(stream))
-}
-
-async fn connect_via(via: &Intercept, uri: &Uri, ranges: Option<&AddressRanges>) -> Result<TcpStream, BoxError> {
-    let (host, port) = host_and_port(uri)?;
-    if ranges.is_none() {
-        // With nothing to check, the proxy resolves the name, which this machine may be unable to do.
-        return Ok(proxy::tunnel(via, format!("{host}:{port}")).await?);
-    }
-    let addresses = permitted(host, resolve(host, port).await, ranges)?;
-    Ok(race(host, addresses, |address| proxy::tunnel(via, address.to_string())).await?)
-}
-
-async fn connect(uri: &Uri, ranges: Option<&AddressRanges>) -> Result<TcpStream, ConnectError> {
+pub(super) async fn connect(uri: &Uri, ranges: Option<&AddressRanges>) -> Result<TcpStream, ConnectError> {
     let (host, port) = host_and_port(uri)?;
     let addresses = permitted(host, resolve(host, port).await, ranges)?;
     race(host, addresses, TcpStream::connect).await
@@ -134,13 +90,13 @@ pub async fn resolve_public(host: &str, port: u16) -> Result<Vec<SocketAddr>, Co
     permitted(host, resolve(host, port).await, Some(&AddressRanges::default()))
 }
 
-fn host_and_port(uri: &Uri) -> Result<(&str, u16), ConnectError> {
+pub(super) fn host_and_port(uri: &Uri) -> Result<(&str, u16), ConnectError> {
     let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
     Ok((uri.host().ok_or(ConnectError::NoHost)?, port))
 }
 
 /// Returns the resolved addresses if each is public or in `ranges`. `None` permits every address.
-fn permitted(
+pub(super) fn permitted(
     host: &str,
     found: io::Result<Vec<SocketAddr>>,
     ranges: Option<&AddressRanges>,
@@ -154,7 +110,7 @@ fn permitted(
 }
 
 /// Returns the first successful connection to any of the addresses.
-async fn race<Dialing: Future<Output = io::Result<TcpStream>>>(
+pub(super) async fn race<Dialing: Future<Output = io::Result<TcpStream>>>(
     host: &str,
     addresses: Vec<SocketAddr>,
     dial: impl Fn(SocketAddr) -> Dialing,

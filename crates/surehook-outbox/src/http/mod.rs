@@ -32,9 +32,9 @@ use crate::model::failure::FailureCause;
 use crate::model::redirect;
 use crate::model::retry::{AttemptResponse, parse_retry_after};
 use crate::model::target::Target;
-pub use connect::{ConnectError, Connector, ProxiedServer};
+pub use connect::{ConnectError, Connector};
 pub use inspect::{Exchange, SentRequest};
-pub use proxy::Proxy;
+pub use proxy::{ProxiedServer, Proxy};
 
 /// The maximum number of response body bytes that are read and stored.
 pub const RESPONSE_BYTES_MAX: usize = 16 * 1024;

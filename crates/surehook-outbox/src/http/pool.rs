@@ -26,8 +26,8 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout_at;
 use tower::{BoxError, Service};
 
-use super::connect;
 use super::idle::IdleConnections;
+use super::proxy;
 use super::traffic::{Observed, Traffic};
 use crate::model::target::route::{Origin, TlsSettings};
 
@@ -114,9 +114,8 @@ impl Pool {
         }
         let connect_deadline = deadline.min(Instant::now() + connect_timeout);
         let connected = timeout_at(connect_deadline.into(), self.connect(origin).boxed()).await;
-        let timed_out = |_| ExchangeError::ConnectTimeout {
-            proxy: super::proxy::select(&origin.uri).map(|via| via.uri().to_string()),
-        };
+        let timed_out =
+            |_| ExchangeError::ConnectTimeout { proxy: proxy::select(&origin.uri).map(|via| via.uri().to_string()) };
         let mut connection = connected.map_err(timed_out)?.map_err(ExchangeError::Connect)?;
         Ok((connection.send(request, deadline).await?, connection))
     }
@@ -151,7 +150,7 @@ impl Pool {
     }
 
     async fn connect(&self, origin: &Origin) -> Result<Box<Connection>, BoxError> {
-        let open = tower::service_fn(|_: Uri| connect::open(origin.clone()));
+        let open = tower::service_fn(|_: Uri| proxy::open(origin.clone()));
         let mut connector = HttpsConnector::from((open, self.tls_for(&origin.tls)?));
         let stream = TokioIo::new(Service::<Uri>::call(&mut connector, origin.uri.clone()).await?);
         let traffic = Traffic::new(self.large_heads.clone());

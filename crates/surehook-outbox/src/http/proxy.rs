@@ -1,4 +1,4 @@
-//! Tunnels connections through an explicitly configured HTTP proxy.
+//! Chooses between a direct connection and a tunnel through an explicitly configured HTTP proxy, and opens it.
 
 use std::convert::Infallible;
 use std::io;
@@ -14,11 +14,14 @@ use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
 use surehook_runtime::error::error_chain;
 use tokio::net::TcpStream;
-use tower::{BoxError, ServiceExt as _};
+use tower::BoxError;
 use url::Url;
 
-use super::connect::Connector;
+use super::connect::{connect, host_and_port, permitted, race};
+use super::lookup::resolve;
+use crate::model::ranges::AddressRanges;
 use crate::model::target::Target;
+use crate::model::target::route::Origin;
 
 /// The longest head of a response to `CONNECT`.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
@@ -102,8 +105,48 @@ impl TunnelError {
     }
 }
 
+/// A server behind the installed [`Proxy`], for other clients that should connect as webhooks do.
+#[derive(Debug)]
+pub struct ProxiedServer {
+    via: Intercept,
+    uri: Uri,
+    ranges: Option<AddressRanges>,
+}
+
+impl ProxiedServer {
+    /// Returns `None` if the server of this HTTP or HTTPS URL is reached directly.
+    pub fn of(uri: Uri, allow_private: bool) -> Option<Self> {
+        Some(Self { via: select(&uri)?, uri, ranges: (!allow_private).then(AddressRanges::default) })
+    }
+
+    /// Opens a tunnel, without a timeout. Fails if the address is not allowed, or the proxy is unreachable or refuses.
+    pub async fn connect(&self) -> io::Result<TcpStream> {
+        connect_via(&self.via, &self.uri, self.ranges.as_ref()).await.map_err(io::Error::other)
+    }
+}
+
+/// Connects to an endpoint, through the proxy if there is one for it.
+pub(super) async fn open(origin: Origin) -> Result<TokioIo<TcpStream>, BoxError> {
+    let ranges = (!origin.allow_private).then_some(&origin.allowed_ranges);
+    let stream = match select(&origin.uri) {
+        None => connect(&origin.uri, ranges).await?,
+        Some(via) => connect_via(&via, &origin.uri, ranges).await?,
+    };
+    Ok(TokioIo::new(stream))
+}
+
+async fn connect_via(via: &Intercept, uri: &Uri, ranges: Option<&AddressRanges>) -> Result<TcpStream, BoxError> {
+    let (host, port) = host_and_port(uri)?;
+    if ranges.is_none() {
+        // With nothing to check, the proxy resolves the name, which this machine may be unable to do.
+        return Ok(tunnel(via, format!("{host}:{port}")).await?);
+    }
+    let addresses = permitted(host, resolve(host, port).await, ranges)?;
+    Ok(race(host, addresses, |address| tunnel(via, address.to_string())).await?)
+}
+
 /// Opens a tunnel to `authority`, which is `HOST:PORT`. The error wraps a [`TunnelError`].
-pub(super) async fn tunnel(via: &Intercept, authority: String) -> io::Result<TcpStream> {
+async fn tunnel(via: &Intercept, authority: String) -> io::Result<TcpStream> {
     let proxy = via.uri().clone();
     let error = match request_tunnel(via, &authority).await {
         Ok((status, stream)) if status.is_success() => return Ok(stream),
@@ -121,7 +164,7 @@ async fn request_tunnel(via: &Intercept, authority: &str) -> Result<(StatusCode,
         request.headers_mut().insert(header::PROXY_AUTHORIZATION, credentials.clone());
     }
     // The operator chose the proxy, so its own address may be private.
-    let mut stream = Connector { allow_private: true }.oneshot(via.uri().clone()).await?.into_inner();
+    let mut stream = connect(via.uri(), None).await?;
     // In HTTP and TLS the client sends first, so hyper cannot read beyond the proxy's response.
     let (mut sender, connection) = http1::Builder::new()
         .title_case_headers(true)

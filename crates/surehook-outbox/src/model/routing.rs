@@ -1,7 +1,7 @@
 //! The types with which an application filters and renders events per endpoint.
 //!
 //! An endpoint is *routed* once it has routing settings ([`crate::store::publishing::routing::set`]). A [`Router`] decides what it
-//! receives, either in the producer's transaction ([`crate::store::publishing::routing::enqueue_routed`]) or, for backfills and for
+//! receives, either in the producer's transaction ([`crate::store::publishing::batch::enqueue_routed`]) or, for backfills and for
 //! producers without a router, in the job service ([`crate::admin::jobs::run_routed`]).
 //!
 //! [`Router`]: crate::store::publishing::routing::Router

@@ -1,5 +1,5 @@
 //! Turns an attempt into a verdict, adding what the pure retry policy cannot know: whether a 409 answers a duplicate,
-//! whether a 404 shows an outage, and whether the endpoint was healthy a moment ago.
+//! whether a 404 shows an outage, and whether the endpoint was healthy a moment ago. Also logs the verdict.
 
 use std::time::Duration;
 
@@ -173,4 +173,30 @@ impl Assessment<'_> {
 
 pub(super) fn annotate(sent: &mut Sent, note: &str) {
     sent.error = sent.error.take().map(|error| format!("{error}; {note}"));
+}
+
+/// Logs one line, at a level that reflects whether an operator must act.
+pub(super) fn log(endpoint: &str, delivery: &Delivery, verdict: &Verdict, sent: &Sent) {
+    let event_id = delivery.event_id;
+    let delivery_id = delivery.delivery_id;
+    let attempt = verdict.head.attempts;
+    let status = sent.status_code;
+    let duration_ms = sent.duration.as_millis();
+    let error = sent.error.as_deref().unwrap_or("");
+    match verdict.next {
+        Next::Published => {
+            tracing::debug!(%endpoint, %event_id, %delivery_id, attempt, status, duration_ms, "delivered");
+        }
+        Next::Retry(delay) => {
+            let retry_in_ms = delay.as_millis();
+            tracing::warn!(%endpoint, %event_id, %delivery_id, attempt, status, duration_ms, retry_in_ms, error, "delivery failed; retrying");
+        }
+        Next::PauseEndpoint => {
+            tracing::error!(%endpoint, %event_id, %delivery_id, attempt, "paused the endpoint because it returned 410 Gone");
+        }
+        Next::Dead(reason) => {
+            let reason = reason.as_str();
+            tracing::error!(%endpoint, %event_id, %delivery_id, attempt, status, reason, error, "delivery dead-lettered: see `surehook dlq list`");
+        }
+    }
 }

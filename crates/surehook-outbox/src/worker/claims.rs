@@ -20,10 +20,10 @@ use super::feed::{self, Feed};
 use super::fence::Generation;
 use super::isolation::{Isolation, LaneKind};
 use super::lane::HeldLane;
-use super::poller::{PolledEndpoint, Workload};
 use super::quotas::{self, Demand};
 use super::reports::{Report, Reports};
-use super::{Shared, contended, orphans};
+use super::workload::{PolledEndpoint, Workload};
+use super::{Shared, contended};
 use crate::model::target::NATIVE;
 use crate::store::endpoints::endpoint_failures;
 use crate::store::lanes::claim::{self, ClaimedLane, Quota, Range, Reading};
@@ -192,7 +192,12 @@ async fn claim_round(
     let Some(generation) = shared.fence.generation() else { return Ok(Round::Satisfied { lanes: 0 }) };
     let session = shared.database.claim_session().await?;
     plan_once(shared, &session, state).await?;
-    orphans::clear(shared, &session).await?;
+
+    let lanes = shared.orphans.clear(&session, shared.id, &shared.held).await?;
+    if lanes > 0 {
+        tracing::info!(lanes, "released orphaned claims");
+        shared.wake.wake_here();
+    }
 
     let claimer = Claimer { shared, reports, feed, workload: &workload, generation };
     let suspect_at = workload.endpoints.values().find(|known| known.has_suspect);

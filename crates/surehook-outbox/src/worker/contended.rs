@@ -9,7 +9,7 @@ use surehook_runtime::{DatabaseError, Sql};
 
 use super::handover::WorkerLink;
 use super::lock_wait::in_time;
-use super::poller::{PolledEndpoint, Workload};
+use super::workload::{PolledEndpoint, Workload};
 use super::{Shared, feed};
 use crate::store::lanes::claim::{ClaimedLane, Quota, Reading, claim_of};
 use crate::store::lanes::contention;

@@ -2,16 +2,16 @@
 //! database derives their transitions. Metrics and logs count this loop as part of the recorder.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use surehook_runtime::DatabaseError;
 use surehook_runtime::error::error_chain;
+use surehook_runtime::supervision::liveness::Liveness;
 use surehook_runtime::supervision::log_throttle::LogThrottle;
+use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
-use super::Shared;
+use super::signals::Stops;
 use crate::http::{Details, Sent};
 use crate::model::clock::DatabaseClock;
 use crate::model::retry::AttemptOutcome;
@@ -80,9 +80,9 @@ struct Known {
     widespread: Option<(bool, Instant)>,
 }
 
-pub(super) async fn run(shared: Arc<Shared>) {
+pub(super) async fn run(database: &Database, unstored: &UnstoredResults, liveness: &Liveness, stops: &Stops) {
     let mut log = LogThrottle::default();
-    let mut tracker = shared.settings.pulse.track_failures("recorder");
+    let mut tracker = liveness.track_failures("recorder");
     let mut known = Known::default();
     let mut results: HashMap<Uuid, LatestResults> = HashMap::new();
     let mut stored_at = Instant::now();
@@ -90,18 +90,18 @@ pub(super) async fn run(shared: Arc<Shared>) {
     while !is_stopping {
         is_stopping = tokio::select! {
             () = tokio::time::sleep(STORE_EVERY) => false,
-            () = shared.stops.recorder.cancelled() => true,
-            () = shared.stops.give_up.cancelled() => return,
+            () = stops.recorder.cancelled() => true,
+            () = stops.give_up.cancelled() => return,
         };
-        for (endpoint_id, later) in shared.results.take() {
+        for (endpoint_id, later) in unstored.take() {
             append(results.entry(endpoint_id).or_default(), later);
         }
         let interval = if known.has_failures { FAILING_EVERY } else { IDLE_EVERY };
         if results.is_empty() && (is_stopping || stored_at.elapsed() < interval) {
             continue;
         }
-        let storing = store(&shared, &results, &mut known);
-        let Some(stored) = shared.stops.give_up.run_until_cancelled(storing).await else { return };
+        let storing = store(database, &results, &mut known);
+        let Some(stored) = stops.give_up.run_until_cancelled(storing).await else { return };
         match tracker.record(stored) {
             Ok(()) => {
                 log.reset();
@@ -118,11 +118,11 @@ pub(super) async fn run(shared: Arc<Shared>) {
 }
 
 async fn store(
-    shared: &Shared,
+    database: &Database,
     results: &HashMap<Uuid, LatestResults>,
     known: &mut Known,
 ) -> Result<(), DatabaseError> {
-    let session = shared.database.worker_session().await?;
+    let session = database.worker_session().await?;
     let is_stale = known.widespread.is_none_or(|(_, checked_at)| checked_at.elapsed() >= SHARED_FAILURE_EVERY);
     if is_stale && results.values().any(|latest| latest.failures.is_some()) {
         known.widespread = Some((endpoint_failures::shared_failure(&session).await?.is_some(), Instant::now()));

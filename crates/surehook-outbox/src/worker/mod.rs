@@ -25,7 +25,6 @@ mod lane;
 mod large_settings;
 mod limiter;
 mod lock_wait;
-mod log;
 pub mod notifications;
 mod observations;
 mod orphans;
@@ -34,7 +33,6 @@ mod progress;
 mod quotas;
 mod recorder;
 mod reports;
-pub mod schedule;
 mod settings;
 mod settings_checks;
 mod shared;
@@ -43,6 +41,7 @@ pub mod subscriber;
 mod supervisor;
 mod unrecorded;
 pub mod wake;
+mod workload;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -56,7 +55,8 @@ use uuid::Uuid;
 use self::handover::WorkerLink;
 use self::progress::WorkerProgress;
 pub use self::settings::{ObservedAttempt, Observer, WorkerSettings};
-use self::shared::{Shared, Stops, WorkerLiveness};
+use self::shared::{Shared, WorkerLiveness};
+use self::signals::Stops;
 pub use self::supervisor::SupervisedWorker;
 use self::wake::Wake;
 
@@ -88,7 +88,7 @@ impl Worker {
         let (feed, requests) = feed::channel(shared.active_lanes_max());
         let tasks = TaskTracker::new();
         spawn(&tasks, &shared, "recorder", recorder::run(Arc::clone(&shared), inbox));
-        spawn(&tasks, &shared, "recorder", Box::pin(endpoint_failures::run(Arc::clone(&shared))));
+        spawn(&tasks, &shared, "recorder", Box::pin(track_failing_endpoints(Arc::clone(&shared))));
         spawn(&tasks, &shared, "heartbeat", heartbeat::run(Arc::clone(&shared)));
         spawn(&tasks, &shared, "scout", poller::run(Arc::clone(&shared)));
         spawn(&tasks, &shared, "scout", Box::pin(settings_checks::run(Arc::clone(&shared))));
@@ -153,6 +153,10 @@ impl Drop for Worker {
             beat.mark_idle();
         }
     }
+}
+
+async fn track_failing_endpoints(shared: Arc<Shared>) {
+    endpoint_failures::run(&shared.database, &shared.results, &shared.settings.pulse, &shared.stops).await;
 }
 
 /// Spawns a loop, and records a fault if it panics or returns before the worker is stopped.

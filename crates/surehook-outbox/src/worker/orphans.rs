@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use surehook_runtime::{DatabaseError, Session};
+use uuid::Uuid;
 
-use super::Shared;
+use super::held::Held;
 use crate::store::lanes::workers;
 
 /// How long such a claim may still commit. Broken connections end quickly, and statements are short.
@@ -44,6 +45,41 @@ impl Orphans {
         self.with(|pending| pending.lanes.extend(lanes.map(|lane_id| (lane_id, until))));
     }
 
+    /// Releases orphaned claims if a scan is due. Returns their number.
+    pub(super) async fn clear(&self, session: &Session, worker_id: Uuid, held: &Held) -> Result<u64, DatabaseError> {
+        let (scan_all, among) = self.with(|pending| pending.due(Instant::now()));
+        if !scan_all && among.is_empty() {
+            return Ok(0);
+        }
+
+        let released = self.release_unheld(session, worker_id, held, (!scan_all).then_some(&among)).await;
+        // A failed last scan must be repeated.
+        released.inspect_err(|_| self.scan_all())
+    }
+
+    /// Releases the lanes that this worker owns in the database but does not hold.
+    pub(super) async fn release_unheld(
+        &self,
+        session: &Session,
+        worker_id: Uuid,
+        held: &Held,
+        among: Option<&[i64]>,
+    ) -> Result<u64, DatabaseError> {
+        let mut unknown = workers::owned_lanes(session, worker_id, among).await?;
+
+        // Checked after the query, because a handover is registered before it commits. In the other order it could commit
+        // in between and be released while its task is sending.
+        unknown.retain(|(lane_id, epoch)| held.get(*lane_id, *epoch).is_none());
+        if unknown.is_empty() {
+            return Ok(0);
+        }
+
+        // The fan-out loop registers its lanes only after their commit, so wait for its statement and check again.
+        drop(self.claiming.lock().await);
+        unknown.retain(|(lane_id, epoch)| held.get(*lane_id, *epoch).is_none());
+        workers::give_back(session, worker_id, &unknown).await
+    }
+
     fn with<T>(&self, act: impl FnOnce(&mut Pending) -> T) -> T {
         act(&mut self.pending.lock())
     }
@@ -62,38 +98,4 @@ impl Pending {
         self.scanned_at = Some(now);
         due
     }
-}
-
-/// Releases orphaned claims if a scan is due.
-pub(super) async fn clear(shared: &Shared, session: &Session) -> Result<(), DatabaseError> {
-    let (scan_all, among) = shared.orphans.with(|pending| pending.due(Instant::now()));
-    if !scan_all && among.is_empty() {
-        return Ok(());
-    }
-    let released = release_unheld(shared, session, (!scan_all).then_some(&among)).await;
-    // A failed last scan must be repeated.
-    let lanes = released.inspect_err(|_| shared.orphans.scan_all())?;
-    if lanes > 0 {
-        tracing::info!(lanes, "released orphaned claims");
-        shared.wake.wake_here();
-    }
-    Ok(())
-}
-
-/// Releases the lanes that this worker owns in the database but does not hold.
-pub(super) async fn release_unheld(
-    shared: &Shared,
-    session: &Session,
-    among: Option<&[i64]>,
-) -> Result<u64, DatabaseError> {
-    let mut unknown = workers::owned_lanes(session, shared.id, among).await?;
-    // Checked after the query, because a handover is registered before it commits. In the other order it could commit
-    // in between and be released while its task is sending.
-    unknown.retain(|(lane_id, epoch)| shared.held.get(*lane_id, *epoch).is_none());
-    if unknown.is_empty() {
-        return Ok(0);
-    }
-    drop(shared.orphans.claiming.lock().await);
-    unknown.retain(|(lane_id, epoch)| shared.held.get(*lane_id, *epoch).is_none());
-    workers::give_back(session, shared.id, &unknown).await
 }

@@ -3,7 +3,6 @@
 //!
 //! It uses its own connection, because an old snapshot slows its query and that must not delay claims.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,11 +11,10 @@ use surehook_runtime::DatabaseError;
 use surehook_runtime::error::error_chain;
 use surehook_runtime::postgres::conditions;
 use surehook_runtime::supervision::log_throttle::LogThrottle;
-use tokio::sync::{Notify, watch};
-use uuid::Uuid;
 
 use super::Shared;
 use super::large_settings::{LargeEndpoint, LargeSettings};
+use super::workload::{PolledEndpoint, Workload};
 use crate::model::target::Target;
 use crate::store::lanes::claim::{self, ActiveEndpoint, Polled};
 use crate::store::monitoring::work::HAS_PENDING_LANES;
@@ -32,67 +30,8 @@ const PAUSE_FACTOR: u32 = 9;
 const RECENT_POLLS: usize = 8;
 /// The upper bound of the pause.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// The delay of [`Poller::request_poll_soon`].
+/// The delay after `request_poll_soon`.
 const SOON: Duration = Duration::from_millis(50);
-
-/// The result of the last poll.
-#[derive(Debug, Default)]
-pub(super) struct Workload {
-    pub(super) endpoints: HashMap<Uuid, PolledEndpoint>,
-}
-
-impl Workload {
-    /// The endpoints that had due lanes.
-    pub(super) fn due(&self) -> impl Iterator<Item = Uuid> {
-        self.endpoints.iter().filter(|(_, known)| known.due_since.is_some()).map(|(endpoint_id, _)| *endpoint_id)
-    }
-}
-
-/// An active endpoint with due, running or recent work.
-#[derive(Clone, Debug)]
-pub(super) struct PolledEndpoint {
-    pub(super) target: Arc<Target>,
-    /// When its settings last changed.
-    pub(super) version: Timestamp,
-    /// When its oldest due lane became due.
-    pub(super) due_since: Option<Timestamp>,
-    pub(super) has_suspect: bool,
-}
-
-#[derive(Debug)]
-pub(super) struct Poller {
-    requested: Notify,
-    requested_soon: Notify,
-    workload: watch::Sender<Arc<Workload>>,
-}
-
-impl Default for Poller {
-    fn default() -> Self {
-        Self { requested: Notify::new(), requested_soon: Notify::new(), workload: watch::Sender::new(Arc::default()) }
-    }
-}
-
-impl Poller {
-    /// Requests a poll.
-    pub(super) fn request_poll(&self) {
-        self.requested.notify_one();
-    }
-
-    /// Requests a poll after a short delay, so that a busy worker can ask at every wake-up.
-    pub(super) fn request_poll_soon(&self) {
-        self.requested_soon.notify_one();
-    }
-
-    /// Subscribes to the results of polls.
-    pub(super) fn follow(&self) -> watch::Receiver<Arc<Workload>> {
-        self.workload.subscribe()
-    }
-
-    /// Whether an endpoint is in the workload. It is not if it is paused, removed or long idle.
-    pub(super) fn has_endpoint(&self, endpoint_id: Uuid) -> bool {
-        self.workload.borrow().endpoints.contains_key(&endpoint_id)
-    }
-}
 
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut log = LogThrottle::default();

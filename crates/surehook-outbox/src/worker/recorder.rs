@@ -16,9 +16,9 @@ use surehook_runtime::{DatabaseError, Transaction};
 use tokio::sync::{Mutex, Notify, mpsc};
 use uuid::Uuid;
 
+use super::Shared;
 use super::lock_wait::in_time;
 use super::reports::{Report, merge};
-use super::{Shared, orphans};
 use crate::store::lanes::record::{self, Batch, LaneState, Release, Written};
 use crate::store::lanes::workers::{self, Freed};
 
@@ -423,7 +423,7 @@ async fn leave(shared: &Shared) {
     let left = async {
         let session = shared.database.worker_session().await?;
         // A claim whose response was lost may have left orphaned lanes.
-        orphans::release_unheld(shared, &session, None).await?;
+        shared.orphans.release_unheld(&session, shared.id, &shared.held, None).await?;
         // A heartbeat in flight would insert the row again, and the worker would be reported as lost.
         shared.stops.heartbeat_ended.cancelled().await;
         workers::leave(&session, shared.id).await

@@ -7,7 +7,6 @@ use surehook_runtime::supervision::liveness::LoopLiveness;
 use surehook_runtime::{Database, DatabaseError};
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
@@ -18,12 +17,12 @@ use super::held::Held;
 use super::limiter::Limiter;
 use super::lock_wait::LockWait;
 use super::orphans::Orphans;
-use super::poller::Poller;
 use super::progress::WorkerProgress;
 use super::settings::WorkerSettings;
 use super::settings_checks::SettingsChecks;
-use super::signals::Signals;
+use super::signals::{Signals, Stops};
 use super::unrecorded::Unrecorded;
+use super::workload::Poller;
 use crate::http::Sender;
 use crate::model::clock::DatabaseClock;
 use crate::store::lanes::claim::READ_BYTES_MAX;
@@ -155,21 +154,6 @@ impl Shared {
     pub(super) fn is_buffer_full(&self) -> bool {
         self.held.body_bytes() > BODY_BYTES_MAX || self.unrecorded.is_full()
     }
-}
-
-/// The stages of shutdown.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Stops {
-    /// Start no new claims or requests.
-    pub(super) graceful: CancellationToken,
-    /// Abandon the requests in flight.
-    pub(super) immediate: CancellationToken,
-    /// No more reports will arrive: write the remaining ones and end.
-    pub(super) recorder: CancellationToken,
-    /// The recorder must stop retrying.
-    pub(super) give_up: CancellationToken,
-    /// The heartbeat loop has ended.
-    pub(super) heartbeat_ended: CancellationToken,
 }
 
 /// The loops whose liveness is reported.

@@ -1,7 +1,8 @@
-//! The in-process signals that wake a worker's loops. They carry no data, and every loop also polls.
+//! The in-process signals that wake and stop a worker's loops. They carry no data, and every loop also polls.
 
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
+use tokio_util::sync::CancellationToken;
 
 #[derive(Debug, Default)]
 pub(crate) struct Signals {
@@ -49,4 +50,19 @@ impl Signals {
     pub(crate) fn jobs(&self) -> &Notify {
         &self.jobs
     }
+}
+
+/// The stages of shutdown.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Stops {
+    /// Start no new claims or requests.
+    pub(super) graceful: CancellationToken,
+    /// Abandon the requests in flight.
+    pub(super) immediate: CancellationToken,
+    /// No more reports will arrive: write the remaining ones and end.
+    pub(super) recorder: CancellationToken,
+    /// The recorder must stop retrying.
+    pub(super) give_up: CancellationToken,
+    /// The heartbeat loop has ended.
+    pub(super) heartbeat_ended: CancellationToken,
 }

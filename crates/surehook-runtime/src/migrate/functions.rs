@@ -6,8 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Migration;
-use super::quoting::{dollar_quoted, literal};
+use super::{Migration, dollar_quoted, literal};
 use crate::postgres::error::DatabaseError;
 use crate::postgres::session::Sql;
 use crate::postgres::sql::RunStatement as _;

@@ -4,7 +4,6 @@ mod functions;
 mod locks;
 pub mod ownership;
 mod plan;
-mod quoting;
 mod script;
 mod statements;
 
@@ -176,6 +175,22 @@ pub async fn named_schemas(database: &Database, table: &str) -> Result<Vec<Strin
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
+/// The role that a restore must act as, or `None` if that is the login itself. Creates the schema if it is missing.
+#[expect(clippy::disallowed_methods, reason = "it runs migration scripts")]
+pub async fn prepare_restore(
+    database: &Database,
+    components: &[Component<'_>],
+) -> Result<Option<String>, DatabaseError> {
+    statement!(READ_ASSUMED_ROLE = "SELECT nullif(current_user, session_user)::text");
+
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    transaction.batch_execute(&statements::enter(database.settings().schema(), components)).await?;
+    let role = transaction.fetch_one(&READ_ASSUMED_ROLE, &[]).await?.try_get(0)?;
+    transaction.commit().await?;
+    Ok(role)
+}
+
 /// Revokes the producer functions of `migrations` from PUBLIC after a restore without privileges, and the default privileges from the
 /// tables with secrets. Applies no migration.
 #[expect(clippy::disallowed_methods, reason = "it runs migration scripts")]
@@ -235,4 +250,17 @@ async fn apply(database: &Database, components: &[Component<'_>]) -> Result<Migr
 
 fn is_built_in(component: &str) -> bool {
     matches!(component, "outbox" | "repositories" | "surehook_server" | "inbox")
+}
+
+/// The scripts of the migrator can have no parameters.
+fn literal(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
+
+fn dollar_quoted(tag: &str, text: &str) -> String {
+    let mut tag = tag.to_owned();
+    while text.contains(&format!("${tag}$")) {
+        tag.push('_');
+    }
+    format!("${tag}$\n{}\n${tag}$", text.trim_end())
 }

@@ -10,8 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Component, Migration, functions, is_built_in, statements};
-use crate::postgres::database::Database;
+use super::{Component, Migration, functions, is_built_in};
 use crate::postgres::error::DatabaseError;
 use crate::postgres::schema::Schema;
 use crate::postgres::session::Sql;
@@ -70,22 +69,6 @@ pub async fn find_strays(
         Some(objects) => objects.find_strays(client).await,
         None => Ok(None),
     }
-}
-
-/// The role that a restore must act as, or `None` if that is the login itself. Creates the schema if it is missing.
-#[expect(clippy::disallowed_methods, reason = "it runs migration scripts")]
-pub async fn prepare_restore(
-    database: &Database,
-    components: &[Component<'_>],
-) -> Result<Option<String>, DatabaseError> {
-    statement!(READ_ASSUMED_ROLE = "SELECT nullif(current_user, session_user)::text");
-
-    let mut session = database.session().await?;
-    let transaction = session.transaction().await?;
-    transaction.batch_execute(&statements::enter(database.settings().schema(), components)).await?;
-    let role = transaction.fetch_one(&READ_ASSUMED_ROLE, &[]).await?.try_get(0)?;
-    transaction.commit().await?;
-    Ok(role)
 }
 
 /// The objects that surehook's own migrations define. The schema may also hold an application's.

@@ -1,8 +1,7 @@
 //! Renders migrations as a plain SQL script for psql or another migration tool.
 
 use super::plan::Plan;
-use super::quoting::{dollar_quoted, literal};
-use super::{Component, Migration, functions, is_built_in, locks, statements};
+use super::{Component, Migration, dollar_quoted, functions, is_built_in, literal, locks, statements};
 use crate::postgres::database::Database;
 use crate::postgres::error::DatabaseError;
 use crate::postgres::schema::Schema;

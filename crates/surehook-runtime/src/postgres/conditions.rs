@@ -4,12 +4,11 @@
 //! The poll can only save work: if it fails, is slow or meets a lock, every condition counts as met, and the loops run
 //! their own statements. It has no task, and is run by whichever loop is waiting.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::condition_poll::POLL_EVERY;
 use super::database::Database;
 use super::error::DatabaseError;
 use super::reader_plans::INDEXED_SETTINGS;
@@ -19,12 +18,7 @@ use crate::error::error_chain;
 use crate::statement;
 use crate::statements::Statement;
 
-const POLL_EVERY: Duration = Duration::from_secs(1);
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
-/// After a failed or slow poll, the loops poll by themselves for this long.
-const SUSPEND_FOR: Duration = Duration::from_secs(10);
-/// A condition stays in the statement for this long after its last use, so that the statement rarely changes.
-const KEEP_FOR: Duration = Duration::from_secs(10);
 /// A loop also runs this often without its condition, which covers clean-ups and a condition that is too narrow.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -33,20 +27,6 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 pub struct Condition {
     database: Database,
     query: Statement,
-}
-
-/// The shared poll of one [`Database`].
-#[derive(Debug, Default)]
-pub(super) struct ConditionPoll {
-    /// Each condition and the time of its last use, by its text.
-    used: Mutex<BTreeMap<String, (Statement, Instant)>>,
-    latest: tokio::sync::Mutex<Option<PollResult>>,
-}
-
-#[derive(Debug)]
-struct PollResult {
-    unmet: Vec<String>,
-    valid_until: Instant,
 }
 
 impl Condition {
@@ -66,28 +46,15 @@ impl Condition {
 
     /// If the condition is false, the time of the next poll.
     async fn unmet_until(&self) -> Option<Instant> {
-        let text = self.query.text().to_owned();
-        let poll = self.database.condition_poll();
-        poll.used.lock().insert(text.clone(), (self.query.clone(), Instant::now()));
-        let mut latest = poll.latest.lock().await;
-        let began = Instant::now();
-        if latest.as_ref().is_none_or(|result| result.valid_until <= began) {
-            // Set first, so that the other loops do not repeat a poll that is cancelled.
-            *latest = Some(PollResult { unmet: Vec::new(), valid_until: began + POLL_EVERY });
-            *latest = Some(match Box::pin(poll.find_unmet(&self.database)).await {
-                Some(unmet) => PollResult { unmet, valid_until: began + POLL_EVERY },
-                None => PollResult { unmet: Vec::new(), valid_until: began + SUSPEND_FOR },
-            });
-        }
-        latest.as_ref().filter(|result| result.unmet.contains(&text)).map(|result| result.valid_until)
+        self.database
+            .condition_poll()
+            .unmet_until(&self.query, |conditions| Box::pin(self.find_unmet(conditions)))
+            .await
     }
-}
 
-impl ConditionPoll {
-    /// `None` if the poll has failed or timed out.
-    async fn find_unmet(&self, database: &Database) -> Option<Vec<String>> {
-        let conditions = self.in_use();
-        let read = async { evaluate(&mut database.worker_session().await?, &conditions).await };
+    /// The texts of the conditions that are false. `None` if the poll has failed or timed out.
+    async fn find_unmet(&self, conditions: Vec<Statement>) -> Option<Vec<String>> {
+        let read = async { evaluate(&mut self.database.worker_session().await?, &conditions).await };
         let values = match timeout(POLL_TIMEOUT, read).await.ok()? {
             Ok(values) => values,
             Err(error) => {
@@ -95,14 +62,9 @@ impl ConditionPoll {
                 return None;
             }
         };
+
         let unmet = conditions.iter().zip(values).filter(|(_, is_met)| !is_met);
         Some(unmet.map(|(query, _)| query.text().to_owned()).collect())
-    }
-
-    fn in_use(&self) -> Vec<Statement> {
-        let mut used = self.used.lock();
-        used.retain(|_, (_, used_at)| used_at.elapsed() < KEEP_FOR);
-        used.values().map(|(query, _)| query.clone()).collect()
     }
 }
 

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio_postgres::{AsyncMessage, Client};
 
-use super::conditions::ConditionPoll;
+use super::condition_poll::ConditionPoll;
 use super::connection::{ConnectionSettings, Connector};
 use super::connection_sharing::{Purpose, Queues, SharedPools, is_refusal};
 use super::error::DatabaseError;

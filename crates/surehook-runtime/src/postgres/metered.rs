@@ -7,11 +7,11 @@ use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Error, Row, RowStream, ToStatement};
 
 use super::error::DatabaseError;
-use super::session::Params;
 use crate::admission::{self, MemoryRefusal};
 
 /// The outer error is the statement's. After a refusal the statement still completes, and its rows are discarded.
 type MeteredRows<'a> = BoxFuture<'a, Result<Result<Vec<Row>, MemoryRefusal>, Error>>;
+type Params<'a> = &'a [&'a (dyn ToSql + Sync)];
 type TypedParams<'a> = &'a [(&'a (dyn ToSql + Sync), Type)];
 
 /// The driver's `query` and `query_typed`, with charges.

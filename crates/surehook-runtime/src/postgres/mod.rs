@@ -7,10 +7,11 @@
 //! - `session_settings` makes every transaction READ COMMITTED and durable. `worker_plans` and `reader_plans` configure
 //!   the planner.
 //! - `deadline` detects a dead connection, and `metered` charges a request for the rows that it reads.
-//! - `listen` carries notifications, `conditions` lets idle loops share one poll, and `lock_holders` waits for other
+//! - `listen` carries notifications, `conditions` lets idle loops share one `condition_poll`, and `lock_holders` waits for other
 //!   transactions.
 //! - `error` is the error type, `error_code` classifies it, and `error_advice` says what an operator can do.
 
+mod condition_poll;
 pub mod conditions;
 pub(crate) mod connection;
 mod connection_sharing;

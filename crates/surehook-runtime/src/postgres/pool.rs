@@ -26,7 +26,6 @@ use super::error_code::TOO_MANY_CONNECTIONS;
 use super::pooler::Pooler;
 use super::schema::Schema;
 use super::session_settings;
-use super::sql::RunStatement as _;
 use crate::statement;
 
 /// How long [`Connections::close`] waits for sessions to end by themselves.
@@ -292,8 +291,10 @@ impl Connections {
     }
 
     /// Fails if a new connection gets no server process. Any other failure is left to its first real statement.
+    #[expect(clippy::disallowed_methods, reason = "the statement is declared, and there is no session yet")]
     async fn wait_until_served(&self, client: &Client) -> Result<(), ConnectError> {
-        if self.pooler == Pooler::Transaction || tokio::time::timeout(QUEUED_MAX, client.run_batch(&PING)).await.is_ok()
+        if self.pooler == Pooler::Transaction
+            || tokio::time::timeout(QUEUED_MAX, client.batch_execute(PING.text())).await.is_ok()
         {
             return Ok(());
         }

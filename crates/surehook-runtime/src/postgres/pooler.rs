@@ -9,7 +9,6 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 
 use super::error::DatabaseError;
 use super::schema::{Schema, set_search_path, with_and_without_schema};
-use super::session::Params;
 use crate::statement;
 
 /// The kind of connection pooler in front of PostgreSQL.
@@ -45,7 +44,7 @@ impl ParameterTypes {
         &self,
         client: &Client,
         sql: &str,
-        params: Params<'p>,
+        params: &'p [&'p (dyn ToSql + Sync)],
     ) -> Result<Vec<(&'p (dyn ToSql + Sync), Type)>, DatabaseError> {
         if params.is_empty() {
             return Ok(Vec::new());

@@ -1,7 +1,8 @@
 //! The table `forge_waiting_events`, which keeps a relayed event behind the pushes that were reported before it.
 
+use surehook_outbox::store::publishing::batch::enqueue_routed;
 use surehook_outbox::store::publishing::enqueue::NewEvent;
-use surehook_outbox::store::publishing::routing::{Router, enqueue_routed};
+use surehook_outbox::store::publishing::routing::Router;
 use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, Transaction, read_row, statement};
 use uuid::Uuid;
 

@@ -15,7 +15,7 @@ use surehook_core::model::forges::budget::Priority;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_core::telemetry::remotes::PollResult;
 use surehook_outbox::Wake;
-use surehook_outbox::worker::schedule::ScheduleChanges;
+use surehook_outbox::worker::wake::ScheduleChanges;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec, resume_panic};
 use surehook_runtime::{Database, DatabaseError};

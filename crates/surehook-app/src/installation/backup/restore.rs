@@ -10,7 +10,7 @@ use surehook_core::model::message::Warning;
 use surehook_git::owner::hand_over;
 use surehook_outbox::store::installation::migrate::OUTBOX;
 use surehook_outbox::store::monitoring::diagnostics;
-use surehook_runtime::migrate::{self, ownership};
+use surehook_runtime::migrate;
 use surehook_runtime::{Database, Schema, pause};
 use surehook_store::postgres::{data_directory, dump};
 
@@ -56,7 +56,7 @@ impl Restore {
             ));
         }
         let staged = self.stage_repositories().await.map_err(|error| file_error(&self.storage_root, &error))?;
-        let owner = ownership::prepare_restore(database, &[("outbox", OUTBOX)]).await;
+        let owner = migrate::prepare_restore(database, &[("outbox", OUTBOX)]).await;
         let owner = owner.map_err(|error| AppError::of_database(error, database.settings()))?;
         let file = self.source.join(DUMP);
         dump::restore(database.settings(), version, &file, owner.as_deref()).await.map_err(program_error)?;

@@ -16,6 +16,21 @@ use crate::model::target::NATIVE;
 /// endpoints, one endpoint at a time.
 const ROUTING_BYTES_MAX: usize = 1024 * 1024;
 
+/// Like [`enqueue_many`](super::enqueue::enqueue_many), but also creates the deliveries of routed endpoints in this
+/// transaction. `renderings` are for the formats that `router` does not render.
+pub async fn enqueue_routed(
+    transaction: &Transaction<'_>,
+    router: &dyn Router,
+    events: &[NewEvent<'_>],
+    renderings: &[Rendering<'_>],
+) -> Result<Vec<Enqueued>, DatabaseError> {
+    let mut routed = RoutedBatch::default();
+    for batch in events.chunk_by(|a, b| audience(a) == audience(b)) {
+        routed.route(transaction, router, batch, usize::MAX).await?;
+    }
+    routed.record(transaction, events, renderings).await
+}
+
 /// Events that are routed, but not recorded yet.
 #[derive(Debug, Default)]
 pub struct RoutedBatch {
@@ -99,7 +114,7 @@ impl RoutedBatch {
 }
 
 /// The fields that determine which endpoints subscribe to an event.
-pub(super) fn audience<'a>(event: &NewEvent<'a>) -> (&'a str, &'a str, &'a str) {
+fn audience<'a>(event: &NewEvent<'a>) -> (&'a str, &'a str, &'a str) {
     (event.event_type, event.aggregate_id, event.aggregate_name.unwrap_or(event.aggregate_id))
 }
 

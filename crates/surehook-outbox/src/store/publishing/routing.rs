@@ -1,4 +1,4 @@
-//! Routing settings of endpoints, and recording events together with a router's decisions.
+//! The routing settings of endpoints, and the trait that applies them.
 
 use std::pin::Pin;
 
@@ -6,8 +6,6 @@ use surehook_runtime::{DatabaseError, RunStatement as _, Sql, Transaction, read_
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::batch::{RoutedBatch, audience};
-use super::enqueue::{Enqueued, NewEvent, Rendering};
 use crate::model::routing::{Decision, Event, Subscription};
 use crate::model::target::TEMPLATE;
 use crate::store::endpoints::endpoint_columns::read_version;
@@ -36,7 +34,7 @@ pub trait Router: Send + Sync {
         bytes_max: usize,
     ) -> Decisions<'a>;
 
-    /// The formats that this router renders. [`enqueue_routed`] routes their endpoints even if they have no routing
+    /// The formats that this router renders. A batch routes their endpoints even if they have no routing
     /// settings, because they would otherwise receive nothing.
     fn formats(&self) -> Vec<&str> {
         Vec::new()
@@ -92,21 +90,6 @@ pub(crate) async fn is_unreadable(client: &impl Sql, endpoint_id: Option<Uuid>) 
         Err(DatabaseError::Unsuitable(_)) => Ok(true),
         read => read.map(|_| false),
     }
-}
-
-/// Like [`enqueue_many`](super::enqueue::enqueue_many), but also creates the deliveries of routed endpoints in this
-/// transaction. `renderings` are for the formats that `router` does not render.
-pub async fn enqueue_routed(
-    transaction: &Transaction<'_>,
-    router: &dyn Router,
-    events: &[NewEvent<'_>],
-    renderings: &[Rendering<'_>],
-) -> Result<Vec<Enqueued>, DatabaseError> {
-    let mut routed = RoutedBatch::default();
-    for batch in events.chunk_by(|a, b| audience(a) == audience(b)) {
-        routed.route(transaction, router, batch, usize::MAX).await?;
-    }
-    routed.record(transaction, events, renderings).await
 }
 
 pub(super) fn read_subscription(client: &impl Sql, row: &Row) -> Result<Subscription, DatabaseError> {

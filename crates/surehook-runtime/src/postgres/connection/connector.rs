@@ -15,7 +15,8 @@ use tokio_postgres::{AsyncMessage, Client, Config, Error, NoTls, SimpleQueryMess
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::settings::{ConnectionSettings, Server, Target};
-use super::tls::{self, Handshake, TlsMode};
+use super::tls::{self, TlsMode};
+use super::verifier::Handshake;
 use crate::error::{error_chain, sources, system_code, tls_code};
 use crate::statement;
 

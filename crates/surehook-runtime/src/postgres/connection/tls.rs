@@ -4,7 +4,7 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 
 use rustls::client::ResolvesClientCert;
@@ -17,7 +17,7 @@ use rustls::{CertificateError, ClientConfig, SignatureScheme, SupportedProtocolV
 
 use super::chain;
 use super::parameters::{Parameters, SettingsError};
-use super::verifier::{Trust, Verifier};
+use super::verifier::{Handshake, Trust, Verifier};
 use crate::tls::failure::describe;
 
 /// The value of `sslrootcert` that selects the operating system's certificates.
@@ -54,14 +54,6 @@ pub(super) struct TlsSettings {
     key: Option<PathBuf>,
     versions: Vec<&'static SupportedProtocolVersion>,
     sni: bool,
-}
-
-/// What happened during one handshake. The driver does not report it.
-#[derive(Debug, Default)]
-pub(super) struct Handshake {
-    pub(super) received_certificate: AtomicBool,
-    pub(super) verified_certificate: AtomicBool,
-    pub(super) sent_certificate: AtomicBool,
 }
 
 impl TlsSettings {

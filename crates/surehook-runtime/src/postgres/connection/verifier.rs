@@ -3,7 +3,7 @@
 //! The handshake signature is checked in every mode: channel binding relies on the server holding the certificate's key.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{VerifierBuilderError, WebPkiServerVerifier};
@@ -12,7 +12,14 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
 use super::chain;
-use super::tls::Handshake;
+
+/// What happened during one handshake. The driver does not report it.
+#[derive(Debug, Default)]
+pub(super) struct Handshake {
+    pub(super) received_certificate: AtomicBool,
+    pub(super) verified_certificate: AtomicBool,
+    pub(super) sent_certificate: AtomicBool,
+}
 
 #[derive(Debug)]
 pub(super) struct Verifier {

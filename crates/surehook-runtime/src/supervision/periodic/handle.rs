@@ -7,9 +7,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
-#[cfg(feature = "crash-points")]
-use super::remote_control::register;
-
 /// Controls a task across its restarts. Dropping the handle does not stop the task.
 #[derive(Clone, Debug)]
 pub struct TaskHandle(Arc<Shared>);
@@ -73,9 +70,7 @@ impl TaskHandle {
 
     pub(super) fn new(name: &'static str) -> Self {
         let requests = Mutex::new(Requests { interval: None, steps: Some(Vec::new()) });
-        let handle = Self(Arc::new(Shared { name, requests, changed: Notify::new() }));
-        register(&handle);
-        handle
+        Self(Arc::new(Shared { name, requests, changed: Notify::new() }))
     }
 
     pub(super) fn close_on_drop(&self) -> CloseOnDrop {
@@ -106,6 +101,3 @@ impl Drop for CloseOnDrop {
         shared.requests.lock().steps = None;
     }
 }
-
-#[cfg(not(feature = "crash-points"))]
-fn register(_handle: &TaskHandle) {}

@@ -41,7 +41,7 @@ impl Runner {
     /// Starts a task. `new_task` is called once for the task's spec, and then for each start, so it must be cheap.
     pub fn start<T: PeriodicTask + 'static>(&self, new_task: impl Fn() -> T + Send + Sync + 'static) -> TaskHandle {
         let spec = new_task().spec();
-        let handle = TaskHandle::new(spec.name);
+        let handle = registered(TaskHandle::new(spec.name));
         self.tracker.spawn(self.clone().supervise(spec, handle.clone(), new_task).boxed());
         handle
     }
@@ -49,7 +49,7 @@ impl Runner {
     /// Like [`Self::start`], but the caller polls and joins the task, for example on another runtime.
     pub async fn run<T: PeriodicTask + 'static>(self, new_task: impl Fn() -> T + Send + Sync + 'static) {
         let spec = new_task().spec();
-        let handle = TaskHandle::new(spec.name);
+        let handle = registered(TaskHandle::new(spec.name));
         self.supervise(spec, handle, new_task).await;
     }
 
@@ -122,8 +122,15 @@ impl Runner {
 /// `progress`.
 pub async fn run_unsupervised(task: impl PeriodicTask, progress: LoopProgress, stop: CancellationToken) {
     let spec = task.spec();
-    let handle = TaskHandle::new(spec.name);
+    let handle = registered(TaskHandle::new(spec.name));
     let _open = handle.close_on_drop();
     let record = HealthRecords::default().add(&spec, progress);
     Driver { spec, handle, record, stop }.run(task).await;
+}
+
+/// Lets a test in another process control the task.
+fn registered(handle: TaskHandle) -> TaskHandle {
+    #[cfg(feature = "crash-points")]
+    remote_control::register(&handle);
+    handle
 }

@@ -1,0 +1,70 @@
+//! The endpoints that have work. The poller publishes them, and the loops that claim lanes follow them.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use tokio::sync::{Notify, watch};
+use uuid::Uuid;
+
+use crate::model::target::Target;
+
+/// The result of the last poll.
+#[derive(Debug, Default)]
+pub(super) struct Workload {
+    pub(super) endpoints: HashMap<Uuid, PolledEndpoint>,
+}
+
+impl Workload {
+    /// The endpoints that had due lanes.
+    pub(super) fn due(&self) -> impl Iterator<Item = Uuid> {
+        self.endpoints.iter().filter(|(_, known)| known.due_since.is_some()).map(|(endpoint_id, _)| *endpoint_id)
+    }
+}
+
+/// An active endpoint with due, running or recent work.
+#[derive(Clone, Debug)]
+pub(super) struct PolledEndpoint {
+    pub(super) target: Arc<Target>,
+    /// When its settings last changed.
+    pub(super) version: Timestamp,
+    /// When its oldest due lane became due.
+    pub(super) due_since: Option<Timestamp>,
+    pub(super) has_suspect: bool,
+}
+
+/// The handle through which the other loops reach the poller.
+#[derive(Debug)]
+pub(super) struct Poller {
+    pub(super) requested: Notify,
+    pub(super) requested_soon: Notify,
+    pub(super) workload: watch::Sender<Arc<Workload>>,
+}
+
+impl Default for Poller {
+    fn default() -> Self {
+        Self { requested: Notify::new(), requested_soon: Notify::new(), workload: watch::Sender::new(Arc::default()) }
+    }
+}
+
+impl Poller {
+    /// Requests a poll.
+    pub(super) fn request_poll(&self) {
+        self.requested.notify_one();
+    }
+
+    /// Requests a poll after a short delay, so that a busy worker can ask at every wake-up.
+    pub(super) fn request_poll_soon(&self) {
+        self.requested_soon.notify_one();
+    }
+
+    /// Subscribes to the results of polls.
+    pub(super) fn follow(&self) -> watch::Receiver<Arc<Workload>> {
+        self.workload.subscribe()
+    }
+
+    /// Whether an endpoint is in the workload. It is not if it is paused, removed or long idle.
+    pub(super) fn has_endpoint(&self, endpoint_id: Uuid) -> bool {
+        self.workload.borrow().endpoints.contains_key(&endpoint_id)
+    }
+}
