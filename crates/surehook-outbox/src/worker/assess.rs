@@ -47,6 +47,8 @@ impl Assessment<'_> {
         let target = self.target;
         head.may_have_arrived |= details.was_resent || details.is_duplicate;
         let mut verdict = retry::evaluate_for(target, head, sent.answer, jitter);
+
+        // A 409 is a success if an earlier attempt, such as that of a dead worker, may have arrived.
         let is_unexplained_conflict = sent.status_code == Some(409)
             && verdict.outcome == AttemptOutcome::Strike
             && target.policy.conflict == Conflict::SuccessIfMayHaveArrived;
@@ -58,15 +60,20 @@ impl Assessment<'_> {
                 annotate(sent, "no earlier arrival of this delivery is known");
             }
         }
+
+        // A 404 that shows an outage is not a rejection of this delivery.
         let is_not_found = sent.status_code == Some(404) && verdict.outcome == AttemptOutcome::Strike;
         if is_not_found && Box::pin(self.is_outage(&head)).await {
             verdict = retry::evaluate_unavailable(target, head, sent.answer, jitter);
         }
+
+        // The failure of an endpoint that was healthy a moment ago is retried sooner.
         if let Some(delay) = retry::quick_delay(&target.policy, &verdict, sent.answer, jitter)
             && self.shared.limiter.was_healthy(target.endpoint_id, sent.started)
         {
             verdict.next = Next::Retry(delay);
         }
+
         if details.cause == FailureCause::Timeout {
             annotate(sent, "the receiver may still be working; if it needs longer, raise --timeout");
         }
@@ -84,6 +91,7 @@ impl Assessment<'_> {
         if wait <= FREQUENT_RETRIES && sent.status_code != Some(404) {
             return None;
         }
+
         let query = async {
             let session = self.session().await?;
             let is_rejected = verdict.outcome == AttemptOutcome::Strike;
@@ -108,6 +116,7 @@ impl Assessment<'_> {
             // Nothing was sent.
             AttemptOutcome::Strike | AttemptOutcome::Gone | AttemptOutcome::NotSent => return,
         };
+
         let endpoint = &self.target.name;
         match self.shared.limiter.record(self.target, feedback) {
             None => {}
@@ -183,6 +192,7 @@ pub(super) fn log(endpoint: &str, delivery: &Delivery, verdict: &Verdict, sent: 
     let status = sent.status_code;
     let duration_ms = sent.duration.as_millis();
     let error = sent.error.as_deref().unwrap_or("");
+
     match verdict.next {
         Next::Published => {
             tracing::debug!(%endpoint, %event_id, %delivery_id, attempt, status, duration_ms, "delivered");

@@ -182,6 +182,8 @@ impl Concurrency {
             self.failing_since = now.checked_sub(took).unwrap_or(now);
         }
         self.consecutive_failures = self.consecutive_failures.saturating_add(1);
+
+        // An open circuit only schedules its next probe.
         if let Circuit::Open { since, probe_at, wait } = self.circuit {
             // Only a probe extends the delay, not a request that was in flight when the circuit opened.
             if now.checked_sub(took).is_some_and(|began| began >= probe_at) {
@@ -192,6 +194,8 @@ impl Concurrency {
             }
             return;
         }
+
+        // Open it if the failures are many, or have lasted long without a success.
         let dead_for = DEAD_FOR.max(took * 2);
         let dead = self.consecutive_failures >= FAILURES_MIN && now.duration_since(self.last_success) >= dead_for;
         if dead || self.consecutive_failures >= open_after {
@@ -199,6 +203,8 @@ impl Concurrency {
             self.circuit = Circuit::Open { since: now, probe_at: now + wait, wait };
             return;
         }
+
+        // Otherwise halve the limit, once for all requests that were in flight together.
         if self.halved_at.is_none_or(|at| now.duration_since(at) >= took) {
             let least = if self.consecutive_failures < FAILURES_MIN { self.start.min(self.limit) } else { 1 };
             self.limit = (self.limit / 2).max(least);

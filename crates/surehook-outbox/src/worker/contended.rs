@@ -30,6 +30,7 @@ pub(super) async fn run(shared: Arc<Shared>, link: WorkerLink) {
                 tracing::debug!(error = %error_chain(&error), "cannot claim a locked lane");
                 shared.settings.poll
             });
+
             tokio::time::sleep(pause).await;
             if workload.endpoints.values().all(|known| known.due_since.is_none()) {
                 // The sender lives in `shared`.
@@ -37,6 +38,7 @@ pub(super) async fn run(shared: Arc<Shared>, link: WorkerLink) {
             }
         }
     };
+
     // If a claim is cut short here, the recorder gives its lanes back when it signs off.
     shared.stops.graceful.run_until_cancelled(work).await;
 }
@@ -86,17 +88,22 @@ async fn check(shared: &Shared, link: &WorkerLink, workload: &Workload) -> Resul
 async fn claim(shared: &Shared, link: &WorkerLink, workload: &Workload, lanes: &[i64]) -> Result<bool, DatabaseError> {
     let mut permit = shared.lock_wait.acquire(&shared.database).await?;
     let Some((transaction, lane)) = permit.lock_one(lanes).await? else { return Ok(false) };
+
+    // The lane may have changed during the wait, and the worker may have no room left.
     in_time(contention::expire_if_orphaned(&transaction, lane.lane_id)).await?;
     let is_due = in_time(contention::is_due(&transaction, lane.lane_id)).await?;
     let known = workload.endpoints.get(&lane.endpoint_id).filter(|_| is_due);
     let Some((known, open)) = known.and_then(|known| Some((known, link.open_for(known)?))) else {
         return in_time(transaction.commit()).await.map(|()| false);
     };
+
     let free = capacity(shared, known, shared.limiter.active());
     let claimed_at = Instant::now();
     let quotas = [quota(known, free)];
     let bytes_max = shared.bytes_per_read(free);
     let claimed = in_time(claim_of(&transaction, shared.id, &quotas, reading(shared), false, bytes_max)).await?;
+
+    // The lanes are held before the commit, so that they are never taken for orphans, and start after it.
     let has_claimed = !claimed.lanes.is_empty();
     let handover = open.hold(claimed.lanes, claimed_at);
     in_time(transaction.commit()).await?;

@@ -45,6 +45,7 @@ impl UnstoredResults {
         if (settings.owner.is_none() && settings.disable_after_s.is_none()) || outcome == AttemptOutcome::Gone {
             return;
         }
+
         let results = if matches!(outcome, AttemptOutcome::Success | AttemptOutcome::Conflict) {
             LatestResults { succeeded_at: Some(clock.now()), failures: None }
         } else {
@@ -87,19 +88,24 @@ pub(super) async fn run(database: &Database, unstored: &UnstoredResults, livenes
     let mut results: HashMap<Uuid, LatestResults> = HashMap::new();
     let mut stored_at = Instant::now();
     let mut is_stopping = false;
+
     while !is_stopping {
         is_stopping = tokio::select! {
             () = tokio::time::sleep(STORE_EVERY) => false,
             () = stops.recorder.cancelled() => true,
             () = stops.give_up.cancelled() => return,
         };
+
+        // Results whose statement has failed are still here, and the new ones follow them.
         for (endpoint_id, later) in unstored.take() {
             append(results.entry(endpoint_id).or_default(), later);
         }
+
         let interval = if known.has_failures { FAILING_EVERY } else { IDLE_EVERY };
         if results.is_empty() && (is_stopping || stored_at.elapsed() < interval) {
             continue;
         }
+
         let storing = store(database, &results, &mut known);
         let Some(stored) = stops.give_up.run_until_cancelled(storing).await else { return };
         match tracker.record(stored) {
@@ -123,10 +129,12 @@ async fn store(
     known: &mut Known,
 ) -> Result<(), DatabaseError> {
     let session = database.worker_session().await?;
+
     let is_stale = known.widespread.is_none_or(|(_, checked_at)| checked_at.elapsed() >= SHARED_FAILURE_EVERY);
     if is_stale && results.values().any(|latest| latest.failures.is_some()) {
         known.widespread = Some((endpoint_failures::shared_failure(&session).await?.is_some(), Instant::now()));
     }
+
     let is_widespread = known.widespread.is_some_and(|(is_widespread, _)| is_widespread);
     known.has_failures = endpoint_failures::track(&session, results, is_widespread).await?;
     Ok(())

@@ -76,6 +76,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut requests: mpsc::Receiver<ReadRe
     while requests.recv_many(&mut batch, BATCH_MAX).await > 0 {
         shared.progress.feed.mark_busy();
         let (ranges, replies): (Vec<Range>, Vec<_>) = latest_per_lane(batch.drain(..)).unzip();
+
         match read(&shared, &ranges).await {
             Ok(mut found) => {
                 for (range, reply) in ranges.iter().zip(replies) {
@@ -90,8 +91,10 @@ pub(super) async fn run(shared: Arc<Shared>, mut requests: mpsc::Receiver<ReadRe
                 tracing::debug!(error = %error_chain(&error), lanes = ranges.len(), "cannot prefetch deliveries");
             }
         }
+
         shared.progress.feed.mark_idle();
     }
+
     // If the claim loop failed, the fault must be attributed to it and not to the feed.
     shared.stops.graceful.cancelled().await;
 }

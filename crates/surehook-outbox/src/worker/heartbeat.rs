@@ -30,6 +30,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut observations = Observations::new(Instant::now());
     let mut tracker = shared.settings.pulse.track_failures("heartbeat");
     shared.liveness.heartbeat.beat();
+
     // Heartbeats continue during a graceful stop, until the lanes are released.
     while !shared.stops.recorder.is_cancelled() && !shared.stops.give_up.is_cancelled() {
         shared.progress.heartbeat.mark_busy();
@@ -69,10 +70,12 @@ async fn watch(
     if !confirm_database(shared, &session, tracker).await? {
         return Ok(());
     }
+
     // A takeover runs in its own task. With many due lanes it is slow, and concurrent takeovers wait for each other.
     let mut taking_over = JoinSet::new();
     let mut busy_at = Instant::now();
     let mut delays = shared.settings.pulse.track_failures("sending");
+
     loop {
         let sent = Instant::now();
         shared.progress.heartbeat.mark_busy();
@@ -80,6 +83,7 @@ async fn watch(
             tracker.record(workers::beat(&session, shared.id, &shared.settings.node, stalled(shared)).await)?;
         shared.liveness.heartbeat.beat();
         delays.record_delay(sent.elapsed(), HEARTBEAT_TIME_MAX);
+
         // A restore can replace the tables under an open connection. The new ones have no row of this worker.
         // A pooler can also switch that connection to a copy, which has the row.
         let is_in_doubt = count == 1 || is_copy || pause::last_state(&shared.database) != PauseState::Sending;
@@ -87,18 +91,24 @@ async fn watch(
             return Ok(());
         }
         handle_fence_change(shared, shared.fence.record_heartbeat(sent, count, started_at));
+
+        // Store the concurrency limits for operators, and clean up.
         let (changed, forgotten) = shared.limiter.changed();
         concurrency::write(&session, shared.id, &changed, &forgotten).await?;
         shared.limiter.written(changed);
         shared.sender.close_idle();
         while taking_over.try_join_next().is_some() {}
-        if !others.is_empty() || shared.limiter.active() > 0 {
-            busy_at = Instant::now();
-        }
+
+        // Take over the lanes of one dead worker at a time.
         let dead = observations.record(&others, sent, Instant::now());
         if let Some(dead) = dead.filter(|_| taking_over.is_empty()) {
             observations.forget(dead.worker_id);
             taking_over.spawn(take_over(Arc::clone(shared), dead));
+        }
+
+        // A worker that is alone and idle beats less often.
+        if !others.is_empty() || shared.limiter.active() > 0 {
+            busy_at = Instant::now();
         }
         let next_at = sent + interval(busy_at.elapsed(), shared.database.response_timeout());
         tokio::select! {

@@ -50,12 +50,15 @@ impl LargeSettings {
         self.loaded.retain(|loaded| loaded.target.strong_count() > 0);
         self.has_waiting = false;
         large.sort_by_key(|endpoint| endpoint.polled.due_since);
+
         let mut result = Ok(());
         let mut endpoints = Vec::new();
         let mut yielding = Vec::new();
         for LargeEndpoint { polled, bytes } in large {
             let endpoint_id = polled.target.endpoint_id;
             let is_due = polled.due_since.is_some();
+
+            // Loaded settings stay for one turn. Others are loaded as memory allows, the longest due first.
             if let Some((target, loaded_at)) = self.find(endpoint_id, polled.version) {
                 if is_due && loaded_at.elapsed() < TURN {
                     endpoints.push((polled, target));
@@ -82,6 +85,7 @@ impl LargeSettings {
                 }
             }
         }
+
         // Their lanes end after the deliveries that they have read, which frees the memory.
         if !self.has_waiting {
             endpoints.append(&mut yielding);

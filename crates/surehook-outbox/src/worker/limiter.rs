@@ -251,6 +251,7 @@ impl Limiter {
             if limits.previous_url.as_ref() == Some(&target.url) {
                 return None;
             }
+
             let before = limits.concurrency.circuit();
             let limit = limits.concurrency.limit(target.in_flight_max);
             limits.concurrency.set_owned_delay_max(owned_delay_max(target));
@@ -258,6 +259,7 @@ impl Limiter {
             if matches!(feedback, Feedback::Success(_)) {
                 limits.succeeded_at = Some(now);
             }
+
             let change = match (before, limits.concurrency.circuit()) {
                 (Circuit::Closed, Circuit::Open { .. }) => Some(CircuitChange::Opened),
                 (Circuit::Open { since, .. }, Circuit::Closed) => {
@@ -267,6 +269,8 @@ impl Limiter {
             };
             (limits.crowded && limits.concurrency.limit(target.in_flight_max) > limit, change)
         };
+
+        // The claim loop may be waiting for this capacity.
         if grown || change.is_some() {
             self.room.notify_one();
         }
@@ -293,6 +297,7 @@ impl Limiter {
     pub(super) fn changed(&self) -> (Vec<ConcurrencyState>, Vec<Uuid>) {
         let now = Instant::now();
         let mut endpoints = self.endpoints.lock();
+
         let mut forgotten = Vec::new();
         endpoints.retain(|endpoint_id, limits| {
             let idle = limits.active == 0 && now.duration_since(limits.used_at) > FORGET_AFTER;
@@ -302,6 +307,7 @@ impl Limiter {
             }
             true
         });
+
         let changed = endpoints
             .iter()
             .map(|(endpoint_id, limits)| (state(*endpoint_id, limits, now), &limits.written))

@@ -41,6 +41,8 @@ impl Permit<'_> {
         if let Some(lane) = in_time(wait_for_lane(&transaction, lanes)).await? {
             return Ok(Some((transaction, lane)));
         }
+
+        // Name the transaction that holds the lock, at most once a minute.
         if self.log.record_failure()
             && let Some(&lane_id) = lanes.first()
         {

@@ -86,6 +86,8 @@ impl Worker {
         let shared = Arc::new(Shared::new(database, settings, Arc::clone(wake.signals())));
         let (reports, inbox) = reports::channel(shared.active_lanes_max());
         let (feed, requests) = feed::channel(shared.active_lanes_max());
+
+        // A loop without its own name in metrics and logs is counted with a related one.
         let tasks = TaskTracker::new();
         spawn(&tasks, &shared, "recorder", recorder::run(Arc::clone(&shared), inbox));
         spawn(&tasks, &shared, "recorder", Box::pin(track_failing_endpoints(Arc::clone(&shared))));
@@ -93,11 +95,14 @@ impl Worker {
         spawn(&tasks, &shared, "scout", poller::run(Arc::clone(&shared)));
         spawn(&tasks, &shared, "scout", Box::pin(settings_checks::run(Arc::clone(&shared))));
         spawn(&tasks, &shared, "feed", feed::run(Arc::clone(&shared), requests));
+
+        // These loops start lanes.
         let link = WorkerLink::new(&shared, &reports, &feed);
         spawn(&tasks, &shared, "fan_out", Box::pin(fan_out::run(Arc::clone(&shared), link.clone())));
         spawn(&tasks, &shared, "claims", Box::pin(contended::run(Arc::clone(&shared), link)));
         spawn(&tasks, &shared, "claims", claims::run(Arc::clone(&shared), reports, feed));
         tasks.close();
+
         Self {
             id: shared.id,
             wake,

@@ -57,6 +57,7 @@ pub async fn run(database: Database, wake: Wake, observer: Option<ListenerObserv
         }
         return;
     }
+
     let observe = |state| {
         if let Some(observer) = &observer {
             observer(state);
@@ -64,19 +65,23 @@ pub async fn run(database: Database, wake: Wake, observer: Option<ListenerObserv
     };
     let mut again = false;
     let mut retry_after = RETRY_FIRST;
+
     while !stop.is_cancelled() {
         let opened = tokio::select! {
             opened = listen::listen(&database) => opened,
             () = stop.cancelled() => return,
         };
+
         match opened {
             Ok((sender, listener)) => {
                 observe(ListenerState::Listening { again });
                 again = true;
                 retry_after = RETRY_FIRST;
+
                 // Notifications may have been missed while disconnected.
                 wake.wake_here();
                 wake.signals().schedule().send_replace(true);
+
                 relay(&sender, &listener, &wake, &mut notifier, &stop).await;
                 wake.signals().schedule().send_replace(false);
                 observe(ListenerState::Deaf);
@@ -86,6 +91,7 @@ pub async fn run(database: Database, wake: Wake, observer: Option<ListenerObserv
                 tracing::debug!(error = %error_chain(&error), "cannot listen for notifications; polling instead");
             }
         }
+
         tokio::select! {
             () = tokio::time::sleep(retry_after) => {}
             () = stop.cancelled() => {}

@@ -41,6 +41,8 @@ impl Observations {
     pub(super) fn record(&mut self, others: &[Heartbeat], sent: Instant, now: Instant) -> Option<Heartbeat> {
         let gap = now.duration_since(self.last_read_at);
         self.last_read_at = now;
+
+        // After a late read, the database or this worker was stalled, so the others' silence proves nothing.
         if gap > LATE {
             self.counters.clear();
             // In proportion, so that frequent short stalls do not prevent every takeover.
@@ -49,6 +51,8 @@ impl Observations {
         if sent < self.grace_ends_at {
             return None;
         }
+
+        // A counter that has advanced starts over.
         self.counters.retain(|&worker_id, counter| others.contains(&Heartbeat { worker_id, count: counter.count }));
         let mut dead = None;
         for other in others {

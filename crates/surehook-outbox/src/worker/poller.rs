@@ -38,6 +38,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut tracker = shared.settings.pulse.track_failures("scout").reporting_unusable_data();
     let mut recent = [Duration::ZERO; RECENT_POLLS];
     let mut large_settings = LargeSettings::default();
+
     while !shared.stops.graceful.is_cancelled() {
         shared.progress.poller.mark_busy();
         // Registered before polling, so that a request made meanwhile is not missed.
@@ -45,6 +46,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let began = Instant::now();
         let result = tracker.record(poll(&shared, &mut large_settings).await);
         shared.progress.poller.mark_idle();
+
         match result {
             Ok(()) => {
                 log.reset();
@@ -58,6 +60,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 }
             }
         }
+
+        // After a failure, requests are ignored, and only the interval starts the next poll.
         let soon = async {
             shared.poller.requested_soon.notified().await;
             tokio::time::sleep(SOON).await;
@@ -93,17 +97,20 @@ async fn poll(shared: &Shared, large_settings: &mut LargeSettings) -> Result<(),
     let mut known = shared.limiter.in_use(REMEMBER, REMEMBERED_MAX);
     // Their lanes may be claimed while this poll runs.
     known.extend(before.due());
+
     let session = shared.database.worker_session().await?;
     // An endpoint that cannot be decrypted is not claimed, so its deliveries wait without using up attempts.
     let Polled { due, decrypted, large_bytes } = claim::poll_readable_endpoints(&session, &known).await?;
     if let Some(now) = due.now {
         shared.clock.set(now);
     }
+
     let mut workload = Workload::default();
     let mut add = |target: Arc<Target>, version: Timestamp, due_since: Option<Timestamp>, has_suspect: bool| {
         shared.limiter.track(target.endpoint_id, &target.url, version);
         workload.endpoints.insert(target.endpoint_id, PolledEndpoint { target, version, due_since, has_suspect });
     };
+
     let mut large = Vec::new();
     // Skip subscribers whose handlers are in other processes.
     for polled in due.endpoints.into_iter().filter(|polled| shared.settings.subscribers.can_reach(&polled.target.url)) {
@@ -111,6 +118,8 @@ async fn poll(shared: &Shared, large_settings: &mut LargeSettings) -> Result<(),
             large.push(LargeEndpoint { polled, bytes });
             continue;
         }
+
+        // Unchanged settings are shared with the last workload, together with their cached route.
         let ActiveEndpoint { target, version, due_since, has_suspect } = polled;
         let target =
             match before.endpoints.get(&target.endpoint_id).filter(|was| was.target.version() == target.version()) {
@@ -119,14 +128,19 @@ async fn poll(shared: &Shared, large_settings: &mut LargeSettings) -> Result<(),
             };
         add(target, version, due_since, has_suspect);
     }
+
+    // Endpoints with large settings take turns within a memory budget.
     let admitted = large_settings.admit(&session, large).await;
     drop(session);
     for (polled, target) in admitted.endpoints {
         add(target, polled.version, polled.due_since, polled.has_suspect);
     }
+
     shared.poller.workload.send_replace(Arc::new(workload));
     if large_settings.expects_room_soon() {
         shared.poller.request_poll_soon();
     }
+
+    // The readable endpoints are published even if others have failed.
     decrypted.and(admitted.result)
 }

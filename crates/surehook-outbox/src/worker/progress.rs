@@ -40,6 +40,7 @@ impl WorkerProgress {
             if let Some(first) = faults.borrow_and_update().clone() {
                 return first;
             }
+
             let heartbeat = self.heartbeat.busy_for();
             let late =
                 [("scout", &self.poller), ("claims", &self.claims), ("feed", &self.feed), ("recorder", &self.recorder)]
@@ -51,6 +52,7 @@ impl WorkerProgress {
             if heartbeat > still_after * 10 {
                 return ("heartbeat", Fault::StandsStill(heartbeat));
             }
+
             tokio::select! {
                 _ = faults.changed() => {}
                 () = tokio::time::sleep(CHECK_EVERY) => {}

@@ -32,11 +32,14 @@ pub(super) fn divide(demands: &[Demand], mut active: usize, lanes_max: usize) ->
     let mut responsive: usize = demands.iter().filter(|demand| demand.is_responsive).map(|demand| demand.active).sum();
     let mut failing: usize = demands.iter().filter(|demand| demand.is_failing).map(|demand| demand.active).sum();
     let failing_max = lanes_max.saturating_add(lanes_max / 2);
+
+    // One lane at a time goes to the endpoint that has the fewest, starting with those that are known to be due.
     let mut granted = vec![0; demands.len()];
     let mut queue: BinaryHeap<_> = (demands.iter().enumerate())
         .filter(|(_, demand)| demand.free > 0)
         .map(|(index, demand)| Reverse((!demand.is_due, demand.active, demand.used_at, index)))
         .collect();
+
     while active < lanes_max.saturating_mul(2)
         && let Some(Reverse((group, lanes, used_at, index))) = queue.pop()
     {
@@ -45,6 +48,7 @@ pub(super) fn divide(demands: &[Demand], mut active: usize, lanes_max: usize) ->
         if (active >= lanes_max && !may_use_reserve) || (demand.is_failing && failing >= failing_max) {
             continue;
         }
+
         granted[index] += 1;
         active += 1;
         responsive += usize::from(demand.is_responsive);

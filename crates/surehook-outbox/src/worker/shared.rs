@@ -75,6 +75,7 @@ impl Shared {
             tracing::info!(lanes_max, "lowered lanes_in_flight_max to fit the limits on memory and open files");
             settings.lanes_in_flight_max = lanes_max;
         }
+
         let loops = &settings.pulse;
         Self {
             id: Uuid::new_v4(),

@@ -121,6 +121,7 @@ impl Subscribers {
                     tried: head.attempts,
                     may_be_repeat: head.may_have_arrived,
                 };
+
                 // A handler may panic before its first await, too.
                 let handling = AssertUnwindSafe(async { subscriber.handle(message).await }).catch_unwind();
                 match tokio::time::timeout(timeout, handling).await {
@@ -134,6 +135,8 @@ impl Subscribers {
                 }
             }
         };
+
+        // The retry policy judges the result like a response.
         let (answer, error) = match ended {
             Ok(()) => (AttemptResponse::Status(200, None), None),
             Err((answer, error)) => (answer, Some(error)),

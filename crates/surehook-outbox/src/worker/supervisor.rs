@@ -79,6 +79,8 @@ async fn keep(
         let worker = Worker::start(database.clone(), settings.clone(), wake.clone());
         backoff.mark_started();
         loops.mark_running(WORKER);
+
+        // Run until a loop fails, or the worker is stopped.
         let (name, fault) = tokio::select! {
             first_fault = worker.progress.first_fault(settings.still_after) => first_fault,
             () = graceful.cancelled() => {
@@ -89,10 +91,13 @@ async fn keep(
                 return;
             }
         };
+
         loops.report_failure(name, &fault);
         // Shown under one name, whichever loop it was: the whole worker is down.
         loops.mark_running(name);
         loops.mark_down(WORKER, format!("{name}: {fault}"));
+
+        // Free the failed worker's lanes now, so that they need not wait for a takeover.
         if tokio::time::timeout(ENDS_WITHIN, worker.stop_after_fault()).await.is_err() {
             tracing::error!(worker = %worker.id, "the failed worker did not stop; abandoning it and discarding its results");
         }
@@ -104,6 +109,7 @@ async fn keep(
             ),
         }
         drop(worker);
+
         backoff.wait(&graceful).await;
         wake.wake();
     }
