@@ -2,24 +2,23 @@
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
 
 // An event is published, fanned out to lanes, claimed, sent and recorded. To follow it, start at `store/mod.rs`, which has
-// the SQL of these steps. `worker` runs them, `model` has their pure rules, and `client` is the documented API.
+// the SQL of these steps. `worker` runs them, `model` has their pure rules, and `client` is the high-level API.
 //
-// Of the hidden modules and re-exports, only those that README.md names are supported. The server's crates use the rest.
-#[doc(hidden)]
+// Whatever rustdoc shows is supported. Hidden items are public only for the server's crates, and any release can change them.
 pub mod admin;
-#[doc(hidden)]
-pub mod client;
+mod client;
 #[doc(hidden)]
 pub mod http;
 #[doc(hidden)]
 pub mod maintenance;
 #[doc(hidden)]
 pub mod model;
-#[doc(hidden)]
 pub mod store;
 #[doc(hidden)]
 pub mod worker;
 
+#[doc(hidden)]
+pub use client::worker::{Listener, WorkerParts};
 pub use client::{
     EndpointBuilder, Error, Event, Outbox, OutboxBuilder, TransactionRef, WorkerBuilder, WorkerHandle, publish,
 };
@@ -30,8 +29,10 @@ pub use {
     worker::subscriber::{HandlerError, HandlerFuture, Message, Subscriber},
 };
 
-#[doc(hidden)]
+// The low-level API.
+#[doc(inline)]
 pub use {
+    model::endpoint::EndpointChange,
     store::publishing::enqueue::{Enqueued, NewEvent, Rendering, enqueue, enqueue_many},
-    worker::{SupervisedWorker, Worker, WorkerSettings, subscriber::Subscribers, wake::Wake},
+    worker::{Worker, WorkerSettings, subscriber::Subscribers, wake::Wake},
 };

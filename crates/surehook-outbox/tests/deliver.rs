@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use surehook_outbox::{SupervisedWorker, WorkerSettings};
+use surehook_outbox::WorkerSettings;
+use surehook_outbox::worker::SupervisedWorker;
 use surehook_runtime::supervision::loops::Loops;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_webhook::secret::Secret;

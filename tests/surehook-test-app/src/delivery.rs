@@ -5,9 +5,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use surehook_app::{AppError, endpoints};
 use surehook_capture::routing::render_path;
-use surehook_outbox::client::worker::WorkerParts;
 use surehook_outbox::maintenance::retention::RetentionSettings;
-use surehook_outbox::{WorkerBuilder, WorkerHandle, WorkerSettings};
+use surehook_outbox::{WorkerBuilder, WorkerHandle, WorkerParts, WorkerSettings};
 use surehook_runtime::supervision::loops::Loops;
 
 use crate::{TestApp, request, view};

@@ -1,3 +1,3 @@
-//! Operator actions on the outbox.
+//! Services that carry out an operator's long actions.
 
 pub mod jobs;

@@ -4,7 +4,7 @@ mod builder;
 mod endpoint;
 mod error;
 mod event;
-pub mod worker;
+pub(crate) mod worker;
 
 use surehook_runtime::{Database, migrate};
 use uuid::Uuid;

@@ -15,12 +15,18 @@
 //! | [`installation`] | Migrations, encryption, the clock |
 
 pub mod endpoints;
+#[doc(hidden)]
 pub mod installation;
+#[doc(hidden)]
 pub mod jobs;
+#[doc(hidden)]
 pub mod lanes;
+#[doc(hidden)]
 pub mod monitoring;
 pub mod operate;
+#[doc(hidden)]
 pub mod publishing;
+#[doc(hidden)]
 pub mod retention;
 
 /// Builds an array parameter with one value per item, in order.

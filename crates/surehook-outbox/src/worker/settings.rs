@@ -29,7 +29,7 @@ pub struct WorkerSettings {
     pub window_start: usize,
     /// How long requests in flight may continue during a graceful stop.
     pub grace: Duration,
-    /// [`SupervisedWorker`](crate::SupervisedWorker) replaces a worker if one iteration of a loop takes longer than this.
+    /// A supervised worker is replaced if one iteration of a loop takes longer than this.
     pub still_after: Duration,
     /// The name of this process in listings, usually its host and process id.
     pub node: String,

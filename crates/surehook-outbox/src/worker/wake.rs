@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use super::signals::Signals;
 
-/// Wakes the worker of this process, and those of other processes through [`super::notifications::run`]. Clones share it.
+/// Wakes the worker of this process, and those of other processes if this one relays notifications. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Wake {
     signals: Arc<Signals>,
