@@ -28,7 +28,7 @@ use super::read_labeled;
 use super::rescue::Rescues;
 use super::sql::deadline_checks::{self, BuildCheck};
 use super::sql::expected::{self, Delivered, ExpectedBuild};
-use super::sql::{excuses, facts, records, rescues, status_reads};
+use super::sql::{events, excuses, records, rescues, status_reads};
 use crate::diagnosis::attempts::{has_delivered, has_withheld};
 
 /// A row can commit this long after its timestamp and still be noticed before the deadline.
@@ -177,7 +177,7 @@ impl Checker {
         }
 
         let event_ids = Vec::from_iter(attempts.iter().map(|attempt| attempt.event_id));
-        let updates = facts::updates(&self.database, &event_ids).await?;
+        let updates = events::updates(&self.database, &event_ids).await?;
 
         for attempt in attempts {
             // Only a push, or a pull request that the endpoint's settings include, needs a build.

@@ -21,7 +21,7 @@ use super::reader::{
 use super::rescue::may_be_rescued;
 use super::sql::forge_statuses::{self, DueRead};
 use super::sql::status_reads::{self, ForgeSource};
-use super::sql::{demands, expected, facts, rescues};
+use super::sql::{demands, events, expected, rescues};
 use super::{check, evidence, read_labeled, survey};
 
 /// One failure may concern one repository. After this many repositories in a row, the remaining reads fail without a request.
@@ -55,7 +55,7 @@ pub async fn read_forges(database: &Database, storage_id: Uuid) -> Result<(), Da
 /// A result is always read again, because a rerun may have replaced it. A pending build is read only every few seconds,
 /// together with the newest commit of its ref, whose result can end it.
 pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: bool) -> Result<ExtraRead, DatabaseError> {
-    let Some(update) = facts::updates(database, &[event_id]).await?.pop() else {
+    let Some(update) = events::updates(database, &[event_id]).await?.pop() else {
         return Ok(ExtraRead::Unneeded);
     };
     let fork_number = fork_number(&update);
@@ -245,7 +245,7 @@ async fn read_own_commits(
     deadline: &BuildDeadline,
 ) -> Result<LabeledFacts, ReadError> {
     let push = &read.build.push;
-    let updates = if push.is_pull_request() { facts::updates(database, &[push.event_id]).await? } else { Vec::new() };
+    let updates = if push.is_pull_request() { events::updates(database, &[push.event_id]).await? } else { Vec::new() };
     let number = updates.first().and_then(fork_number);
     if let Some(in_fork) = reader.read_head(&read.source, &push.commit_sha, number).await? {
         record_fork_build(database, read, deadline, &in_fork).await?;

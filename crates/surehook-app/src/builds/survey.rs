@@ -27,9 +27,9 @@ use super::heads::read_repository;
 use super::read_usual;
 use super::reader::{ExtraRead, READ_TIME_MAX, ReadError, client_of, read_now};
 use super::recording::Recorder;
-use super::sql::facts;
 use super::sql::precedents::{self, DueSurvey, SurveyOutcome};
 use super::sql::status_reads::{self, ForgeSource};
+use super::sql::{events, facts};
 
 /// One survey of one repository.
 struct Survey<'a> {
@@ -72,7 +72,7 @@ pub(super) async fn run_due(
 }
 
 async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) -> Result<SurveyOutcome, ReadError> {
-    let mut updates = facts::updates(database, &due.event_ids).await?;
+    let mut updates = events::updates(database, &due.event_ids).await?;
     updates.sort_by_key(|update| update.target.order());
     let mut recorder = Recorder::open(database, due, deadline).await?;
     for Update { class, target, .. } in &updates {

@@ -19,7 +19,7 @@ use super::checker::COMMIT_DELAY_MAX;
 use super::due::DueReader;
 use super::missing_facts::MissingBuild;
 use super::sql::expected::{self, ExpectedBuild};
-use super::sql::{deadline_checks, facts, list, rescues};
+use super::sql::{deadline_checks, events, facts, list, rescues};
 use super::{label, queues};
 use crate::lookup::links;
 use crate::{App, AppError};
@@ -73,7 +73,7 @@ pub(crate) type Recipients = HashMap<Uuid, Vec<(Uuid, Option<Timestamp>)>>;
 /// The caller checks that the events are visible.
 pub(crate) async fn builds_of(app: &App, recipients: &Recipients) -> Result<HashMap<BuildKey, BuildView>, AppError> {
     let event_ids = Vec::from_iter(recipients.keys().copied());
-    let updates = facts::updates(&app.database, &event_ids).await?;
+    let updates = events::updates(&app.database, &event_ids).await?;
     let mut views = HashMap::new();
     if updates.is_empty() {
         return Ok(views);

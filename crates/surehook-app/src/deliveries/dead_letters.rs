@@ -6,7 +6,6 @@ use serde_json::json;
 use surehook_core::model::json::Document;
 pub use surehook_outbox::store::operate::DeadLetterState;
 use surehook_outbox::store::operate::bodies::load_letter_body;
-use surehook_outbox::store::operate::dead_letters::find_dead_letter;
 use surehook_outbox::store::operate::{
     self, DeadLetter, DeadLetterFilter, DeadLetterReason, DeadLetterSelection, Dismissed,
 };
@@ -14,7 +13,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::AttemptView;
-use super::next_steps::{self, Diagnosis};
+use super::next_steps::{self, Diagnosis, dead_letter};
 use crate::diagnosis::cause::CauseKind;
 use crate::lookup::filters;
 use crate::pushes::labels::{PushSummary, Pushes};
@@ -162,7 +161,7 @@ pub async fn list(app: &App, query: DeadLetterQuery, page: PageRequest) -> Resul
 }
 
 pub async fn show(app: &App, id: Uuid) -> Result<DeadLetterDetail, AppError> {
-    let letter = find(app, id).await?.ok_or_else(|| not_found(id))?;
+    let letter = dead_letter(app, id).await?.ok_or_else(|| not_found(id))?;
     let facts = operate::explain(&app.database, id).await?;
     let diagnosis = next_steps::of_dead_letter(app, &letter, facts.as_ref()).await?;
     let pushes = Pushes::load(app, vec![letter.event_id]).await?;
@@ -174,11 +173,6 @@ pub async fn show(app: &App, id: Uuid) -> Result<DeadLetterDetail, AppError> {
         attempt_list,
         diagnosis,
     })
-}
-
-/// A dead letter without its body.
-pub(crate) async fn find(app: &App, id: Uuid) -> Result<Option<DeadLetter>, AppError> {
-    Ok(find_dead_letter(&app.database.session().await?, id).await?)
 }
 
 /// Marks a dead letter as no longer needed. It can still be replayed until retention removes it.

@@ -6,13 +6,13 @@ use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::model::subject::subject_of;
 use surehook_outbox::store::lanes::workers;
 use surehook_outbox::store::monitoring::pending_alerts::STALE_ALERT;
+use surehook_outbox::store::operate::dead_letters::find_dead_letter;
 use surehook_outbox::store::operate::{
     self, Blocker, DeadLetter, DeadLetterReason, DeadLetterState, DeliveryStatus, Explanation, LaneStatus, Replayed,
 };
 use utoipa::ToSchema;
+use uuid::Uuid;
 
-use super::dead_letters;
-use super::replay::describe_newer;
 use crate::diagnosis::Action;
 use crate::diagnosis::attempts::has_withheld;
 use crate::diagnosis::cause::{Cause, CauseKind, SIGNATURE_FIX, may_reject_signature};
@@ -89,7 +89,7 @@ pub(super) async fn of_delivery(
     let mut cause = last_failure(app, delivery.delivery_id).await?;
     let summary = match delivery.status {
         DeliveryStatus::Pending => return of_pending(app, facts, blocker).await,
-        DeliveryStatus::Failed => match dead_letters::find(app, delivery.delivery_id).await? {
+        DeliveryStatus::Failed => match dead_letter(app, delivery.delivery_id).await? {
             Some(letter) => return of_dead_letter(app, &letter, Some(facts)).await,
             None => format!("Became a dead letter after {attempts}. The dead letter has expired."),
         },
@@ -207,4 +207,18 @@ fn reason_label(reason: DeadLetterReason) -> &'static str {
 async fn last_failure(app: &App, delivery_id: uuid::Uuid) -> Result<Option<Cause>, AppError> {
     let mut failures = surehook_outbox::store::operate::causes::last_failures(&app.database, &[delivery_id]).await?;
     Ok(failures.remove(&delivery_id).map(Cause::new))
+}
+
+/// Describes the newer delivery of [`Replayed::Outdated`].
+pub(crate) fn describe_newer(subject: &str, by: Uuid, is_published: bool) -> String {
+    if by.is_nil() {
+        return format!("A newer event for {subject} may have been delivered (that history has expired)");
+    }
+    let state = if is_published { "was delivered" } else { "is pending or was withheld" };
+    format!("A newer event for {subject} {state} (delivery {by})")
+}
+
+/// A dead letter without its body.
+pub(crate) async fn dead_letter(app: &App, id: Uuid) -> Result<Option<DeadLetter>, AppError> {
+    Ok(find_dead_letter(&app.database.session().await?, id).await?)
 }

@@ -13,6 +13,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::dead_letters::{self, DeadLetterQuery};
+use super::next_steps::describe_newer;
 use crate::builds::prepare_redelivery;
 use crate::jobs::{self, StartedJob};
 use crate::lookup::ids;
@@ -155,15 +156,6 @@ pub async fn preview(app: &App, request: BulkReplay) -> Result<ReplayPreview, Ap
         skipped: preview.skipped,
         counts: counts.into_iter().map(Into::into).collect(),
     })
-}
-
-/// Describes the newer delivery of [`Replayed::Outdated`].
-pub(crate) fn describe_newer(subject: &str, by: Uuid, is_published: bool) -> String {
-    if by.is_nil() {
-        return format!("A newer event for {subject} may have been delivered (that history has expired)");
-    }
-    let state = if is_published { "was delivered" } else { "is pending or was withheld" };
-    format!("A newer event for {subject} {state} (delivery {by})")
 }
 
 /// Returns the queued id and the number of deliveries ahead of it, or `None` for an unknown id.

@@ -2,10 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::forges::ForgeError;
 use surehook_core::model::forges::remote::PollError;
-use surehook_core::model::forges::{ForgeError, ForgeRepository};
 use surehook_forge::Client;
 use surehook_runtime::{DatabaseError, admission};
 use surehook_store::forges::listings::{self, CLAIM_DURATION, Claim, Listed};
@@ -13,7 +12,7 @@ use surehook_store::forges::{self, Forge, budgets};
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use super::reconcile::{ReconcileError, Reconciler};
+use super::reconcile::{Listing, ReconcileError, Reconciler};
 use super::{Coverage, app_setup, listing_error};
 use crate::{App, AppError};
 
@@ -21,25 +20,6 @@ const CLAIM_WAIT_MAX: Duration = Duration::from_secs(120);
 const CLAIM_RETRY_AFTER: Duration = Duration::from_millis(100);
 /// Reading an app's settings uses the rate limit that the renewal of its token needs, so frequent listings skip it.
 const APP_SETUP_AGE_MAX: Duration = Duration::from_secs(30);
-/// A forge reports its time in whole seconds, so a smaller difference between the clocks is not measurable.
-pub(super) const CLOCK_ERROR: SignedDuration = SignedDuration::from_secs(3);
-
-/// A complete listing.
-pub(super) struct Listing {
-    pub(super) repositories: Vec<ForgeRepository>,
-    /// Its start, by the forge's clock.
-    pub(super) listed_at: Timestamp,
-}
-
-impl Listing {
-    pub(super) async fn read(client: &Client, now: Timestamp) -> Result<Self, ForgeError> {
-        let started = Instant::now();
-        let repositories = client.repositories().await?;
-        let by_forge = client.clock().and_then(|clock| clock.checked_sub(started.elapsed()).ok());
-        let listed_at = by_forge.filter(|at| at.duration_since(now).abs() > CLOCK_ERROR).unwrap_or(now);
-        Ok(Self { repositories, listed_at })
-    }
-}
 
 /// Claims a connection whose listing is due.
 pub async fn claim_due(app: &App) -> Result<Option<Claim>, DatabaseError> {

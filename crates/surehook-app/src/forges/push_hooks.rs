@@ -7,7 +7,7 @@ use surehook_store::forges::silence::{self, HookTopic};
 use surehook_store::forges::{self, Forge, identities};
 use uuid::Uuid;
 
-use super::relay::Target;
+use super::relay_target::Target;
 
 /// A webhook that has sent a push can be expected to report more of them.
 pub(super) async fn expect_more(

@@ -8,7 +8,9 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::os::unix::ffi::OsStrExt as _;
+use std::time::Instant;
 
+use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 use surehook_capture::repository::hosted::Storage;
 use surehook_core::model::alerts::problem::Cause;
@@ -22,19 +24,20 @@ use surehook_git::backend::ObjectFormat;
 use surehook_git::name::RepoName;
 use surehook_runtime::DatabaseError;
 use surehook_store::forges::listings::Listed;
-use surehook_store::forges::members::{self, Member, Stopped};
-use surehook_store::forges::remotes::{self, Remote};
+use surehook_store::forges::members::{self, Member};
+use surehook_store::forges::remotes::{self, Remote, Stopped};
 use surehook_store::forges::{self, Forge, Unfollowed, budgets, hints, identities};
 use surehook_store::repositories::{self, NewRepository, Origin};
 use uuid::Uuid;
 
-use super::listing::{CLOCK_ERROR, Listing};
 use super::{Coverage, access};
 use crate::repositories::lifecycle::{self, DeleteRepository};
 use crate::{App, AppError};
 
 /// More repositories than this can go at once without confirmation only if most remain.
 const GONE_AT_ONCE_MAX: usize = 5;
+/// A forge reports its time in whole seconds, so a smaller difference between the clocks is not measurable.
+pub(super) const CLOCK_ERROR: SignedDuration = SignedDuration::from_secs(3);
 
 /// Why a listing failed as a whole.
 #[derive(Debug, thiserror::Error)]
@@ -500,4 +503,21 @@ fn name_taken() -> AppError {
     AppError::conflict(
         Message::from("another repository has this name; rename or delete it").because(Cause::NameConflict),
     )
+}
+
+/// A complete listing.
+pub(super) struct Listing {
+    pub(super) repositories: Vec<ForgeRepository>,
+    /// Its start, by the forge's clock.
+    pub(super) listed_at: Timestamp,
+}
+
+impl Listing {
+    pub(super) async fn read(client: &Client, now: Timestamp) -> Result<Self, ForgeError> {
+        let started = Instant::now();
+        let repositories = client.repositories().await?;
+        let by_forge = client.clock().and_then(|clock| clock.checked_sub(started.elapsed()).ok());
+        let listed_at = by_forge.filter(|at| at.duration_since(now).abs() > CLOCK_ERROR).unwrap_or(now);
+        Ok(Self { repositories, listed_at })
+    }
 }

@@ -11,13 +11,10 @@ use surehook_store::forges::{self as rows, budgets, credentials};
 
 use super::document::Entry;
 use super::plan::{Plan, Step};
-use super::values::{Values, members, request};
+use super::values::{NAME, Values, members, old_name, request};
 use super::{Installation, Kind, ResourceChange};
 use crate::forges::{self, AUTOMATIC_INTERVAL, AddForge, RemoveForge};
 use crate::{App, AppError, ErrorKind};
-
-/// Only the stored values of a connection that the manifest renames have this key.
-pub(super) const NAME: &str = "name";
 
 pub(super) fn defaults() -> Values {
     members(json!({
@@ -116,11 +113,6 @@ pub(super) fn match_renamed(
             installation.insert(key, values);
         }
     }
-}
-
-/// The stored name of a connection that the manifest renames.
-pub(super) fn old_name(stored: Option<&Values>) -> Option<&str> {
-    stored?.get(NAME)?.as_str()
 }
 
 pub(super) async fn check(

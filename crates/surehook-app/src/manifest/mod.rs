@@ -10,6 +10,7 @@ mod forges;
 mod lock;
 mod offline;
 mod plan;
+mod planning;
 mod recipients;
 mod references;
 mod remotes;
@@ -244,7 +245,7 @@ impl Kind {
             let mut values = self.without_defaults(values.clone());
             values.remove("interval_s");
             values.remove("clone_url_from");
-            values.remove(forges::NAME);
+            values.remove(values::NAME);
             values
         };
         stored.map(access) != Some(access(wanted))

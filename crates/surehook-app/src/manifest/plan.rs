@@ -1,19 +1,14 @@
-//! Validates every entry of a manifest and compares it with the installation. Changes nothing.
+//! The result of validating a manifest. `planning` fills it in, with the module of each kind of resource.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use surehook_runtime::admission;
-use surehook_store::repositories::former_names::{self, FormerNames};
+use surehook_store::repositories::former_names::FormerNames;
 use uuid::Uuid;
 
 use super::document::Entry;
-use super::offline::{self, Unvalidated};
 use super::retained::RetainedSettings;
-use super::scopes::{self, ALLOW_MISSING};
-use super::values::{Values, at_key};
-use super::{Installation, Kind, Problems, endpoints, forges, references, remotes, repositories};
-use crate::{App, AppError, ErrorKind};
+use super::values::Values;
 
 /// The work that makes an installation match a manifest.
 #[derive(Default)]
@@ -67,100 +62,14 @@ impl Step {
 }
 
 impl Plan {
-    /// A plan without steps.
-    pub(super) async fn start(app: &App, installation: &Installation) -> Result<Self, AppError> {
-        let former_names = former_names::all(&app.database.session().await?).await?;
-        Ok(Self {
-            former_names,
-            retained: RetainedSettings::read(app).await?,
-            orgs: scopes::organizations(installation),
-            ..Self::default()
-        })
-    }
-
     /// Makes the validation do without references and requests. `warning` says why.
     pub(super) fn go_offline(&mut self, warning: &str) {
         self.is_offline = true;
         self.warnings.push(warning.to_owned());
     }
 
-    /// Adds a step for each entry that differs. Fails with the problems of all entries.
-    pub(super) async fn complete(
-        mut self,
-        app: &App,
-        entries: Vec<Entry>,
-        resolved: &BTreeMap<String, String>,
-        installation: &Installation,
-    ) -> Result<Self, AppError> {
-        let mut problems = Problems::default();
-        for mut entry in entries {
-            let stored = installation.get(&(entry.kind, entry.name.clone()));
-            if entry.kind.is_repository() {
-                self.new_repositories.insert(entry.name.clone());
-            }
-            let mut unvalidated = Unvalidated::default();
-            if self.is_offline {
-                unvalidated = offline::assume_references(&mut entry, stored);
-                self.warnings.append(&mut unvalidated.warnings);
-            } else {
-                let Some(kept) = references::resolve(&mut entry, resolved, stored, &mut problems) else { continue };
-                self.kept.extend(kept);
-            }
-            if !references::keep_omitted(&mut entry, stored, &mut problems) {
-                continue;
-            }
-            self.retained.require_keys(&entry, stored, &mut problems);
-            let checked = if unvalidated.is_whole_table() {
-                self.add_unlisted_org(&entry.values);
-                Ok(entry.kind.without_defaults(entry.values.clone()))
-            } else {
-                admission::transient(self.check(app, &entry, stored)).await
-            };
-            match checked {
-                Ok(mut wanted) => {
-                    wanted.append(&mut unvalidated.values);
-                    if Some(&wanted) != stored {
-                        // Any number of tables can refer to the same large file.
-                        let referenced = entry.references.keys().filter_map(|key| entry.values.get(key)?.as_str());
-                        let bytes = referenced.map(str::len).sum();
-                        admission::charge_patiently(admission::cost(bytes, wanted.len())).await?;
-                        self.steps.push(Step { entry, stored: stored.cloned(), wanted });
-                    }
-                }
-                Err(error) => {
-                    let (line, text) = entry.locate(&error);
-                    problems.add(line, text);
-                    problems.is_transient |= error.kind == ErrorKind::Unavailable;
-                }
-            }
-        }
-        problems.into_result(self)
-    }
-
     /// Records that a connection with these settings may have any repository of its organization.
     pub(super) fn add_unlisted_org(&mut self, values: &Values) {
         self.unlisted_orgs.extend(values.get("org").and_then(Value::as_str).map(str::to_owned));
-    }
-
-    async fn check(&mut self, app: &App, entry: &Entry, stored: Option<&Values>) -> Result<Values, AppError> {
-        let Entry { kind, name, values, .. } = entry;
-        let mut settings = kind.without_defaults(values.clone());
-        settings.retain(|key, value| !(key == ALLOW_MISSING && value.is_boolean()));
-        if let Some(stored) = stored.filter(|stored| **stored == settings) {
-            return Ok(stored.clone());
-        }
-        let wanted = match kind {
-            Kind::Repository => repositories::check(app, name, values.clone(), stored, self).await?,
-            Kind::Remote => remotes::check(app, name, values.clone(), stored, self).await?,
-            Kind::Forge => forges::check(app, name, values.clone(), stored, self).await?,
-            Kind::Endpoint => endpoints::check(app, name, values.clone(), stored, self).await?,
-        };
-        let wanted = kind.without_defaults(wanted);
-        let is_changed = |key: &&&str| stored.is_some_and(|stored| stored.get(**key) != wanted.get(**key));
-        match kind.fixed_keys().iter().find(is_changed) {
-            Some(key) => Err(at_key(key, AppError::conflict(format!("{key} cannot be changed.")))
-                .hint(format!("Declare another {kind} under a new name."))),
-            None => Ok(wanted),
-        }
     }
 }

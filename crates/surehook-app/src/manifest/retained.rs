@@ -7,8 +7,8 @@ use surehook_outbox::store::monitoring::endpoint_checks;
 use surehook_store::forges as connections;
 
 use super::document::Entry;
-use super::values::{Values, members, value_text};
-use super::{Installation, Kind, Problems, forges};
+use super::values::{self, Values, members, value_text};
+use super::{Installation, Kind, Problems};
 use crate::{App, AppError};
 
 /// The values that an upgrade has chosen, and that no applied manifest has named since.
@@ -37,7 +37,7 @@ impl RetainedSettings {
 
     /// Adds a problem for each such value that is still stored, if the table omits its key.
     pub(super) fn require_keys(&mut self, entry: &Entry, stored: Option<&Values>, problems: &mut Problems) {
-        let name = forges::old_name(stored).unwrap_or(&entry.name).to_owned();
+        let name = values::old_name(stored).unwrap_or(&entry.name).to_owned();
         let Some((retained, stored)) = self.values.get(&(entry.kind, name)).zip(stored) else { return };
         self.declared.push((entry.kind, entry.name.clone()));
         let defaults = entry.kind.defaults_for(stored);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use secrecy::ExposeSecret as _;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use surehook_core::config::document::invalid_value;
@@ -17,6 +18,8 @@ pub(super) type Values = BTreeMap<String, Value>;
 
 /// Each header is a setting of its own, so that it can be a reference.
 pub(super) const HEADER_PREFIX: &str = "headers.";
+/// Only the stored values of a connection that the manifest renames have this key.
+pub(super) const NAME: &str = "name";
 /// These can only be references.
 pub(super) const SECRET_KEYS: [&str; 6] = ["secret", "secret_next", "token", "app_key", "ssh_key", "client_key"];
 
@@ -116,4 +119,9 @@ pub(super) fn value_text(value: &Value) -> String {
         // JSON's escapes are valid in TOML, and printing leaves them unchanged.
         other => terminal::escape(&other.to_string()),
     }
+}
+
+/// The stored name of a connection that the manifest renames.
+pub(super) fn old_name(stored: Option<&Values>) -> Option<&str> {
+    stored?.get(NAME)?.as_str()
 }

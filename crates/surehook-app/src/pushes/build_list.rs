@@ -13,8 +13,8 @@ use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use super::changes::{ChangeView, labels};
 use super::labels::parse_commit;
-use super::list::{ChangeView, labels};
 use super::progress::{self, OUTCOMES_MAX, PUSHES_MAX, PushOutcome, PushResult};
 use crate::builds::sql::expected::{self, ExpectedBuild};
 use crate::builds::sql::list::{self, BuildSelection, BuildSubset};

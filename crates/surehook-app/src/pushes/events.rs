@@ -15,8 +15,9 @@ use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use super::changes::{self, ChangeView, EventLabel};
+use super::event_not_found;
 use super::labels::{PushSummary, parse_commit};
-use super::list::{self, ChangeView, EventLabel};
 use super::progress::{self, OUTCOMES_MAX, PushOutcome};
 use crate::builds::sql::expected;
 use crate::lookup::{filters, links};
@@ -196,7 +197,7 @@ pub(crate) async fn read_page(
 ) -> Result<Page<EventView>, AppError> {
     let Page { items: keys, next_cursor } = page.page(keys, |last| *last);
     let ids: Vec<Uuid> = keys.iter().map(|(_, event_id)| *event_id).collect();
-    let labels = list::labels(app, &ids).await?;
+    let labels = changes::labels(app, &ids).await?;
     let events = history::events(&app.database, &keys).await?;
     let outcomes_max = if has_outcomes { OUTCOMES_MAX } else { 0 };
     Ok(Page { items: Box::pin(views(app, events, &labels, outcomes_max)).await?, next_cursor })
@@ -204,7 +205,7 @@ pub(crate) async fn read_page(
 
 /// Those of these events that exist and are visible, in the same order.
 pub async fn with_ids(app: &App, ids: &[Uuid]) -> Result<Vec<EventView>, AppError> {
-    let labels = list::labels(app, ids).await?;
+    let labels = changes::labels(app, ids).await?;
     let keys = Vec::from_iter(ids.iter().filter_map(|id| Some((labels.get(id)?.created_at, *id))));
     let mut events = history::events(&app.database, &keys).await?;
     events.retain(|event| filters::is_visible(app, &event.aggregate_id));
@@ -249,11 +250,12 @@ async fn views(
 pub async fn show(app: &App, event_id: Uuid) -> Result<EventDetail, AppError> {
     let event = find_event(&app.database, event_id).await?;
     let event =
-        event.filter(|event| filters::is_visible(app, &event.aggregate_id)).ok_or_else(|| not_found(event_id))?;
+        event.filter(|event| filters::is_visible(app, &event.aggregate_id)).ok_or_else(|| event_not_found(event_id))?;
     let endpoints = outcomes(app, &event).await?;
-    let labels = list::labels(app, &[event_id]).await?;
-    let view = Box::pin(views(app, vec![event.clone()], &labels, 1)).await?.pop().ok_or_else(|| not_found(event_id))?;
-    let bytes = load_payload(&app.database, &event).await?.ok_or_else(|| not_found(event_id))?;
+    let labels = changes::labels(app, &[event_id]).await?;
+    let view =
+        Box::pin(views(app, vec![event.clone()], &labels, 1)).await?.pop().ok_or_else(|| event_not_found(event_id))?;
+    let bytes = load_payload(&app.database, &event).await?.ok_or_else(|| event_not_found(event_id))?;
     // An event that awaits fan-out has no label.
     let event = EventView { push: PushSummary::of(&bytes), ..view };
     Ok(EventDetail { event, endpoints, payload: Document::or_base64(&bytes) })
@@ -276,9 +278,4 @@ async fn outcomes(app: &App, event: &Event) -> Result<Vec<EventOutcome>, AppErro
         outcomes.push(EventOutcome { endpoint_id: endpoint.endpoint_id, name: endpoint.name, deliveries, reason });
     }
     Ok(outcomes)
-}
-
-pub(crate) fn not_found(event_id: Uuid) -> AppError {
-    AppError::not_found(format!("There is no event {event_id}."))
-        .hint("It may be older than the retention period. List events with: surehook event list")
 }

@@ -9,9 +9,19 @@
 //!
 //! `labels` reads the ref and the commit of a row from its payload.
 
+use uuid::Uuid;
+
+use crate::AppError;
+
 pub mod build_list;
+pub mod changes;
 pub mod events;
 pub mod labels;
 pub mod list;
 pub mod progress;
 pub mod search;
+
+pub(crate) fn event_not_found(event_id: Uuid) -> AppError {
+    AppError::not_found(format!("There is no event {event_id}."))
+        .hint("It may be older than the retention period. List events with: surehook event list")
+}

@@ -22,6 +22,9 @@ use crate::payload::facts::Limits;
 use crate::payload::native::{Detail, Numbers, Push, event_id, render_with_urls};
 use crate::routing::EventRouter;
 
+/// The directory of the self-check's repository, and the group in its name. No other name starts with a dot.
+pub const SELF_CHECK_GROUP: &str = ".self-check";
+
 /// A ref update to record.
 #[derive(Clone, Copy, Debug)]
 pub struct RefUpdate<'a> {
@@ -201,7 +204,7 @@ fn render_native(
 
 fn new_events<'e>(events: &'e [(Uuid, Vec<u8>)], aggregate_id: &'e str, name: &'e str) -> Vec<NewEvent<'e>> {
     // An endpoint for all repositories must not match the self-check's.
-    let event_type = if name.starts_with(super::self_check::GROUP) { rehearsal::EVENT_TYPE } else { EVENT_TYPE };
+    let event_type = if name.starts_with(SELF_CHECK_GROUP) { rehearsal::EVENT_TYPE } else { EVENT_TYPE };
     events
         .iter()
         .map(|(id, payload)| NewEvent {

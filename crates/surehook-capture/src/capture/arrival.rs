@@ -16,9 +16,8 @@ use surehook_git::hooks::records::{self, ARRIVAL_FILE, Attempt, Records};
 
 pub(super) use self::decision::ArrivalVerdict;
 use self::decision::{RefFacts, ReflogFact, RepositoryFacts};
-use super::inherited::{Cursors, logged_updates};
 use super::order::{modified_ns, to_nanoseconds};
-use super::reflog::Position;
+use super::reflog::{Log, Position, Update};
 use super::refs::{open_file, read_packed, ref_path};
 use super::snapshot::log_path;
 
@@ -123,4 +122,13 @@ pub(crate) fn predates(git_dir: &Path, start: Timestamp) -> bool {
 
 fn nanoseconds(time: Timestamp) -> i64 {
     i64::try_from(time.as_nanosecond()).unwrap_or(i64::MAX)
+}
+
+/// A value and reflog position for each ref. A ref that has none is captured from the start of its reflog.
+pub(crate) type Cursors = BTreeMap<Vec<u8>, (ObjectId, Position)>;
+
+/// The valid lines of a ref's reflog, oldest first. Empty if it is missing or unreadable.
+pub(super) fn logged_updates(git_dir: &Path, name: &[u8], kind: gix::hash::Kind) -> Vec<(Update, Position)> {
+    let log = open_file(&log_path(git_dir, name)).and_then(|file| Log::read(&file, None, kind)).unwrap_or(Log::EMPTY);
+    log.lines.into_iter().filter_map(|line| Some((line.update?, line.place))).collect()
 }

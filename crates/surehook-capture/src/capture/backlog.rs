@@ -7,7 +7,7 @@ use gix::ObjectId;
 use surehook_core::model::repositories::cursor::{Cursor, HighWater};
 
 use super::order::Step;
-use super::prepare::{FACTS_BYTES, FactsCache, Prepared, PreparedUpdate};
+use super::prepared::{FACTS_BYTES, FactsCache, Prepared, PreparedUpdate};
 use super::transitions::{RefTransition, Transition};
 use crate::payload::facts::{Facts, Limits, Update, read_update};
 use crate::payload::known::KnownCommits;

@@ -26,7 +26,8 @@ use uuid::Uuid;
 use super::budget::Budgets;
 use super::changes::{Checkpoints, RefFiles};
 use super::crashes::{Marker, SUSPECT_DELAY, Suspicion};
-use super::prepare::{PrepareError, PrepareRequest, baseline as read_baseline};
+use super::prepare::{PrepareError, baseline as read_baseline};
+use super::prepared::PrepareRequest;
 use super::queue::CaptureQueue;
 use super::run::{Confirmed, Run, interrupted, owner_error};
 use super::unchanged::Unchanged;
@@ -187,6 +188,11 @@ impl Capturer {
 
     pub(crate) fn wake_workers(&self) {
         (self.wake)();
+    }
+
+    /// The captures that are running.
+    pub fn waits(&self) -> CaptureWaits {
+        self.waits.clone()
     }
 
     /// Locks a repository's row for a capture. Fails in a server that is no longer the active one for it.

@@ -17,7 +17,7 @@ use super::budget::Pushed;
 use super::capturer::CaptureError;
 use super::directory;
 use super::numbering::Numbering;
-use super::prepare::{Prepared, PreparedUpdate};
+use super::prepared::{Prepared, PreparedUpdate};
 use super::provenance::Provenance;
 use super::read::PushRecords;
 use super::reservation::Reservation;

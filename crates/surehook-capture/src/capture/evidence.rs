@@ -20,7 +20,7 @@ use surehook_store::repositories::cursors::REF_NAME_BYTES_MAX;
 use surehook_store::repositories::evidence::Progress;
 
 use super::order::{Chains, Step};
-use super::prepare::PrepareRequest;
+use super::prepared::PrepareRequest;
 use super::recorded::{Pending, Unmoved};
 use super::refs::{self, RefState, is_ref_name, ref_path};
 use super::snapshot::{Found, log_path};

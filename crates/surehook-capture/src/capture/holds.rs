@@ -14,9 +14,11 @@ use surehook_store::repositories::cursors as store;
 use uuid::Uuid;
 
 use super::capturer::{CaptureError, Captured, Capturer};
-use super::copies::{Cursors, is_marked, marker};
+use super::copies::Cursors;
+use super::markers::{is_marked, marker};
 use super::order::Chains;
-use super::prepare::{Differences, PrepareRequest};
+use super::prepare::Differences;
+use super::prepared::PrepareRequest;
 use super::read::Recorded;
 use super::reflog::{Log, Position, Update};
 use super::run::{Confirmed, Run};

@@ -12,14 +12,10 @@ use surehook_core::model::repositories::cursor::Cursor;
 use surehook_git::hooks::records::{Attempt, Records};
 use surehook_git::scope::RefScope;
 
-use super::arrival::{Arrival, ArrivalVerdict};
+use super::arrival::{Arrival, ArrivalVerdict, Cursors, logged_updates};
 use super::evidence::{Held, recorded_names};
-use super::reflog::{Log, Position, Update};
-use super::refs::open_file;
-use super::snapshot::{self, log_path};
-
-/// A value and reflog position for each ref. A ref that has none is captured from the start of its reflog.
-pub(crate) type Cursors = BTreeMap<Vec<u8>, (ObjectId, Position)>;
+use super::reflog::{Position, Update};
+use super::snapshot;
 
 /// The refs that a repository inherited.
 pub(crate) enum Inherited {
@@ -121,12 +117,6 @@ fn cursor_when_copied(
     let (next, position) = last_shared.map_or((0, Position::START), |index| (index + 1, copy[index].1));
     let cursor = copy.get(next).map_or(current, |(first_own, _)| (first_own.old, position));
     (!cursor.0.is_null() && is_inherited(cursor.0)).then_some(cursor)
-}
-
-/// The valid lines of a ref's reflog, oldest first. Empty if it is missing or unreadable.
-pub(super) fn logged_updates(git_dir: &Path, name: &[u8], kind: gix::hash::Kind) -> Vec<(Update, Position)> {
-    let log = open_file(&log_path(git_dir, name)).and_then(|file| Log::read(&file, None, kind)).unwrap_or(Log::EMPTY);
-    log.lines.into_iter().filter_map(|line| Some((line.update?, line.place))).collect()
 }
 
 fn has_origin(repository: &gix::Repository) -> bool {

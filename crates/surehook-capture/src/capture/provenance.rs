@@ -10,7 +10,7 @@ use surehook_core::model::pushes::running::NotedPush;
 use surehook_store::forges::reports::captured::ReportedDetails;
 use uuid::Uuid;
 
-use super::prepare::PreparedUpdate;
+use super::prepared::PreparedUpdate;
 use super::read::PushRecords;
 use super::transitions::{Evidence, RefTransition};
 use crate::payload::facts::Person;

@@ -20,7 +20,8 @@ use super::backlog::Backlog;
 use super::capturer::CaptureError;
 use super::directory;
 use super::evidence::{Held, recorded_names};
-use super::prepare::{Differences, PrepareRequest};
+use super::prepare::Differences;
+use super::prepared::PrepareRequest;
 use super::run::{Confirmed, Findings, Run, Scope, interrupted, owner_error};
 use super::snapshot::Found;
 

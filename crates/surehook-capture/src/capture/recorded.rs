@@ -9,7 +9,7 @@
 use gix::ObjectId;
 use surehook_git::hooks::records::Attempt;
 
-use super::copies::is_marked;
+use super::markers::is_marked;
 use super::order::{NANOS_PER_SECOND, Step};
 use super::reflog::Position;
 use super::transitions::{Cursor, Evidence, Transition};

@@ -15,7 +15,7 @@ use surehook_store::repositories::{self, Reason, Repository, RepositoryState, St
 use super::backlog::Backlog;
 use super::capturer::{CaptureError, Captured, Capturer};
 use super::crashes::Attempt;
-use super::prepare::FactsCache;
+use super::prepared::FactsCache;
 use super::read::PushRecords;
 
 /// After losing this many races, a capture locks the repository before reading it.

@@ -23,14 +23,13 @@ use surehook_store::pushes::running;
 use surehook_store::repositories::cursors;
 use uuid::Uuid;
 
-use super::accept::{Accepted, RefUpdate, accept_push};
-use super::prepare::{FactsCache, PrepareError, PrepareRequest, PreparedUpdate, prepare};
+use super::accept::{Accepted, RefUpdate, SELF_CHECK_GROUP, accept_push};
+use super::prepare::{PrepareError, prepare};
+use super::prepared::{FactsCache, PrepareRequest, PreparedUpdate};
 use super::storage;
 use crate::payload::facts::Limits;
 use crate::payload::native::Push;
 
-/// Its directory in the storage, and the group in its name. No other name starts with a dot.
-pub const GROUP: &str = ".self-check";
 /// A repository that is older than this was left by a process that was killed.
 const LEFTOVER_AGE: Duration = Duration::from_secs(3600);
 /// Hooks in the machine's Git configuration could reject the push, or report it to somebody.
@@ -48,7 +47,7 @@ pub struct CheckRepository {
 impl CheckRepository {
     /// Creates it, and replaces an earlier one with this id. Writes nothing unless `root` is the storage.
     pub async fn create(root: &Path, storage_id: Uuid, git: Git, id: Uuid) -> io::Result<Self> {
-        let directory = root.join(GROUP);
+        let directory = root.join(SELF_CHECK_GROUP);
         let root = root.to_owned();
         blocking::run(move || storage::check(&root, storage_id)).await?.map_err(io::Error::other)?;
         let created = HostedRepositories::new(directory, git).create(id, OBJECT_FORMAT).await;
@@ -106,7 +105,7 @@ impl CheckRepository {
     ) -> Result<(), DatabaseError> {
         let id = self.id;
         let transition = &update.step.transition;
-        self_checks::insert_repository(transaction, id, &format!("{GROUP}/{id}"), self.storage_id).await?;
+        self_checks::insert_repository(transaction, id, &format!("{SELF_CHECK_GROUP}/{id}"), self.storage_id).await?;
         let updates = [(update.step.name.clone(), transition.after)].into();
         let noted = NotedPush { push_id: id, updates, ..NotedPush::default() };
         running::begin(transaction, id, &noted, lease.is_active().then_some(lease)).await?;
@@ -145,7 +144,7 @@ pub async fn probe_disk(root: &Path, storage_id: Uuid) -> bool {
     let write = move || -> io::Result<()> {
         storage::check(&directory, storage_id).map_err(io::Error::other)?;
         let mut file = tempfile::tempfile_in(&directory)?;
-        file.write_all(GROUP.as_bytes())?;
+        file.write_all(SELF_CHECK_GROUP.as_bytes())?;
         file.sync_all()
     };
     matches!(tokio::time::timeout(DISK_PROBE_TIMEOUT, blocking::probe(root, write)).await, Ok(Ok(_)))

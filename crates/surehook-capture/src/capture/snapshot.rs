@@ -12,7 +12,7 @@ use rustix::process::{Resource, getrlimit};
 use surehook_git::scope::RefScope;
 use surehook_store::repositories::cursors::REF_NAME_BYTES_MAX;
 
-use super::copies::{derive_marked, is_marked};
+use super::markers::{derive_marked, is_marked};
 use super::reflog::{self, Log, Position};
 use super::refs::{self, RefState, Refs, absent_is_none};
 use super::transitions::{

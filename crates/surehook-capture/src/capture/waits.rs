@@ -8,8 +8,6 @@ use std::time::Instant;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::capturer::Capturer;
-
 /// The running captures of a process. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct CaptureWaits(Arc<Mutex<Waits>>);
@@ -29,10 +27,6 @@ pub struct CaptureWait {
 }
 
 impl CaptureWaits {
-    pub fn of(capturer: &Capturer) -> Self {
-        capturer.waits.clone()
-    }
-
     pub fn begin(&self, repository_id: Uuid) -> CaptureWait {
         let mut waits = self.0.lock();
         let key = waits.next_key;

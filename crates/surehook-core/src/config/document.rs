@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use toml::de::DeTable;
 
 use super::file::{Config, ConfigError, reference};
-use super::input::read_text;
-use super::validate::InvalidKey;
+use super::input::{InvalidKey, read_text};
 
 /// A known key within this edit distance is suggested for an unknown one, if at most a third of its letters change.
 const TYPO_DISTANCE_MAX: usize = 3;

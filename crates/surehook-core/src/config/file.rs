@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use surehook_outbox::maintenance::retention::RetentionSettings;
 use surehook_runtime::{Pooler, Schema};
 
+use super::input::Hidden;
 pub use super::network::{HttpConfig, MetricsConfig, OutboundConfig};
-use super::watchdog::Hidden;
 pub use super::watchdog::WatchdogConfig;
 
 /// The contents of the configuration file.

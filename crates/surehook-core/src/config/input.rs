@@ -1,5 +1,6 @@
 //! Parses values as people type them: durations, times, listen addresses and small text files.
 
+use std::fmt::Display;
 use std::io::{self, Read};
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
@@ -7,8 +8,7 @@ use std::path::Path;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp, Zoned};
-
-use super::validate::is_inline_secret;
+use serde::{Deserialize, Serialize};
 
 /// This many letters and digits in a row are more likely a part of a token than of a path.
 const SECRET_WORD_CHARS_MIN: usize = 16;
@@ -103,6 +103,47 @@ fn decode(bytes: &[u8]) -> io::Result<String> {
 
 fn single_spaced(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// An invalid setting. The key finds the line, flag or variable that supplied it.
+#[derive(Debug)]
+pub struct InvalidKey {
+    /// A key with its section, such as `http.listen`, or only a section.
+    pub key: &'static str,
+    /// Names the setting and the problem.
+    pub message: String,
+}
+
+impl InvalidKey {
+    pub fn new(key: &'static str, message: impl Into<String>) -> Self {
+        Self { key, message: message.into() }
+    }
+
+    /// The message is `KEY: REASON`.
+    pub fn because(key: &'static str, reason: impl Display) -> Self {
+        Self::new(key, format!("{key}: {reason}"))
+    }
+
+    /// The message is a sentence that starts with the key.
+    pub fn stating(key: &'static str, predicate: impl Display) -> Self {
+        Self::new(key, format!("{key} {predicate}"))
+    }
+}
+
+/// Whether a setting that should name a file seems to hold the file's contents.
+pub fn is_inline_secret(path: &str) -> bool {
+    path.trim_end().ends_with('=') || path.contains("-----BEGIN") || path.starts_with("whsec_")
+}
+
+/// A string that `Debug` output omits.
+#[derive(Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(transparent)]
+pub struct Hidden(pub String);
+
+impl std::fmt::Debug for Hidden {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(if self.0.is_empty() { "none" } else { "hidden" })
+    }
 }
 
 #[cfg(test)]

@@ -6,8 +6,7 @@ use serde::{Deserialize, Serialize};
 use surehook_outbox::http::Proxy;
 use surehook_outbox::model::ranges::AddressRanges;
 
-use super::validate::InvalidKey;
-use super::watchdog::Hidden;
+use super::input::{Hidden, InvalidKey};
 
 pub const DEFAULT_LISTEN: &str = "127.0.0.1:8080";
 pub(crate) const DEFAULT_CONNECTIONS_MAX: usize = 1024;

@@ -1,40 +1,15 @@
 //! Validates the values of a configuration file and resolves its paths.
 
-use std::fmt::Display;
 use std::path::Path;
 
 use surehook_runtime::ConnectionSettings;
 
 use super::file::Config;
+use super::input::{InvalidKey, is_inline_secret};
 use crate::model::alerts::kind_names;
 
 /// Claiming, recording, the heartbeat and a push each need one.
 const DATABASE_CONNECTIONS_MIN: u64 = 4;
-
-/// An invalid setting. The key finds the line, flag or variable that supplied it.
-#[derive(Debug)]
-pub struct InvalidKey {
-    /// A key with its section, such as `http.listen`, or only a section.
-    pub key: &'static str,
-    /// Names the setting and the problem.
-    pub message: String,
-}
-
-impl InvalidKey {
-    pub fn new(key: &'static str, message: impl Into<String>) -> Self {
-        Self { key, message: message.into() }
-    }
-
-    /// The message is `KEY: REASON`.
-    pub fn because(key: &'static str, reason: impl Display) -> Self {
-        Self::new(key, format!("{key}: {reason}"))
-    }
-
-    /// The message is a sentence that starts with the key.
-    pub fn stating(key: &'static str, predicate: impl Display) -> Self {
-        Self::new(key, format!("{key} {predicate}"))
-    }
-}
 
 pub(super) fn validate(mut config: Config, directory: &Path) -> Result<Config, InvalidKey> {
     config.public_url =
@@ -46,11 +21,6 @@ pub(super) fn validate(mut config: Config, directory: &Path) -> Result<Config, I
     super::network::check(&config.http, &config.metrics, &config.outbound)?;
     resolve_paths(&mut config, directory)?;
     Ok(config)
-}
-
-/// Whether a setting that should name a file seems to hold the file's contents.
-pub fn is_inline_secret(path: &str) -> bool {
-    path.trim_end().ends_with('=') || path.contains("-----BEGIN") || path.starts_with("whsec_")
 }
 
 /// Checks the syntax of a connection string, if there is one.

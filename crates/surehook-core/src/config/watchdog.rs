@@ -3,12 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::model::target::PAGERDUTY;
 use surehook_webhook::Secret;
 
-use super::validate::InvalidKey;
+use super::input::{Hidden, InvalidKey};
 use crate::model::alerts::PAGERDUTY_URL;
 
 /// PagerDuty's routing keys have this length.
@@ -38,17 +37,6 @@ section! {
         pub worker_stuck_s: u64 = 60,
         /// Seconds until a pending delivery causes an alert.
         pub oldest_pending_s: u32 = 3600,
-    }
-}
-
-/// A string that `Debug` output omits.
-#[derive(Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(transparent)]
-pub struct Hidden(pub String);
-
-impl std::fmt::Debug for Hidden {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(if self.0.is_empty() { "none" } else { "hidden" })
     }
 }
 

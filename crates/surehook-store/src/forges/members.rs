@@ -9,20 +9,9 @@ use surehook_runtime::{DatabaseError, RunStatement as _, Sql, Transaction, read_
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::remotes::resolve_alerts;
 use super::remotes::secrets::{self, SecretKind};
+use super::remotes::{Stopped, resolve_alerts};
 use crate::repositories::{self, Inserted, NewRepository};
-
-/// Why a connection no longer polls a repository.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
-#[strum(serialize_all = "snake_case")]
-pub enum Stopped {
-    /// The forge or an operator has confirmed that it was deleted or transferred.
-    Gone,
-    /// The token does not see it, so it may still get pushes.
-    Hidden,
-    Excluded,
-}
 
 /// A repository of a connection.
 #[derive(Clone, Debug)]

@@ -8,15 +8,15 @@ use axum::extract::{FromRequest, FromRequestParts as _, RawPathParams, Request, 
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
 use futures_util::future::{BoxFuture, FutureExt as _};
-use http::header::LOCATION;
 use http::{HeaderMap, Method, StatusCode};
 use surehook_app::access::sessions::{self, Session};
 use surehook_app::{AppError, ErrorKind};
-use surehook_core::listener::{BodyLimit, Slot};
-use surehook_core::model::message::Warning;
+use surehook_core::listener::BodyLimit;
 
-use super::layout::{self, Screen};
+use super::incoming::Incoming;
+use super::layout;
 use super::params::Params;
+use super::screen::{PageResult, Reply, Screen};
 use super::visit::Visit;
 use super::{links, security};
 use crate::large_bodies::{UploadError, read_charged};
@@ -26,31 +26,6 @@ use crate::{WebState, status_of};
 const FORM_LIMIT: BodyLimit = BodyLimit { bytes_max: 1024 * 1024, timeout: Duration::from_secs(10) };
 /// A decoded field takes many times the memory of its text.
 const FIELDS_MAX: usize = 1_000;
-
-pub(super) type PageResult = Result<Reply, AppError>;
-
-/// A handler's response.
-pub(super) enum Reply {
-    Screen(Screen),
-    /// A form with invalid input.
-    Invalid(Screen),
-    /// The next page shows the first notice as a confirmation, and the others as warnings.
-    Redirect {
-        to: String,
-        notices: Vec<String>,
-    },
-}
-
-impl Reply {
-    pub(super) fn redirect(to: impl Into<String>) -> Self {
-        Self::Redirect { to: to.into(), notices: Vec::new() }
-    }
-
-    /// Confirms an action on the page `to`.
-    pub(super) fn done(to: impl Into<String>, message: impl Into<String>, warnings: Vec<Warning>) -> Self {
-        Self::Redirect { to: to.into(), notices: [vec![message.into()], super::ui::spelled(&warnings)].concat() }
-    }
-}
 
 /// A GET route.
 pub(super) fn page<F: Future<Output = PageResult> + Send + 'static>(handler: fn(Visit) -> F) -> MethodRouter<WebState> {
@@ -62,19 +37,6 @@ pub(super) fn action<F: Future<Output = PageResult> + Send + 'static>(
     handler: fn(Visit) -> F,
 ) -> MethodRouter<WebState> {
     route(MethodFilter::POST, Arc::new(move |visit| handler(visit).boxed()))
-}
-
-/// A request that has been read. As an extractor, it requires no session.
-#[derive(Clone)]
-pub(super) struct Incoming {
-    pub(super) state: WebState,
-    pub(super) headers: HeaderMap,
-    /// Relative to `/-/`.
-    pub(super) path: String,
-    pub(super) query: String,
-    pub(super) params: Params,
-    is_action: bool,
-    _anonymous_slot: Option<Arc<Slot>>,
 }
 
 impl FromRequest<WebState> for Incoming {
@@ -111,31 +73,6 @@ impl Incoming {
             security::check_origin(&incoming.headers, &state.public_url).map_err(|error| incoming.reject(&error))?;
         }
         Ok(incoming)
-    }
-
-    /// The relative URL of `/-/` from this request's URL.
-    pub(super) fn base(&self) -> String {
-        format!("./{}", "../".repeat(self.path.matches('/').count()))
-    }
-
-    /// A link to this path. An unknown path could read as a link to another site.
-    pub(super) fn own_path(&self) -> &str {
-        links::local(&self.path).unwrap_or(links::HOME)
-    }
-
-    /// A link to this path and query.
-    pub(super) fn own_url(&self) -> String {
-        format!("{}{}{}", self.own_path(), if self.query.is_empty() { "" } else { "?" }, self.query)
-    }
-
-    pub(super) fn redirect(&self, to: &str) -> Response {
-        // A script cannot read the target of a real redirect without loading it.
-        let status = if self.is_from_script() { StatusCode::NO_CONTENT } else { StatusCode::SEE_OTHER };
-        (status, [(LOCATION, format!("{}{to}", self.base()))]).into_response()
-    }
-
-    fn is_from_script(&self) -> bool {
-        self.headers.get("x-requested-with").is_some_and(|value| value == "fetch")
     }
 
     fn reject(&self, error: &AppError) -> Response {

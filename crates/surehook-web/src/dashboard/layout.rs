@@ -1,14 +1,13 @@
 //! A page's content, and the document and navigation around it.
 
 use jiff::Timestamp;
-use maud::{DOCTYPE, Markup, Render, html};
-use surehook_app::AppError;
+use maud::{DOCTYPE, Markup, html};
 
-use super::dispatch::{Incoming, Reply};
+use super::incoming::Incoming;
+use super::screen::Screen;
 use super::ui::{self, Icon, Tone};
 use super::visit::Visit;
 use super::{assets, links};
-use crate::status_of;
 
 /// Path, label and icon.
 type Section = (&'static str, &'static str, Icon);
@@ -27,69 +26,6 @@ const ADMIN_MENU: &[&[Section]] = &[
     ],
     &[("alerts", "Alerts", Icon::Alert), ("jobs", "Jobs", Icon::Repeat), ("audit", "Audit log", Icon::List)],
 ];
-
-/// The content of a page.
-#[derive(Default)]
-pub(super) struct Screen {
-    title: String,
-    parent: Markup,
-    subtitle: Markup,
-    actions: Markup,
-    body: Markup,
-    is_live: bool,
-    section: Option<&'static str>,
-}
-
-impl Screen {
-    pub(super) fn new(title: impl Into<String>) -> Self {
-        Self { title: title.into(), ..Self::default() }
-    }
-
-    pub(super) fn error(error: &AppError) -> Self {
-        let title = status_of(error).canonical_reason().unwrap_or("Error");
-        Self::new(title).parent(links::HOME, "Dashboard").body(ui::problem(error))
-    }
-
-    pub(super) fn parent(self, path: &str, label: &str) -> Self {
-        Self { parent: html! { a href=(path) { span aria-hidden="true" { "← " } (label) } }, ..self }
-    }
-
-    /// Marks this entry of the menu, instead of the one that the page's path starts with.
-    pub(super) fn section(self, path: &'static str) -> Self {
-        Self { section: Some(path), ..self }
-    }
-
-    pub(super) fn subtitle(self, subtitle: impl Render) -> Self {
-        Self { subtitle: html! { div.row.muted { (subtitle) } }, ..self }
-    }
-
-    pub(super) fn actions(self, actions: Markup) -> Self {
-        Self { actions: html! { div.row { (actions) } }, ..self }
-    }
-
-    pub(super) fn body(self, body: Markup) -> Self {
-        Self { body, ..self }
-    }
-
-    /// Responds with a page that stays as it is.
-    pub(super) fn show(self, body: Markup) -> Reply {
-        Reply::Screen(self.body(body))
-    }
-
-    /// Responds with a page that updates itself. Give the items of changing lists a `data-key`.
-    pub(super) fn show_live(self, body: Markup) -> Reply {
-        Self { is_live: true, ..self }.show(body)
-    }
-
-    fn heading(&self) -> Markup {
-        html! {
-            div.heading {
-                div { (self.parent) h1 { (self.title) } (self.subtitle) }
-                (self.actions)
-            }
-        }
-    }
-}
 
 /// A document without navigation, for a visitor who is not signed in.
 pub(super) fn standalone(request: &Incoming, screen: &Screen) -> String {

@@ -5,10 +5,12 @@
 
 mod assets;
 mod dispatch;
+mod incoming;
 mod layout;
 mod links;
 mod pages;
 mod params;
+mod screen;
 mod security;
 mod sign_in;
 mod ui;

@@ -8,8 +8,10 @@ use maud::{Markup, html};
 use surehook_app::AppError;
 use surehook_app::access::sessions;
 
-use super::dispatch::{Incoming, PageResult, Reply, action};
-use super::layout::{self, Screen};
+use super::dispatch::action;
+use super::incoming::Incoming;
+use super::layout;
+use super::screen::{PageResult, Reply, Screen};
 use super::ui::{self, Field};
 use super::visit::Visit;
 use super::{links, security};

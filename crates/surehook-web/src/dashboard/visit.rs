@@ -5,10 +5,10 @@ use surehook_app::access::sessions::Session;
 use surehook_app::{App, AppError, Caller, ErrorKind, Page, PageRequest};
 use uuid::Uuid;
 
-use super::dispatch::{Incoming, PageResult, Reply};
-use super::layout::Screen;
+use super::incoming::Incoming;
 use super::links;
 use super::params::Params;
+use super::screen::{PageResult, Reply, Screen};
 use super::ui::{self, Field};
 
 const PAGE_SIZE: u32 = 30;

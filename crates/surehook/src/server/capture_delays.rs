@@ -16,8 +16,8 @@ use surehook_store::repositories::{self, watches};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
+use super::context::StorageContext;
 use super::disks::{Disks, ObservedTime, POLL_EVERY};
-use super::loops::StorageContext;
 
 /// Younger captures are not examined, so that a healthy server makes no query.
 const EXAMINE_AFTER: Duration = Duration::from_secs(5);
@@ -74,7 +74,7 @@ impl CaptureDelays {
         Self {
             database: context.database.clone(),
             storage_root: context.storage.root.clone(),
-            waits: CaptureWaits::of(&context.capturer),
+            waits: context.capturer.waits(),
             disks: context.disks.clone(),
             problems: context.problems.clone(),
             slow: HashMap::new(),

@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-use super::loops::{DISPATCH_OVERDUE_AFTER, StorageContext};
+use super::context::{DISPATCH_OVERDUE_AFTER, StorageContext};
 
 /// The interval between checks for due comparisons.
 const TICK: Duration = Duration::from_secs(1);

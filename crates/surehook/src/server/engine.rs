@@ -22,10 +22,10 @@ use surehook_web::health::Health;
 use tokio_util::task::TaskTracker;
 
 use super::ServeError;
+use super::context::ProcessContext;
 use super::health::HealthChecks;
 use super::lease::Keeper;
 use super::listeners::Listeners;
-use super::loops::ProcessContext;
 use super::self_check::{CheckRoute, CheckedProcess, CheckedStorage, SelfCheck};
 use super::watchdog::{self, WatchdogSettings, WatchdogThread};
 

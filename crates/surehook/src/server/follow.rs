@@ -27,8 +27,8 @@ use tokio::task::{Id, JoinSet};
 use tokio::time::{sleep, sleep_until};
 use uuid::Uuid;
 
+use super::context::{DISPATCH_OVERDUE_AFTER, StorageContext};
 use super::lease::OUTAGE_GRACE;
-use super::loops::{DISPATCH_OVERDUE_AFTER, StorageContext};
 
 /// The interval between checks while polls are due, while notifications cannot arrive, and for mirrors to adopt.
 const TICK: Duration = Duration::from_millis(500);

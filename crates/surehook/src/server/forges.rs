@@ -11,7 +11,7 @@ use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec, resume_panic};
 use tokio::task::JoinSet;
 
-use super::loops::{DISPATCH_OVERDUE_AFTER, StorageContext};
+use super::context::{DISPATCH_OVERDUE_AFTER, StorageContext};
 
 /// The interval between checks for due listings.
 const TICK: Duration = Duration::from_millis(500);

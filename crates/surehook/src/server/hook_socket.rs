@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::loops::{DISPATCH_OVERDUE_AFTER, RETRY_AFTER, StorageContext};
+use super::context::{DISPATCH_OVERDUE_AFTER, RETRY_AFTER, StorageContext};
 
 /// A notification holds only a repository id.
 const MESSAGE_BYTES_MAX: usize = 64;

@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
-use super::loops::StorageContext;
+use super::context::StorageContext;
 
 const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
 const RENEW_EVERY: Duration = Duration::from_secs(2);

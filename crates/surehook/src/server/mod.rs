@@ -25,6 +25,7 @@ mod backend;
 mod capture_delays;
 mod clock;
 mod comparisons;
+mod context;
 mod disks;
 mod drift;
 mod engine;
@@ -65,11 +66,11 @@ use surehook_web::git::{GitHttpSettings, GitService};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use self::context::StorageContext;
 use self::drift::Drift;
 use self::engine::Engine;
 use self::lease::Keeper;
 use self::listeners::Listeners;
-use self::loops::StorageContext;
 use self::self_check::{CheckedStorage, public_url_router};
 pub(crate) use self::watchdog::WatchdogSettings;
 

@@ -15,8 +15,8 @@ use surehook_store::conditions::AWAITS_RECAPTURE;
 use surehook_store::repositories::{self, recapture};
 use uuid::Uuid;
 
+use super::context::{RETRY_AFTER, StorageContext};
 use super::disks::Disks;
-use super::loops::{RETRY_AFTER, StorageContext};
 
 const EVERY: Duration = Duration::from_secs(1);
 /// After a failed or unsettled capture. The scan reports that, and a delivery that stays parked alerts too.

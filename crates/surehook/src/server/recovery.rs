@@ -9,7 +9,7 @@ use surehook_runtime::postgres::conditions::Condition;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnStall, PeriodicTask, TaskSpec};
 
-use super::loops::{RETRY_AFTER, StorageContext, stall_timeouts};
+use super::context::{RETRY_AFTER, StorageContext, stall_timeouts};
 
 const EVERY: Duration = Duration::from_secs(5);
 /// A run reads many pages and makes many requests, so it is reported late and never aborted.

@@ -23,9 +23,9 @@ use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use super::capture_delays::is_stalled;
+use super::context::{RETRY_AFTER, StorageContext};
 use super::disks::{Disks, POLL_EVERY};
 use super::drift::Drift;
-use super::loops::{RETRY_AFTER, StorageContext};
 
 /// The longest wait for the scan that shows whether a new failure persists.
 const CONFIRM_AFTER: Duration = Duration::from_secs(10);
@@ -106,7 +106,7 @@ impl Scan {
             every: Duration::from_secs(context.config.scan.every_s),
             is_first: true,
             failing: HashSet::new(),
-            waits: CaptureWaits::of(&context.capturer),
+            waits: context.capturer.waits(),
             disks: context.disks.clone(),
             stalled: HashMap::new(),
         }

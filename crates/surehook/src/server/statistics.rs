@@ -9,7 +9,7 @@ use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, PeriodicTask, TaskSpec};
 use surehook_runtime::{Database, DatabaseError};
 
-use super::loops::{ProcessContext, RETRY_AFTER};
+use super::context::{ProcessContext, RETRY_AFTER};
 
 /// Also the interval between samples of the backlog.
 const EVERY: Duration = Duration::from_secs(5);

@@ -13,7 +13,7 @@ use surehook_runtime::supervision::periodic::{NextRun, OnStall, PeriodicTask, Ta
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use super::loops::ProcessContext;
+use super::context::ProcessContext;
 
 const BEAT_EVERY: Duration = Duration::from_secs(1);
 

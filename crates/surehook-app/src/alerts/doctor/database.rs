@@ -10,8 +10,7 @@ use surehook_store::installation;
 use surehook_store::postgres;
 use surehook_store::repositories::lookup::Health;
 
-use super::storage::on_disk;
-use super::{Finding, Level, Purpose, duplicate_ids};
+use super::{Finding, Level, Purpose, duplicate_ids, on_disk};
 use crate::AppError;
 
 const TRANSACTION_AGE_MAX_S: f64 = 300.0;

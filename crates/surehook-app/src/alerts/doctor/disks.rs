@@ -12,8 +12,8 @@ use surehook_store::alerts::capacity;
 use surehook_store::repositories::lookup;
 use uuid::Uuid;
 
-use super::Finding;
-use super::storage::{is_local, on_disk};
+use super::storage::is_local;
+use super::{Finding, on_disk};
 use crate::{App, AppError};
 
 const KINDS: &[Kind] = &[Kind::DiskFull, Kind::DiskLow];

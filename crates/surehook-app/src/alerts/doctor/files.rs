@@ -16,8 +16,7 @@ use surehook_store::repositories::{self, Origin, Repository};
 use uuid::Uuid;
 
 use super::disks::local_storages;
-use super::storage::on_disk;
-use super::{Finding, Purpose};
+use super::{Finding, Purpose, on_disk};
 use crate::wording::shell_quote;
 use crate::{App, AppError};
 

@@ -10,8 +10,7 @@ use surehook_git::sharing::SharedRepository;
 use surehook_runtime::error::error_chain;
 use surehook_store::repositories::Repository;
 
-use super::Finding;
-use super::storage::on_disk;
+use super::{Finding, on_disk};
 use crate::AppError;
 
 /// Directory entries inspected per repository.

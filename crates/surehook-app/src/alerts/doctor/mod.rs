@@ -37,6 +37,7 @@ mod watch_tests;
 mod watches;
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -289,4 +290,11 @@ async fn check_git() -> Finding {
             Finding::fail("git", error_chain(&error), "Install git (on Debian and Ubuntu: apt-get install git).")
         }
     }
+}
+
+/// Runs a check that reads `path`.
+async fn on_disk<T: Send + 'static>(path: &Path, check: impl FnOnce() -> T + Send + 'static) -> Result<T, AppError> {
+    blocking::probe(path, check)
+        .await
+        .map_err(|error| AppError::unavailable(format!("Cannot check the files: {error}.")))
 }

@@ -6,13 +6,12 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use surehook_capture::capture::storage::read_id;
-use surehook_core::blocking;
 use surehook_core::model::alerts::problem::Kind;
 use surehook_runtime::Database;
 use surehook_store::repositories::lookup::{self, Storage};
 use surehook_store::repositories::{self, Origin, watches};
 
-use super::{Finding, Level, Purpose, imported, locks};
+use super::{Finding, Level, Purpose, imported, locks, on_disk};
 use crate::installation::disk_access::StorageAccess;
 use crate::wording::count;
 use crate::{App, AppError};
@@ -96,14 +95,4 @@ async fn check_storage(
         findings.extend(on_disk(&path, check).await?);
     }
     Ok(findings)
-}
-
-/// Runs a check that reads `path`.
-pub(super) async fn on_disk<T: Send + 'static>(
-    path: &Path,
-    check: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, AppError> {
-    blocking::probe(path, check)
-        .await
-        .map_err(|error| AppError::unavailable(format!("Cannot check the files: {error}.")))
 }

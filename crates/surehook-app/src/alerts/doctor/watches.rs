@@ -10,8 +10,7 @@ use surehook_git::sharing::SharedRepository;
 use surehook_store::repositories::watches::{Member, Watch};
 
 use super::imported::enable_reflogs_command;
-use super::storage::on_disk;
-use super::{Finding, Level};
+use super::{Finding, Level, on_disk};
 use crate::AppError;
 use crate::repositories::watches::{OnlyWorkTrees, only_work_trees};
 use crate::wording::{count, shell_quote};

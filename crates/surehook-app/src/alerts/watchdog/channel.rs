@@ -16,7 +16,6 @@ use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::monitoring::alert_endpoints::AlertEndpoint;
 
 use super::Counts;
-use super::recipient::{Key, measured_key};
 use super::transmission::{SendOutcome, Transmission};
 
 /// The ways to reach one receiver: as the configured destination, as an alert endpoint, or both.
@@ -154,4 +153,12 @@ fn render_measured(kind: Kind, page: &Transmission, is_pagerduty: bool, context:
     };
     let bodies = message::render_measured(&problem, &context.origin);
     if is_pagerduty { bodies.pagerduty } else { bodies.native }
+}
+
+/// The kind, subject and number of a page.
+pub(super) type Key = (Kind, String, i32);
+
+/// The configured destination has one key for each measured kind. Only this watchdog uses it, so its messages are ordered.
+pub(super) fn measured_key(kind: Kind) -> Key {
+    (kind, String::new(), 1)
 }

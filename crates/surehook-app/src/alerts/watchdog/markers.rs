@@ -10,8 +10,8 @@ use surehook_core::model::alerts::problem::Kind;
 use url::form_urlencoded;
 use uuid::Uuid;
 
+use super::channel::Key;
 use super::on_disk;
-use super::recipient::Key;
 
 const PREFIX: &str = "watchdog.";
 

@@ -35,9 +35,9 @@ use surehook_store::alerts::changes;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use self::channel::{Channel, Context};
+use self::channel::{Channel, Context, Key, measured_key};
 use self::markers::{Marker, Markers};
-use self::recipient::{Key, Recipient, blank_message, key_of, measured_key};
+use self::recipient::{Recipient, blank_message, key_of};
 use self::situation::{Situation, Stored};
 pub use self::task::WatchdogTask;
 use self::transmission::{Remote, Transmission};

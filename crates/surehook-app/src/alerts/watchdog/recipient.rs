@@ -11,16 +11,13 @@ use surehook_core::model::alerts::problem::{DATABASE_SUBJECT, Kind, OpenProblem,
 use uuid::Uuid;
 
 use super::MEASURED_KINDS;
-use super::channel::Channel;
+use super::channel::{Channel, Key, measured_key};
 use super::situation::Situation;
 use super::transmission::{Remote, Transmission};
 use crate::alerts::planner::{self, Facts, HISTORY};
 
 /// Beyond this many pages, only critical ones are added. The others wait for the outbox.
 const PAGES_MAX: usize = 20;
-
-/// The kind, subject and number of a page.
-pub(super) type Key = (Kind, String, i32);
 
 #[derive(Default)]
 pub(super) struct Recipient {
@@ -34,11 +31,6 @@ pub(super) struct Recipient {
     pub(super) retired: Vec<(Alert, i32)>,
     /// The open pages that the outbox has delivered to it.
     delivered: BTreeSet<Key>,
-}
-
-/// The configured destination has one key for each measured kind. Only this watchdog uses it, so its messages are ordered.
-pub(super) fn measured_key(kind: Kind) -> Key {
-    (kind, String::new(), 1)
 }
 
 pub(super) fn key_of(page: &Page) -> Key {

@@ -6,7 +6,7 @@
 -- $3  The endpoint, or NULL for all.
 -- $4  The most rows for repositories.
 --
--- {WAS_MISSED}, {IS_LATE}, {WAS_RESCUED}  The conditions of the lists that show the same builds. See ../list.rs.
+-- {WAS_MISSED}, {IS_LATE}, {WAS_RESCUED}  The conditions of the lists that show the same builds. See list.rs.
 --
 -- Returns a row for each period that has builds, with `period` counted from 1. The rows for repositories follow, with
 -- the most losses first.

@@ -6,7 +6,7 @@
 --
 -- {GAP_MAX_S}        A longer pause between two heartbeats is an interruption.
 -- {RESTARTS_MAX}     This many interruptions restart a deadline. Later ones only extend it by their length.
--- {IS_CHECKED_HERE}  The repository `r` is in this storage, or in one without a server. See ../expected.rs.
+-- {IS_CHECKED_HERE}  The repository `r` is in this storage, or in one without a server. See expected.rs.
 --
 -- Returns the server's row of `build_checks`.
 

@@ -10,7 +10,7 @@ use surehook_runtime::{Database, DatabaseError, Plan, admission, statement};
 use surehook_store::forges::reports::bodies::listed_commits;
 use uuid::Uuid;
 
-use super::facts::inspect_pushes;
+use super::events::inspect_pushes;
 use super::pull_request_changes;
 
 /// By event and endpoint.

@@ -12,7 +12,7 @@
 -- {IS_CHECKED_HERE}  The repository `r` is in this storage, or in one without a server.
 -- {IS_OPEN}          The build `b` is expected, running or missing.
 -- {IS_UNCONFIRMED}   The build `b` was dismissed although it may still start.
--- {IS_UNFOLLOWED}    surehook has stopped following the remote `m` for good. See ../facts.rs.
+-- {IS_UNFOLLOWED}    surehook has stopped following the remote `m` for good. See facts.rs.
 
 WITH pending AS (
     -- The commits that may be building again: a new pending status is the last of its context, or the forge was read.

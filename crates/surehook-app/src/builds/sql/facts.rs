@@ -7,23 +7,18 @@ use surehook_core::model::builds::demand::Demand;
 use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::builds::status::StatusOrigin;
 use surehook_core::model::builds::{BuildFacts, BuildTarget, Ending, History, Report, Sighting, SightingKind, Update};
-use surehook_core::model::pushes::payload::{EVENT_TYPE, PushEvent};
-use surehook_outbox::store::operate::bodies::inspect_payloads;
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
 use surehook_store::forges::remotes::poll_periods;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use super::events::{IS_PUSH_TO_REF, inspect_pushes, updates};
 use super::{demands, pull_request_changes, shared_pushes, statuses};
 
 /// Whether surehook has stopped following the repository of the remote `m` for good.
 pub(crate) const IS_UNFOLLOWED: &str =
     "(m.stopped IN ('gone', 'excluded') OR m.connection_id IS NULL AND m.upstream_id IS NOT NULL AND m.paused)";
-/// Whether a row of `surehook_push_events` is a push to the ref `$3` of the repository `$1`, from the time `$2` on.
-/// It is a range of the index `outbox_events_by_repository_ref`.
-pub(crate) const IS_PUSH_TO_REF: &str = "event_type = 'RepositoryPushed' AND created_at >= $2
-    AND repository_ref = $1::uuid::text || ' ' || left(convert_from($3::bytea, getdatabaseencoding()), 500)";
 /// The columns that [`report`] needs, of the status `s` and its origin `o`.
 const REPORT_COLUMNS: &str =
     "s.status_id, s.sha, s.state, s.context, s.description, s.target_url, s.creator, s.created_at,
@@ -35,21 +30,6 @@ const LATEST_PUSHES_MAX: u32 = 100;
 const SIGHTINGS_MAX: i64 = 10_000;
 /// A forge's times are rounded, and each read corrects them by its own estimate of the forge's clock.
 const FORGE_TIME_ERROR: SignedDuration = SignedDuration::from_secs(30);
-
-/// The pushes and pull requests among these events that can be built.
-pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Update>, DatabaseError> {
-    let mut updates = Vec::new();
-    let mut others = BTreeSet::from_iter(event_ids.iter().copied());
-    inspect_pushes(database, event_ids, |event_id, pushed_at, push| {
-        others.remove(&event_id);
-        updates.extend(Update::of_push(event_id, pushed_at, push));
-    })
-    .await?;
-    if !others.is_empty() {
-        updates.extend(pull_request_changes::updates(database, &Vec::from_iter(others)).await?);
-    }
-    Ok(updates)
-}
 
 /// Reads the facts about these pushes, which are to one ref. `later_max` limits the later pushes.
 pub async fn read(
@@ -172,23 +152,6 @@ pub async fn latest_pushes(
     let rows = fetch_planned(Plan::Indexed, database, &LIST_LATEST_PUSHES, &[&repository_id, &since, &name]).await?;
     let event_ids = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<Uuid>, _>>()?;
     updates(database, &event_ids).await
-}
-
-/// Passes the pushes among these events to `inspect`, each with its id and its time.
-pub(crate) async fn inspect_pushes(
-    database: &Database,
-    event_ids: &[Uuid],
-    mut inspect: impl FnMut(Uuid, Timestamp, PushEvent),
-) -> Result<(), DatabaseError> {
-    inspect_payloads(database, event_ids, |event_id, event| {
-        // An application can publish anything under this type.
-        if event.event_type == EVENT_TYPE
-            && let Ok(push) = serde_json::from_slice(event.payload)
-        {
-            inspect(event_id, event.created_at, push);
-        }
-    })
-    .await
 }
 
 /// The pushes to the ref, from this one on, that brought a commit with a status.

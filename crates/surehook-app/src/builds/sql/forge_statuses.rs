@@ -19,8 +19,8 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::deadline_checks::{GAP_MAX_S, RESTARTS_MAX};
+use super::events::IS_PUSH_TO_REF;
 use super::expected::{self, BUILD_COLUMNS, ExpectedBuild, IS_CHECKED_HERE, IS_OPEN};
-use super::facts::IS_PUSH_TO_REF;
 use super::pull_request_changes;
 use super::status_reads::{self, ForgeSource};
 use super::statuses::NewStatus;

@@ -3,7 +3,7 @@
 -- $1  The connection.
 --
 -- {RESTARTS_DEADLINE}  The forge was unavailable while the build was awaited, so its deadline starts again.
--- {IS_OPEN}            The build `b` is expected, running or missing. See ../expected.rs.
+-- {IS_OPEN}            The build `b` is expected, running or missing. See expected.rs.
 
 WITH cleared AS (
     UPDATE expected_builds AS b

@@ -3,10 +3,10 @@
 -- $1        The server's storage.
 -- $2 to $5  The endpoints and their limits, for {ON_FORGES}. $4 has the seconds until a result is due.
 --
--- {BUILD_COLUMNS}    The stored columns of an `ExpectedBuild`. See ../expected.rs.
+-- {BUILD_COLUMNS}    The stored columns of an `ExpectedBuild`. See expected.rs.
 -- {ON_FORGES}        The builds `b` on forges, with their next deadline `t.due_at`. See forge_statuses_on_forges.sql.
--- {IS_OPEN}          The build `b` is expected, running or missing. See ../expected.rs.
--- {IS_CHECKED_HERE}  The repository `r` is in this storage, or in one without a server. See ../expected.rs.
+-- {IS_OPEN}          The build `b` is expected, running or missing. See expected.rs.
+-- {IS_CHECKED_HERE}  The repository `r` is in this storage, or in one without a server. See expected.rs.
 -- {IS_UNDECIDED}     A deadline has passed, and the forge has not been read since.
 -- {INTERVAL}         The regular wait, which grows with `t.age` up to 10 minutes.
 -- {BACKOFF_MAX_S}    The longest wait after the failure of a read that a decision needs.

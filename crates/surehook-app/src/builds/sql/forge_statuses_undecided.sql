@@ -5,7 +5,7 @@
 -- $2 to $5  The endpoints and their limits, for {ON_FORGES}.
 --
 -- {ON_FORGES}     The builds `b` on forges, with their next deadline `t.due_at`. See forge_statuses_on_forges.sql.
--- {IS_OPEN}       The build `b` is expected, running or missing. See ../expected.rs.
+-- {IS_OPEN}       The build `b` is expected, running or missing. See expected.rs.
 -- {IS_UNDECIDED}  A deadline has passed, and the forge has not been read since.
 -- {GAP_MAX_S}     A deadline check without a heartbeat for this long is not running.
 

@@ -13,7 +13,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::expected::ExpectedBuild;
-use super::{facts, pull_request_changes};
+use super::{events, facts, pull_request_changes};
 
 /// The keys are unknown if the event has expired. For `built_head`, see [`EventKeys::of_push`].
 pub async fn of_update(
@@ -24,7 +24,7 @@ pub async fn of_update(
     let event_ids = [update.target.event_id];
     let mut keys = EventKeys::from(UpdateKeys::unknown(update.class.clone()));
     if !update.target.is_pull_request() {
-        facts::inspect_pushes(database, &event_ids, |_, _, push| keys = EventKeys::of_push(&push, built_head)).await?;
+        events::inspect_pushes(database, &event_ids, |_, _, push| keys = EventKeys::of_push(&push, built_head)).await?;
         return Ok(keys);
     }
 

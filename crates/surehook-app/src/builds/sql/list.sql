@@ -8,7 +8,7 @@
 -- $7, $8, $9  One endpoint, one repository and one full ref name. Each can be NULL.
 -- $10         The events, or NULL.
 --
--- {BUILD_COLUMNS}  The stored columns of an `ExpectedBuild`. See ../expected.rs.
+-- {BUILD_COLUMNS}  The stored columns of an `ExpectedBuild`. See expected.rs.
 -- {IS_IN_SUBSET}   The condition of a `BuildSubset`.
 
 SELECT {BUILD_COLUMNS},

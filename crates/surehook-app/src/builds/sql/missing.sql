@@ -4,7 +4,7 @@
 -- $1  The endpoints.
 -- $2  For each, whether it has no deadline for a result.
 --
--- {MISSING_BUILDS}  The missing builds and heads. See ../unbuilt_heads.rs.
+-- {MISSING_BUILDS}  The missing builds and heads. See unbuilt_heads.rs.
 -- {EVENTS_MAX}      The most events to list in one row.
 
 SELECT endpoint_id, repository_id, r.name AS repository, has_started, first_started_at, builds, event_ids,

@@ -4,7 +4,7 @@
 //!   reads of a forge, and `status_reads` the extra ones.
 //! - `expected` has a row for each delivered or withheld update, and `demands` applies the endpoint's filters to it.
 //!   `pull_request_changes` starts and ends those of pull requests, and `deadline_checks` has each server's progress.
-//! - `facts` gathers what decides a build, with `shared_pushes`. `queues`, `precedents`, `keys`, `excuses`,
+//! - `facts` gathers what decides a build, with `events` and `shared_pushes`. `queues`, `precedents`, `keys`, `excuses`,
 //!   `records`, `due` and `rescues` serve the rules of the same names.
 //! - `list` pages through builds for people, and `counts` has the sizes of those lists.
 //! - `missing` and `outcomes` are read for alerts, `start_times` for statistics, and `samples` for the check of an endpoint.
@@ -15,6 +15,7 @@ pub mod counts;
 pub mod deadline_checks;
 pub mod demands;
 pub mod due;
+pub mod events;
 pub mod excuses;
 pub mod expected;
 pub mod facts;

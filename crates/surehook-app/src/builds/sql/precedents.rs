@@ -13,7 +13,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::expected::{ExpectedBuild, IS_CHECKED_HERE};
-use super::facts;
+use super::{events, facts};
 
 const DUE_MAX: u32 = 100;
 /// The most precedents of one repository, and of one class in it. Whoever can report statuses chooses the contexts.
@@ -139,7 +139,7 @@ pub async fn updates_naming(
 ) -> Result<Vec<Update>, DatabaseError> {
     let sightings = facts::sightings(database, repository_id, commits).await?;
     let event_ids = BTreeSet::from_iter(sightings.values().flatten().map(|sighting| sighting.event_id));
-    let mut updates = facts::updates(database, &Vec::from_iter(event_ids.into_iter().take(CAUSES_MAX))).await?;
+    let mut updates = events::updates(database, &Vec::from_iter(event_ids.into_iter().take(CAUSES_MAX))).await?;
     poll_periods::set_earliest_times(database, repository_id, &mut updates).await?;
     Ok(updates)
 }

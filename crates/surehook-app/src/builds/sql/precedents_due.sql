@@ -5,7 +5,7 @@
 -- $2  The endpoints.
 --
 -- {IS_POLLED_SINCE}  The remote `m`, if there is one, was polled after the last status of the build `b`.
--- {IS_CHECKED_HERE}  The repository `r` is in this storage, or in one without a server. See ../expected.rs.
+-- {IS_CHECKED_HERE}  The repository `r` is in this storage, or in one without a server. See expected.rs.
 -- {DUE_MAX}          The most builds in all rows together.
 
 SELECT repository_id, endpoint_id, array_agg(event_id) AS event_ids,

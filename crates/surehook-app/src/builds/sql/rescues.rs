@@ -8,8 +8,8 @@ use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, Sql, re
 use surehook_store::forges::remotes::poll_periods;
 use uuid::Uuid;
 
+use super::events;
 use super::expected::{ExpectedBuild, IS_CHECKED_HERE};
-use super::facts;
 
 /// Whether `if-missing` started the build in a row of `expected_builds`, provided that it has a status.
 pub(super) const IS_RESCUED: &str = "rescued_at IS NOT NULL AND is_sent AND NOT was_missed";
@@ -94,7 +94,7 @@ pub async fn with_neighbors(
             event_ids.push(row.try_get(0)?);
         }
     }
-    let mut updates = facts::updates(database, &event_ids).await?;
+    let mut updates = events::updates(database, &event_ids).await?;
     poll_periods::set_earliest_times(database, push.repository_id, &mut updates).await?;
     Ok(updates)
 }

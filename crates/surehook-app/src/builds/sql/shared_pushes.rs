@@ -11,7 +11,7 @@ use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
 use surehook_store::forges::remotes::poll_periods;
 use uuid::Uuid;
 
-use super::facts::{self, IS_PUSH_TO_REF};
+use super::events::{self, IS_PUSH_TO_REF};
 
 /// The most other pushes of a commit that are considered. Further refs can then share a build.
 const RIVALS_MAX: usize = 10;
@@ -68,7 +68,7 @@ async fn read(
         return Ok(Vec::new());
     }
     event_ids.push(push.event_id);
-    let mut updates = facts::updates(database, &event_ids).await?;
+    let mut updates = events::updates(database, &event_ids).await?;
     poll_periods::set_earliest_times(database, push.repository_id, &mut updates).await?;
     let mut pushes = Vec::new();
     for update in updates {

@@ -6,7 +6,7 @@
 -- $6, $7      The kind and family of the ref, as in `build_precedents`.
 --
 -- {HISTORY_MAX}     The most earlier builds to consider.
--- {IS_PUSH_TO_REF}  The event is a push to that ref, from that time on. See ../facts.rs.
+-- {IS_PUSH_TO_REF}  The event is a push to that ref, from that time on. See events.rs.
 
 WITH history AS MATERIALIZED (
     -- The ref's earlier builds that their own commit has finished. The condition on `started_at` selects the index

@@ -5,9 +5,9 @@
 -- {REQUEST_AGE_MAX_S}  A request is served for this long.
 -- {RETRY_AFTER_S}      A read that has stored nothing after this long has failed, or its process has ended.
 -- {REQUESTED_MAX}      The most rows to return.
--- {IS_CHECKED_HERE}    The repository `r` is in this storage, or in one without a server. See ../expected.rs.
--- {IS_OPEN}            The build `b` is expected, running or missing. See ../expected.rs.
--- {IS_UNCONFIRMED}     The build `b` was dismissed although it may still start. See ../expected.rs.
+-- {IS_CHECKED_HERE}    The repository `r` is in this storage, or in one without a server. See expected.rs.
+-- {IS_OPEN}            The build `b` is expected, running or missing. See expected.rs.
+-- {IS_UNCONFIRMED}     The build `b` was dismissed although it may still start. See expected.rs.
 
 SELECT q.repository_id, q.sha FROM status_reads AS q JOIN repositories AS r USING (repository_id)
  -- A request also sets `changed_at`. That condition only selects the index `status_reads_by_time`.

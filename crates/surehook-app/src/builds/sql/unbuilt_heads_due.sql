@@ -6,8 +6,8 @@
 -- $4  When the endpoint was last changed.
 --
 -- {HEAD_COLUMNS}     The columns of a `KeptHead`, from the head `h` and its repository `r`.
--- {IS_CHECKED_HERE}  The repository `r` is in this storage, or in one without a server. See ../expected.rs.
--- {IS_UNFOLLOWED}    surehook has stopped following the remote `m` for good. See ../facts.rs.
+-- {IS_CHECKED_HERE}  The repository `r` is in this storage, or in one without a server. See expected.rs.
+-- {IS_UNFOLLOWED}    surehook has stopped following the remote `m` for good. See facts.rs.
 -- {IS_SUPERSEDED}    An expected build has taken the place of `h`.
 -- {WAIT_MIN_S}       Each open head adds this much to the shortest wait between two reads.
 -- {WAIT_MAX_S}       And this much to the longest, which is at least five times as long.

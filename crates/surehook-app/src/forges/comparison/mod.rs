@@ -26,7 +26,7 @@ use surehook_store::forges::{self, Forge, pull_reads, pull_requests};
 use uuid::Uuid;
 
 use self::reads::Progress;
-use super::listing::CLOCK_ERROR;
+use super::reconcile::CLOCK_ERROR;
 use crate::App;
 
 /// A change is left to the forge's own webhook for this long.

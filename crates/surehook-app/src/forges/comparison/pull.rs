@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use super::{Comparer, ComparisonError};
 use crate::builds::sql::pull_request_changes;
-use crate::forges::relay::{RelayedEvent, Target};
+use crate::forges::relay_target::{RelayedEvent, Target};
 
 /// A pull request that may differ from what was relayed.
 pub(super) struct Candidate<'a> {

@@ -23,7 +23,6 @@ use uuid::Uuid;
 pub use self::line::{EndpointProgress, ProgressState, STATUS_WAIT};
 pub use self::outcome::PushOutcome;
 pub(crate) use self::sent::inspect_lines;
-use super::events;
 use super::labels::{PushSummary, Pushes, parse_commit};
 use crate::builds::sql::{expected, pull_request_changes};
 use crate::builds::{self, ExtraRead, Recipients, builds_of, missing_build_notes};
@@ -217,7 +216,7 @@ fn overall_result(pushes: &[PushProgress]) -> (ProgressResult, Option<String>) {
 pub(crate) async fn of_event(app: &App, event_id: Uuid) -> Result<Vec<EndpointProgress>, AppError> {
     match find_event(&app.database, event_id).await? {
         Some(event) if filters::is_visible(app, &event.aggregate_id) => lines(app, &event).await,
-        _ => Err(events::not_found(event_id)),
+        _ => Err(super::event_not_found(event_id)),
     }
 }
 

@@ -8,8 +8,9 @@ use surehook_core::model::alerts::problem::Kind;
 use surehook_core::text::text;
 use surehook_runtime::error::error_chain;
 use surehook_store::alerts;
-use surehook_store::forges::members::{self, Stopped};
+use surehook_store::forges::members;
 use surehook_store::forges::remotes;
+use surehook_store::forges::remotes::Stopped;
 use surehook_store::repositories::{self, Repository, RepositoryState, evidence};
 use utoipa::ToSchema;
 

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use surehook_core::model::pushes::payload::{Commit, Person};
 use surehook_outbox::model::routing::Webhook;
 
-use super::forge::{ForgeEvent, Push, fill, rfc3339};
+use super::forge_push::{ForgeEvent, Push, fill, rfc3339};
 use super::url_encode;
 
 /// Go's zero time, which Gitea sends for "never".

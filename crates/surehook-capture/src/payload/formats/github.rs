@@ -5,7 +5,7 @@ use surehook_core::model::pushes::payload::{Commit, Person};
 use surehook_outbox::model::routing::Webhook;
 use surehook_outbox::model::settings::StoredEndpoint;
 
-use super::forge::{ForgeEvent, Push, fill, rfc3339};
+use super::forge_push::{ForgeEvent, Push, fill, rfc3339};
 use super::url_encode;
 
 pub(super) fn render(kind: ForgeEvent, push: &Push) -> Webhook {

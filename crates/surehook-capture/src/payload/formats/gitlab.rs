@@ -6,7 +6,7 @@ use surehook_core::model::pushes::payload::Commit;
 use surehook_forge::hooks::Subject;
 use surehook_outbox::model::routing::Webhook;
 
-use super::forge::{ForgeEvent, Push};
+use super::forge_push::{ForgeEvent, Push};
 
 /// GitLab lists only the newest commits of a push.
 pub(super) const COMMITS_MAX: usize = 20;

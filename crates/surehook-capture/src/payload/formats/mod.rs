@@ -3,6 +3,7 @@
 //! Signatures, tokens and delivery ids depend on the endpoint, so the outbox adds them when it sends.
 
 mod forge;
+mod forge_push;
 mod gitea;
 mod github;
 mod gitlab;
@@ -13,7 +14,7 @@ pub mod template;
 use surehook_core::model::forges::ForgeKind;
 
 pub(crate) use self::forge::ForgeFormat;
-pub use self::forge::{ForgeEvent, Push};
+pub use self::forge_push::{ForgeEvent, Push};
 
 /// The kind of request that an endpoint receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

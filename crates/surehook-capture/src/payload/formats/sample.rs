@@ -5,7 +5,7 @@ use surehook_core::model::pushes::payload::{Commit, Person, PushEvent, Repositor
 use surehook_store::repositories::identity::RepositoryIdentity;
 
 use super::Push;
-use super::forge::rfc3339;
+use super::forge_push::rfc3339;
 use crate::payload::native::EVENT_TYPE;
 
 /// The text of a test. Like a real commit message, it has characters that a receiver can decode or escape wrongly.

@@ -17,8 +17,8 @@ use surehook_store::repositories::lifecycle::{self, Location, Relocated};
 use surehook_store::repositories::{self, Origin, Repository, RepositoryState, watches};
 
 use super::{ImportError, Imported, Importer, MARK_FILES, name_of};
+use crate::capture::arrival::Cursors;
 use crate::capture::capturer::{Baseline, CaptureError, Capturer};
-use crate::capture::inherited::Cursors;
 use crate::capture::{directory, snapshot};
 
 /// How an import continued an earlier one.

@@ -30,8 +30,8 @@ use super::mirror::in_directory;
 use super::objects::OpenObjects;
 use super::plan::Plan;
 use super::poll::Poller;
+use crate::capture::arrival::Cursors;
 use crate::capture::directory;
-use crate::capture::inherited::Cursors;
 
 const IDENTITY_TIMEOUT: Duration = Duration::from_secs(10);
 /// A larger commit or tag is treated as having no date.

@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::mirror::{Mirror, in_directory};
 use super::plan::Prune;
-use crate::capture::inherited::Cursors;
+use crate::capture::arrival::Cursors;
 use crate::capture::{directory, snapshot};
 use crate::repository::hosted::{HostingError, Storage};
 

@@ -23,9 +23,9 @@ use uuid::Uuid;
 
 use super::directory::{self, DirectoryStatus};
 use super::{Discovery, Pass, scope, tree};
-use crate::capture::arrival::{self, predates};
+use crate::capture::arrival::{self, Cursors, predates};
 use crate::capture::evidence::Held;
-use crate::capture::inherited::{Cursors, Inherited, is_unfinished_clone};
+use crate::capture::inherited::{Inherited, is_unfinished_clone};
 use crate::repository::imported::{Importer, MARK_FILES, hash_kind};
 
 /// A directory that has not changed for this long is no longer being created or copied.

@@ -14,7 +14,6 @@ use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Sql, Transact
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::members::Stopped;
 use crate::alerts;
 use crate::repositories::identity::DEFAULT_PUBLIC_URL;
 use crate::repositories::{self, REPOSITORY_COLUMNS, Repository};
@@ -193,4 +192,15 @@ fn from_row(row: &Row) -> Result<Remote, DatabaseError> {
         last_error: problem.zip(row.try_get("last_error")?).map(|(problem, message)| PollError { is_rate_limited, ..PollError::recorded(problem, message) }),
         hook_error: if are_hooks_rejected { row.try_get("last_hook_error")? } else { None },
     }))
+}
+
+/// Why a connection no longer polls a repository.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub enum Stopped {
+    /// The forge or an operator has confirmed that it was deleted or transferred.
+    Gone,
+    /// The token does not see it, so it may still get pushes.
+    Hidden,
+    Excluded,
 }

@@ -11,15 +11,13 @@ use surehook_runtime::{Database, DatabaseError, Fragment, RunStatement as _, Sql
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::waits::{self, PUSH_WAITS};
+use super::waits::{self, HOST, PUSH_WAITS};
 use super::{HOOKS_REJECTED_MAX, REMOTE_COLUMNS, Remote, from_row, poll_periods, resolve_alerts};
 use crate::alerts;
 use crate::forges;
 use crate::forges::hints::{self, IS_HOOKED};
 use crate::repositories::reason_codes;
 
-/// The host and any port in the URL of the remote `m`. Empty for a local path.
-pub(super) const HOST: &str = r"substring(m.url FROM '^(?:\w+://)?(?:[^@/]*@)?((?:\[[^]]*\]|[^:/]*)(?::\d+(?=/))?)')";
 /// When the poll of a remote is due. Signals cause at most one poll per second. Those of a connection may cause three,
 /// because its budget limits them too. [`list_due`], [`find_due`] and [`until_due`] must agree on this rule.
 /// Needs `remotes` joined with `repositories`, under any aliases.

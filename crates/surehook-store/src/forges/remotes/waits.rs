@@ -9,10 +9,11 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::Remote;
-use super::polls::HOST;
 
 /// Precedes the error in an alert.
 pub const PUSH_WAITS: &str = "a push is waiting to be fetched";
+/// The host and any port in the URL of the remote `m`. Empty for a local path.
+pub(super) const HOST: &str = r"substring(m.url FROM '^(?:\w+://)?(?:[^@/]*@)?((?:\[[^]]*\]|[^:/]*)(?::\d+(?=/))?)')";
 
 /// The oldest waiting push of a repository whose fetch has failed or is slow.
 pub struct WaitingPush {

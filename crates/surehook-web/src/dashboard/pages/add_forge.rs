@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use surehook_app::forges::steps::{self, HookSetup};
-use surehook_app::forges::{self, AddForge, SavedForge};
+use surehook_app::forges::{self, AddForge, ForgeView, SavedForge};
 use surehook_app::wording::count;
 use surehook_app::{AppError, ErrorKind, WithWarnings};
 
@@ -73,7 +73,7 @@ pub(super) async fn create(visit: Visit) -> PageResult {
     let connect_ci = html! {
         p { "Choose whether surehook only alerts or also sends webhooks. It then checks your existing builds." }
         div.row {
-            a.button.primary href=(super::forges::add_endpoint_path(&forge)) { "Add endpoint" }
+            a.button.primary href=(add_endpoint_path(&forge)) { "Add endpoint" }
             a.button href=(links::forge(&forge.name)) { "Done" }
         }
     };
@@ -136,4 +136,10 @@ fn step(text: &str) -> Markup {
         if is_code(lines[0]) { ui::code(&trimmed.join("\n")) } else { ui::prose(&trimmed.join(" ")) }
     };
     html! { @for same in lines.chunk_by(|one, next| is_code(one) == is_code(next)) { (block(same)) } }
+}
+
+/// The link to the endpoint form, filled in for all repositories of a connection.
+pub(super) fn add_endpoint_path(forge: &ForgeView) -> String {
+    let scope = format!("{}/*", forge.org);
+    links::with_query("add-endpoint", [("repository", scope.as_str()), ("format", forge.kind.as_str())])
 }

@@ -6,10 +6,11 @@ use surehook_app::deliveries::statistics::{
 };
 use surehook_app::wording::span_words;
 
-use super::statistics::{figure, time_format};
 use super::ui::chart::{Chart, Series, Shape};
 use super::ui::{self, Tone};
 use super::{Visit, links};
+use crate::dashboard::ui::chart::time_format;
+use crate::dashboard::ui::figure;
 
 /// The rows of the table until the visitor asks for all.
 const REPOSITORIES_SHOWN: usize = 10;

@@ -9,8 +9,8 @@ use surehook_app::builds::unbuilt_heads::UnbuiltHeadView;
 use surehook_app::builds::{self, DismissBuilds, ExpectationState, ForgetExcuses};
 use surehook_app::endpoints::ExcusedUpdates;
 use surehook_app::pushes::build_list::{BuildQuery, ExpectedBuildView};
+use surehook_app::pushes::changes::ChangeView;
 use surehook_app::pushes::events::EventView;
-use surehook_app::pushes::list::ChangeView;
 use surehook_app::pushes::progress::{PushOutcome, PushResult};
 use uuid::Uuid;
 
@@ -56,7 +56,7 @@ async fn list(visit: Visit) -> PageResult {
     };
     let fields = html! {
         input type="hidden" name="state" value=(params.text("state"));
-        (super::events::filter_fields(&visit))
+        (super::pushes::filter_fields(&visit))
         (Field::new("endpoint", "Endpoint").input(name))
     };
     let heads = missing_heads(&visit).await?;

@@ -1,5 +1,7 @@
 //! Dead letters grouped by cause, and their replay or dismissal in bulk.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
 use surehook_app::AppError;
 use surehook_app::deliveries::causes::{self, CauseGroup};
@@ -11,7 +13,7 @@ use surehook_app::time::TimeSpec;
 use surehook_app::wording::count;
 
 use super::ui::{self, Field, Tone};
-use super::{PageResult, Params, Reply, Routes, Screen, Visit, action, diagnosis, jobs, links, page, status};
+use super::{PageResult, Params, Reply, Routes, Screen, Visit, action, diagnosis, links, page, status};
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -149,7 +151,7 @@ fn confirmation(visit: &Visit, selection: &Params, preview: &ReplayPreview) -> M
     let dismiss = format!("Dismiss {}", letters(preview.letters));
     let content = html! {
         p { "Replays are sent to the endpoint's current URL, oldest first." }
-        (jobs::skipped(&preview.skipped))
+        (skipped(&preview.skipped))
         div.row.choices {
             @if preview.replayable > 0 {
                 (visit.form(&path("replay"), html! {
@@ -176,4 +178,17 @@ fn table(letters: &[DeadLetterView]) -> Markup {
         }
     };
     ui::table("Dead letters", &["Event", "Endpoint", "Last error", "Last attempt"], rows)
+}
+
+/// Explains the counts of skipped items.
+pub(super) fn skipped(counts: &BTreeMap<String, i64>) -> Markup {
+    let explain = |(reason, count): (&String, &i64)| {
+        let reason = match reason.as_str() {
+            "outdated" => "superseded by a higher tag or a newer event of the same ref or pull request",
+            "body_missing" => "the body is no longer stored",
+            other => &other.replace('_', " "),
+        };
+        format!("{} skipped: {reason}.", ui::number(*count))
+    };
+    ui::warnings(&counts.iter().map(explain).collect::<Vec<_>>())
 }

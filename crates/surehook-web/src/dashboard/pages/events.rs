@@ -1,7 +1,6 @@
 //! Lists and shows events. Repository tokens can use these pages.
 
 use maud::{Markup, Render as _, html};
-use surehook_app::AppError;
 use surehook_app::deliveries::DeliveryStatus;
 use surehook_app::pushes::build_list::{self, ExpectedBuildView};
 use surehook_app::pushes::events::{EventQuery, EventView};
@@ -10,8 +9,8 @@ use surehook_app::wording::count;
 use surehook_core::model::pushes::payload::PushEvent;
 use surehook_core::model::state::StateWord as _;
 
-use super::pushes::{self, PushRow};
-use super::ui::{self, Field, Icon, Tone};
+use super::pushes::{self, PushRow, filter_fields, query};
+use super::ui::{self, Icon, Tone};
 use super::{PageResult, Reply, Routes, Screen, Visit, builds, links, page, status};
 
 const COMMITS_SHOWN: usize = 20;
@@ -27,15 +26,6 @@ pub(super) fn table(events: &[EventView]) -> Markup {
         }
     };
     ui::table("Events", &["Event", "Result", "Recorded"], rows)
-}
-
-pub(super) fn filter_fields(visit: &Visit) -> Markup {
-    let params = visit.params();
-    html! {
-        (Field::new("repository", "Repository").input(params.text("repository")))
-        (Field::new("ref", "Branch or tag").input(params.text("ref")))
-        (Field::new("commit", "Commit").input(params.text("commit")))
-    }
 }
 
 fn other_row(event: &EventView) -> Markup {
@@ -90,14 +80,6 @@ async fn open_push(visit: Visit) -> PageResult {
         [event] => links::event(event.event_id),
         _ => links::with_query("pushes", visit.params().pairs()),
     }))
-}
-
-pub(super) fn query(visit: &Visit) -> Result<EventQuery, AppError> {
-    let [repository, ref_name] = ["repository", "ref"].map(|name| visit.params().optional(name));
-    let commit = visit.params().commit("commit")?;
-    let since = visit.params().time("since")?;
-    let until = visit.params().time("until")?;
-    Ok(EventQuery { repository, ref_name, commit, since, until, ..EventQuery::default() })
 }
 
 async fn show(visit: Visit) -> PageResult {

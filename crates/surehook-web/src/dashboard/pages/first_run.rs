@@ -88,7 +88,7 @@ impl Setup {
         let first_names = repositories::first_names(app).await?;
         let tokens = tokens::list(app, false).await?;
         Ok(Self {
-            forge_endpoint: connections.first().map(super::forges::add_endpoint_path),
+            forge_endpoint: connections.first().map(super::add_forge::add_endpoint_path),
             has_followed: first_names.followed.is_some(),
             has_watched: first_names.imported.is_some() || !watches::list(app).await?.is_empty(),
             hosted: first_names.hosted,

@@ -20,12 +20,6 @@ pub(super) fn routes() -> Routes {
         .route("/-/forges/{name}/app", action(replace_app))
 }
 
-/// The link to the endpoint form, filled in for all repositories of a connection.
-pub(super) fn add_endpoint_path(forge: &ForgeView) -> String {
-    let scope = format!("{}/*", forge.org);
-    links::with_query("add-endpoint", [("repository", scope.as_str()), ("format", forge.kind.as_str())])
-}
-
 async fn list(visit: Visit) -> PageResult {
     let forges = forges::list(visit.admin()?).await?;
     let screen = Screen::new("Forges").subtitle("Each connection follows every repository of an organization.");

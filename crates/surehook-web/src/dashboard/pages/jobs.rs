@@ -1,13 +1,12 @@
 //! The progress of replays, backfills and purges.
 
-use std::collections::BTreeMap;
-
 use maud::{Markup, html};
 use surehook_app::PageRequest;
 use surehook_app::deliveries::DeliveryQuery;
 use surehook_app::jobs::{self, JobQuery, JobState, JobView, JobViewKind};
 use surehook_app::time::TimeSpec;
 
+use super::dead_letters::skipped;
 use super::ui::{self, Tone};
 use super::{PageResult, Routes, Screen, Visit, action, deliveries, links, page};
 
@@ -19,19 +18,6 @@ pub(super) fn routes() -> Routes {
         .route("/-/jobs/{id}", page(show))
         .route("/-/jobs/{id}/cancel", action(cancel))
         .route("/-/jobs/{id}/resume", action(resume))
-}
-
-/// Explains the counts of skipped items.
-pub(super) fn skipped(counts: &BTreeMap<String, i64>) -> Markup {
-    let explain = |(reason, count): (&String, &i64)| {
-        let reason = match reason.as_str() {
-            "outdated" => "superseded by a higher tag or a newer event of the same ref or pull request",
-            "body_missing" => "the body is no longer stored",
-            other => &other.replace('_', " "),
-        };
-        format!("{} skipped: {reason}.", ui::number(*count))
-    };
-    ui::warnings(&counts.iter().map(explain).collect::<Vec<_>>())
 }
 
 async fn list(visit: Visit) -> PageResult {

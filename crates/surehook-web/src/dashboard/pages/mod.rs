@@ -30,9 +30,9 @@ mod watches;
 use axum::Router;
 use surehook_app::AppError;
 
-use super::dispatch::{PageResult, Reply, action, page};
-use super::layout::Screen;
+use super::dispatch::{action, page};
 use super::params::Params;
+use super::screen::{PageResult, Reply, Screen};
 use super::visit::Visit;
 use super::{links, ui};
 use crate::WebState;

@@ -2,14 +2,14 @@
 
 use jiff::Timestamp;
 use maud::{Markup, Render, html};
-use surehook_app::OpenEnum;
-use surehook_app::pushes::events::EventView;
-use surehook_app::pushes::list::ChangeView;
+use surehook_app::pushes::changes::ChangeView;
+use surehook_app::pushes::events::{EventQuery, EventView};
 use surehook_app::pushes::progress::{PushOutcome, PushResult};
+use surehook_app::{AppError, OpenEnum};
 use uuid::Uuid;
 
-use super::ui::{self, Icon, Tone};
-use super::{PageResult, Screen, Visit, events, links, push_tabs};
+use super::ui::{self, Field, Icon, Tone};
+use super::{PageResult, Screen, Visit, links, push_tabs};
 
 /// One push or pull request in a table.
 pub(super) struct PushRow<'a> {
@@ -23,8 +23,8 @@ pub(super) struct PushRow<'a> {
 }
 
 pub(super) async fn list(visit: Visit) -> PageResult {
-    let found = async { visit.caller().changes(events::query(&visit)?, visit.page()).await }.await;
-    let fields = events::filter_fields(&visit);
+    let found = async { visit.caller().changes(query(&visit)?, visit.page()).await }.await;
+    let fields = filter_fields(&visit);
     visit.list(screen(&visit, "", html! {}), fields, found, |changes| html! {
         @if !changes.is_empty() {
             (table(changes))
@@ -156,4 +156,21 @@ fn style(result: &OpenEnum<PushResult>) -> (Tone, Icon) {
             (Tone::Neutral, Icon::Dash)
         }
     }
+}
+
+pub(super) fn filter_fields(visit: &Visit) -> Markup {
+    let params = visit.params();
+    html! {
+        (Field::new("repository", "Repository").input(params.text("repository")))
+        (Field::new("ref", "Branch or tag").input(params.text("ref")))
+        (Field::new("commit", "Commit").input(params.text("commit")))
+    }
+}
+
+pub(super) fn query(visit: &Visit) -> Result<EventQuery, AppError> {
+    let [repository, ref_name] = ["repository", "ref"].map(|name| visit.params().optional(name));
+    let commit = visit.params().commit("commit")?;
+    let since = visit.params().time("since")?;
+    let until = visit.params().time("until")?;
+    Ok(EventQuery { repository, ref_name, commit, since, until, ..EventQuery::default() })
 }

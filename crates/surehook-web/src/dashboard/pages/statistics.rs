@@ -1,7 +1,7 @@
 //! The key figures and charts, for all endpoints or for one.
 
 use jiff::Timestamp;
-use maud::{Markup, Render, html};
+use maud::{Markup, html};
 use surehook_app::AppError;
 use surehook_app::deliveries::statistics::{self, Bucket, Statistics, StatisticsQuery, StatisticsRange};
 use surehook_app::endpoints::EndpointRecord;
@@ -9,6 +9,8 @@ use surehook_app::endpoints::EndpointRecord;
 use super::ui::chart::{Chart, Series, Shape};
 use super::ui::{self, Tone};
 use super::{Visit, build_figures};
+use crate::dashboard::ui::chart::time_format;
+use crate::dashboard::ui::figure;
 
 /// The deliveries that are undelivered now.
 pub(super) struct Backlog {
@@ -47,18 +49,6 @@ pub(super) async fn section(
             (charts(&statistics))
         }
     })
-}
-
-pub(super) fn figure(name: &str, value: impl Render, detail: impl Render) -> Markup {
-    html! { div.card { dt { (name) } dd { strong { (value) } small { (detail) } } } }
-}
-
-/// The format of a chart's time axis.
-pub(super) fn time_format(range: StatisticsRange) -> &'static str {
-    match range {
-        StatisticsRange::Hour | StatisticsRange::Day => "clock",
-        StatisticsRange::Week | StatisticsRange::Month => "day",
-    }
 }
 
 /// Releases before 0.10.0 kept the statistics of webhooks for a week, so a month can be incomplete after an upgrade.

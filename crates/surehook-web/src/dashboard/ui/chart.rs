@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use maud::{Markup, Render, html};
+use surehook_app::deliveries::statistics::StatisticsRange;
 
 use super::{Tone, local_time, machine_time};
 
@@ -124,6 +125,14 @@ fn line(series: &Series, top: i64) -> Markup {
                 path.line d={ "M" (outline) } {}
             }
         }
+    }
+}
+
+/// The format of a chart's time axis.
+pub(in crate::dashboard) fn time_format(range: StatisticsRange) -> &'static str {
+    match range {
+        StatisticsRange::Hour | StatisticsRange::Day => "clock",
+        StatisticsRange::Week | StatisticsRange::Month => "day",
     }
 }
 

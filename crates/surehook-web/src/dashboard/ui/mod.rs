@@ -162,3 +162,7 @@ pub(super) fn http_message(first_line: &str, headers: &[(String, String)], conte
     let head = headers.iter().fold(first_line.to_owned(), |head, (name, value)| format!("{head}\n{name}: {value}"));
     html! { (code(&head)) @if !content.is_empty() { (body(content)) } }
 }
+
+pub(super) fn figure(name: &str, value: impl Render, detail: impl Render) -> Markup {
+    html! { div.card { dt { (name) } dd { strong { (value) } small { (detail) } } } }
+}

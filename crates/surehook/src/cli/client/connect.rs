@@ -7,7 +7,7 @@ use surehook_app::installation::migrations::{self, AppliedMigrations, Installed}
 use surehook_app::installation::{self, encryption};
 use surehook_app::{App, AppError};
 use surehook_core::config::file::DatabaseConfig;
-use surehook_core::config::validate::is_inline_secret;
+use surehook_core::config::input::is_inline_secret;
 use surehook_core::manual;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_runtime::error::error_chain;

@@ -20,7 +20,7 @@ use surehook_store::alerts::public_urls;
 use surehook_store::installation;
 use uuid::Uuid;
 
-use crate::server::loops::StorageContext;
+use crate::server::context::StorageContext;
 
 const PATH: &str = "/-/self-check/installation";
 const EVERY: Duration = Duration::from_secs(20);

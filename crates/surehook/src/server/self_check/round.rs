@@ -11,7 +11,7 @@ use gix::bstr::ByteSlice as _;
 use http::{Request, StatusCode, header};
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use surehook_capture::capture::prepare::PreparedUpdate;
+use surehook_capture::capture::prepared::PreparedUpdate;
 use surehook_capture::capture::self_check::{self, CheckRepository};
 use surehook_capture::repository::hosted::Storage;
 use surehook_core::listener::LoopbackClient;
@@ -179,7 +179,7 @@ impl Round<'_> {
         let lease = storage.as_ref().map(|storage| &storage.lease);
         if pushed.is_some() {
             self.log.begin(Step::Authorize);
-            self_checks::authorize(database, self_check::GROUP).await?;
+            self_checks::authorize(database, self_check::SELF_CHECK_GROUP).await?;
         }
         self.log.begin(Step::Keys);
         let mut session = database.session().await?;

@@ -33,8 +33,8 @@ use self::inotify::Notifier;
 use self::refs::Targets;
 pub(super) use self::refs::{RefMonitor, SharedTargets};
 pub(super) use self::write_tests::WatchTests;
+use super::context::{RETRY_AFTER, StorageContext, stall_timeouts};
 use super::disks::Disks;
-use super::loops::{RETRY_AFTER, StorageContext, stall_timeouts};
 
 /// The interval after a directory has changed. It then doubles, while a new repository settles.
 const INTERVAL_MIN: Duration = Duration::from_millis(40);

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use rustix::fs::inotify::{Event, ReadFlags};
 use surehook_capture::capture::capturer::Capturer;
-use surehook_capture::capture::waits::CaptureWaits;
 use surehook_git::scope::RefScope;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, PeriodicTask, TaskSpec, resume_panic};
@@ -23,8 +22,8 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::inotify::Notifier;
+use crate::server::context::StorageContext;
 use crate::server::disks::{Disks, POLL_EVERY};
-use crate::server::loops::StorageContext;
 
 const CAPTURES_MAX: usize = 4;
 /// A capture waits for a pause of this length, so that it sees all refs of a push.
@@ -160,7 +159,7 @@ impl RefMonitor {
         self.captures.spawn(async move {
             // New directories are watched first, so that no update falls between this capture and the next event.
             let watch = move || watch_refs(&notifier, &path, Path::new("refs/"), scope, repository_id);
-            let wait = CaptureWaits::of(&capturer).begin(repository_id);
+            let wait = capturer.waits().begin(repository_id);
             let _ = surehook_core::blocking::run(watch).await;
             drop(wait);
             if let Err(error) = capturer.capture_push(repository_id).await {

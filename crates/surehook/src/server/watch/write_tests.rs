@@ -21,8 +21,8 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
+use crate::server::context::StorageContext;
 use crate::server::disks::{Disks, ObservedTime, POLL_EVERY};
-use crate::server::loops::StorageContext;
 
 const EVERY: Duration = Duration::from_secs(20);
 /// An iteration waits this long for a test that it has started. Most take milliseconds.

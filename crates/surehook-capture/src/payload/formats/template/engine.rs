@@ -6,8 +6,9 @@ use std::sync::Arc;
 use minijinja::{Environment, UndefinedBehavior};
 use serde::{Deserialize, Serialize};
 
+use super::filters::Syntax;
 use super::markup::{self, Origins, rewrite};
-use super::output::{Output, Syntax};
+use super::output::Output;
 use super::{Context, data, filters};
 
 /// Instructions per rendering: enough to loop over every file of the largest payload.

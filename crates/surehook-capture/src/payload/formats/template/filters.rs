@@ -6,9 +6,9 @@ use std::sync::Arc;
 use minijinja::value::{Kwargs, Rest, StringInput, ValueKind};
 use minijinja::{Environment, Error, ErrorKind, State, Value, filters as builtin};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
 use super::data::Numbers;
-use super::output::Syntax;
 
 /// What the filters, the formatter and the output know about the values of one rendering.
 pub(super) struct Values {
@@ -153,4 +153,15 @@ fn truncate(
     let start: String = text.chars().take(kept).collect();
     let words = start.rsplit_once(' ').filter(|_| !killwords).map_or(start.as_str(), |(words, _)| words);
     Ok(format!("{words}{end}").into())
+}
+
+/// The syntax of the text that a template produces.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Syntax {
+    Json,
+    Url,
+    Xml,
+    /// With the delimiter of the parts.
+    Multipart(String),
+    Text,
 }

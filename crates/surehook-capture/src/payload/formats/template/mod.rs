@@ -18,7 +18,8 @@ use serde_json::{Map, Value, json};
 use surehook_outbox::model::routing::Webhook;
 
 use self::engine::{Job, Task};
-use self::output::{Syntax, check_json};
+use self::filters::Syntax;
+use self::output::check_json;
 use super::Push;
 
 /// The largest template.

@@ -5,24 +5,12 @@ use std::sync::Arc;
 
 use minijinja::Value;
 use minijinja::value::ValueKind;
-use serde::{Deserialize, Serialize};
 
-use super::filters::Values;
+use super::filters::{Syntax, Values};
 use super::markup::{Markup, Origins};
 use crate::payload::formats::url_encode;
 
 const OUTPUT_BYTES_MAX: usize = 2 * 1024 * 1024;
-
-/// The syntax of the text that a template produces.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Syntax {
-    Json,
-    Url,
-    Xml,
-    /// With the delimiter of the parts.
-    Multipart(String),
-    Text,
-}
 
 /// The construct that the output so far ends in.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -14,7 +14,6 @@
 
 use std::collections::BTreeSet;
 
-use super::title;
 use crate::model::alerts::builds::{
     AlertedBuild, BuildResult, CiResponse, MissCause, MissDiagnosis, PageBuilds, WebhookOutcome, items,
 };
@@ -196,7 +195,7 @@ fn title_of_one(headline: &str, item: &[&AlertedBuild]) -> String {
     let Some(change) = &item[0].title else { return start + &author };
 
     let used = start.chars().count() + author.chars().count() + ", \"\"".len();
-    format!("{start}, \"{}\"{author}", truncate(change, title::CHARS_MAX.saturating_sub(used)))
+    format!("{start}, \"{}\"{author}", truncate(change, super::TITLE_CHARS_MAX.saturating_sub(used)))
 }
 
 /// The one repository of these builds, or else the number of repositories, which is at least `repositories`.

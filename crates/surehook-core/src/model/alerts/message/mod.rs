@@ -34,6 +34,7 @@ use super::{Alert, runbook};
 
 /// The details of a resolve whose trigger is unknown.
 pub const RESOLVED_DETAILS: &str = "resolved";
+pub const TITLE_CHARS_MAX: usize = 160;
 
 /// The most builds in one body.
 const BUILDS_MAX: usize = 20;

@@ -1,13 +1,12 @@
 //! The title of an alert: what is wrong, and where. It has no id.
 
-use super::{RESOLVED_DETAILS, ended_builds, missing_builds};
+use super::{RESOLVED_DETAILS, TITLE_CHARS_MAX, ended_builds, missing_builds};
 use crate::model::alerts::Alert;
 use crate::model::alerts::builds::PageBuilds;
 use crate::model::alerts::problem::page::PageMessage;
 use crate::model::alerts::problem::{Cause, Kind, Problem, SubjectType, builds_of, subject_id};
 use crate::model::wording::{capitalized, list, split_lead, truncate};
 
-pub const CHARS_MAX: usize = 160;
 const RESOLVED: &str = "Resolved: ";
 const NAME_CHARS_MAX: usize = 60;
 
@@ -52,7 +51,7 @@ pub(super) fn of_page(message: &PageMessage) -> String {
 
     // A notification on a phone can show only this line, so it must not read as all clear.
     let warning = if builds.still_missing.is_empty() { "" } else { ". Other builds are still missing" };
-    truncate(&fit(&title), CHARS_MAX - warning.len()) + warning
+    truncate(&fit(&title), TITLE_CHARS_MAX - warning.len()) + warning
 }
 
 impl<'a> Topic<'a> {
@@ -117,5 +116,5 @@ fn without_ids(text: &str) -> String {
 
 /// One line within the limit.
 fn fit(title: &str) -> String {
-    truncate(&title.replace(char::is_control, " "), CHARS_MAX)
+    truncate(&title.replace(char::is_control, " "), TITLE_CHARS_MAX)
 }

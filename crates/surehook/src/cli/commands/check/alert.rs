@@ -6,7 +6,7 @@ use surehook_app::health::alerts::AlertView;
 use surehook_app::wording::short_id;
 use surehook_app::{Page, PageRequest};
 use surehook_core::manual;
-use surehook_core::model::alerts::message::title;
+use surehook_core::model::alerts::message;
 
 use crate::cli::arguments::values::{Since, parse_since};
 use crate::cli::client::with_client;
@@ -66,7 +66,7 @@ fn print_list(page: &Page<AlertView>, all: bool, out: Out) -> Result<(), CliErro
             ("KIND", alert.kind.clone()),
             ("OPENED", when(alert.opened_at, alert.as_of)),
             ("RESOLVED", when_or(alert.resolved_at, alert.as_of, "-")),
-            ("TITLE", cell(&alert.title, title::CHARS_MAX)),
+            ("TITLE", cell(&alert.title, message::TITLE_CHARS_MAX)),
         ]
     })
 }

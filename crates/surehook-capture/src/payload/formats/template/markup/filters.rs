@@ -6,9 +6,9 @@ use minijinja::value::{Rest, ValueKind};
 use minijinja::{Environment, Error, State, Value, context, filters as builtin};
 
 use super::super::filters::{self as untracked, Values};
-use super::super::output::Syntax;
 use super::rewrite::{ADD, BLOCK, CONCAT, LITERAL};
 use super::{HOLE, Markup, Origins};
+use crate::payload::formats::template::filters::Syntax;
 
 /// Gives the parts of a filter's result from its input and its other arguments, or `None` if they are unknown.
 type PartsOfResult = fn(&Tracker, &Value, &[Value]) -> Option<Markup>;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use surehook_app::views::mask::{HIDDEN, Mask};
 use surehook_core::config::document::setting_names;
 use surehook_core::config::file::Config;
-use surehook_core::config::validate::is_inline_secret;
+use surehook_core::config::input::is_inline_secret;
 use surehook_runtime::ConnectionSettings;
 
 use crate::cli::client::connect::data_dir;

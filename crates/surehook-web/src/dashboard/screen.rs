@@ -1,0 +1,96 @@
+//! What a handler returns: the content of a page, or a redirect.
+
+use maud::{Markup, Render, html};
+use surehook_app::AppError;
+use surehook_core::model::message::Warning;
+
+use super::{links, ui};
+use crate::status_of;
+
+/// The content of a page.
+#[derive(Default)]
+pub(super) struct Screen {
+    pub(super) title: String,
+    pub(super) parent: Markup,
+    pub(super) subtitle: Markup,
+    pub(super) actions: Markup,
+    pub(super) body: Markup,
+    pub(super) is_live: bool,
+    pub(super) section: Option<&'static str>,
+}
+
+impl Screen {
+    pub(super) fn new(title: impl Into<String>) -> Self {
+        Self { title: title.into(), ..Self::default() }
+    }
+
+    pub(super) fn error(error: &AppError) -> Self {
+        let title = status_of(error).canonical_reason().unwrap_or("Error");
+        Self::new(title).parent(links::HOME, "Dashboard").body(ui::problem(error))
+    }
+
+    pub(super) fn parent(self, path: &str, label: &str) -> Self {
+        Self { parent: html! { a href=(path) { span aria-hidden="true" { "← " } (label) } }, ..self }
+    }
+
+    /// Marks this entry of the menu, instead of the one that the page's path starts with.
+    pub(super) fn section(self, path: &'static str) -> Self {
+        Self { section: Some(path), ..self }
+    }
+
+    pub(super) fn subtitle(self, subtitle: impl Render) -> Self {
+        Self { subtitle: html! { div.row.muted { (subtitle) } }, ..self }
+    }
+
+    pub(super) fn actions(self, actions: Markup) -> Self {
+        Self { actions: html! { div.row { (actions) } }, ..self }
+    }
+
+    pub(super) fn body(self, body: Markup) -> Self {
+        Self { body, ..self }
+    }
+
+    /// Responds with a page that stays as it is.
+    pub(super) fn show(self, body: Markup) -> Reply {
+        Reply::Screen(self.body(body))
+    }
+
+    /// Responds with a page that updates itself. Give the items of changing lists a `data-key`.
+    pub(super) fn show_live(self, body: Markup) -> Reply {
+        Self { is_live: true, ..self }.show(body)
+    }
+
+    fn heading(&self) -> Markup {
+        html! {
+            div.heading {
+                div { (self.parent) h1 { (self.title) } (self.subtitle) }
+                (self.actions)
+            }
+        }
+    }
+}
+
+pub(super) type PageResult = Result<Reply, AppError>;
+
+/// A handler's response.
+pub(super) enum Reply {
+    Screen(Screen),
+    /// A form with invalid input.
+    Invalid(Screen),
+    /// The next page shows the first notice as a confirmation, and the others as warnings.
+    Redirect {
+        to: String,
+        notices: Vec<String>,
+    },
+}
+
+impl Reply {
+    pub(super) fn redirect(to: impl Into<String>) -> Self {
+        Self::Redirect { to: to.into(), notices: Vec::new() }
+    }
+
+    /// Confirms an action on the page `to`.
+    pub(super) fn done(to: impl Into<String>, message: impl Into<String>, warnings: Vec<Warning>) -> Self {
+        Self::Redirect { to: to.into(), notices: [vec![message.into()], super::ui::spelled(&warnings)].concat() }
+    }
+}
