@@ -165,7 +165,7 @@ def requests() -> Rows:
 
 
 def statuses() -> Rows:
-    unlisted = f"{count('app/builds/sql/unknown_statuses.rs:NEWEST_MAX')} per repository"
+    unlisted = f"{count('app/builds/sql/statuses.rs:NEWEST_MAX')} per repository"
     return [
         ("Status body", size("web/github/mod.rs:BODY_LIMIT.bytes_max"), "413"),
         ("Status context", count("app/builds/statuses.rs:CONTEXT_CHARS_MAX", "characters"), REJECTED),

@@ -28,10 +28,9 @@ pub mod overview;
 mod pages;
 mod planner;
 pub mod restarts;
-mod retention;
 pub mod sql;
 mod stale_pages;
-mod task;
+mod tasks;
 pub mod watchdog;
 
 use serde::{Deserialize, Serialize};
@@ -39,8 +38,7 @@ use surehook_core::model::alerts::kind_names;
 use surehook_store::alerts::{self, StoredAlert};
 use utoipa::ToSchema;
 
-pub use self::retention::AlertRetention;
-pub use self::task::AlertingTask;
+pub use self::tasks::{AlertRetention, AlertingTask};
 use super::time::{self, TimeSpec};
 use super::{App, AppError, Page, PageRequest};
 use crate::health::alerts::{AlertView, view};

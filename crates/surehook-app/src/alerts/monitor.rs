@@ -20,7 +20,6 @@ use surehook_store::alerts::changes::{self, Scope};
 
 use super::pages::{self, DueMessages};
 use super::planner::HISTORY;
-use super::sql::monitors;
 use super::sql::outages::{self, Continuity};
 use super::{members, stale_pages};
 
@@ -76,7 +75,7 @@ pub async fn check(
 ) -> Result<Watched, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    if monitors::is_earlier_release_deciding(&transaction).await? || !alerts::try_lock(&transaction).await? {
+    if outages::is_earlier_release_deciding(&transaction).await? || !alerts::try_lock(&transaction).await? {
         return Ok(Watched::default());
     }
     surehook_outbox::store::operate::outdated::marking::mark_outdated_letters(&transaction, subject_of).await?;

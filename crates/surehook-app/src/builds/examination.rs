@@ -2,11 +2,13 @@
 
 use std::borrow::Cow;
 
+use surehook_core::model::builds::excuses::Excuses;
+use surehook_core::model::builds::keys::UpdateKeys;
 use surehook_core::model::builds::status::StatusState;
 use surehook_core::model::builds::verdict::WebhookState;
 use surehook_core::model::builds::{
-    Coverage, Decision, ExpectationState, Judgment, LabeledFacts, NeededFact, Queue, QueueEntry, RequestedFacts, Rule,
-    UsualBuilds, UsualFacts, judge, step, update_to_judge,
+    Coverage, Decision, ExpectationState, Judgment, LabeledFacts, Lesson, NeededFact, Queue, QueueEntry,
+    RequestedFacts, Rule, Update, UsualBuilds, UsualFacts, judge, step, update_to_judge,
 };
 use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
 use surehook_runtime::{Database, DatabaseError};
@@ -16,7 +18,7 @@ use super::rescue::Rescues;
 use super::sql::deadline_checks::BuildCheck;
 use super::sql::expected::{self, ExpectedBuild};
 use super::sql::{due, excuses, keys, list, precedents, queues};
-use super::{learning, read_usual, triggers};
+use super::{read_usual, triggers};
 
 /// One build in one run of the deadline check.
 pub(super) struct Examination<'a> {
@@ -96,7 +98,7 @@ impl<'a> Examination<'a> {
         // Progress and lessons count even if the state stays the same.
         self.record_progress(decision.coverage).await?;
         for lesson in &decision.lessons {
-            learning::learn(database, build, &labeled.facts.update(&build.push), lesson).await?;
+            learn(database, build, &labeled.facts.update(&build.push), lesson).await?;
         }
 
         if decision.next == build.expectation {
@@ -134,5 +136,43 @@ impl<'a> Examination<'a> {
     async fn record_progress(&self, coverage: Coverage<'_>) -> Result<(), DatabaseError> {
         let Some(progressed_at) = coverage.progressed_at else { return Ok(()) };
         queues::record_progress(self.database, self.build, progressed_at).await
+    }
+}
+
+/// Stores what each build or miss teaches about the updates that a CI server does not build.
+///
+/// Idempotent.
+pub(super) async fn learn(
+    database: &Database,
+    build: &ExpectedBuild,
+    update: &Update,
+    lesson: &Lesson,
+) -> Result<(), DatabaseError> {
+    if let Some(missed) = lesson.missed() {
+        keys::save_missed(database, build, missed).await?;
+    }
+
+    let known = excuses::of_repository(&database.session().await?, build.endpoint_id, build.push.repository_id).await?;
+    if known.0.is_empty() && matches!(lesson, Lesson::BuiltLate) {
+        return Ok(());
+    }
+
+    let keys = match lesson.keys() {
+        Some(keys) => keys.clone(),
+        None => keys_of(database, build, update).await?,
+    };
+    let teach = |excuses: &mut Excuses| lesson.teach(excuses, &keys, build.push.pushed_at);
+
+    // Most builds teach nothing, and then need no transaction.
+    let mut learned = known.clone();
+    teach(&mut learned);
+    if learned == known { Ok(()) } else { excuses::change(database, build, teach).await }
+}
+
+/// Those of a missed build outlast its event.
+async fn keys_of(database: &Database, build: &ExpectedBuild, update: &Update) -> Result<UpdateKeys, DatabaseError> {
+    match keys::find_missed(database, build).await? {
+        Some(missed) => Ok(missed.keys),
+        None => Ok(keys::of_update(database, update, None).await?.head),
     }
 }

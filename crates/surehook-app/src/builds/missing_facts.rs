@@ -23,7 +23,7 @@ use url::Url;
 use super::sql::expected::{self, ExpectedBuild};
 use super::sql::{facts, forge_statuses, missing};
 use super::statuses::plain;
-use super::{built_elsewhere, former_name, offers_remembering, read_labeled, without_ci};
+use super::{advice, former_name, offers_remembering, read_labeled};
 use crate::AppError;
 use crate::diagnosis::attempts::has_delivered;
 use crate::lookup::links;
@@ -311,10 +311,10 @@ impl<'a> MissingBuild<'a> {
 
         if is_for_admin {
             notes.extend(build.forge_error.as_ref().map(|error| format!("Note that {error}")));
-            notes.extend(without_ci::advice(database, build).await?);
+            notes.extend(advice::without_ci(database, build).await?);
             // A tag's commit has usually been built before, so a CI server that builds tags builds commits twice.
             if !(is_usual && build.push.ref_name.starts_with("refs/tags/")) {
-                notes.extend(Box::pin(built_elsewhere::advice(database, deadline, build)).await?);
+                notes.extend(Box::pin(advice::built_elsewhere(database, deadline, build)).await?);
             }
         }
         Ok(notes)

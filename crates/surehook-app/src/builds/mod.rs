@@ -7,15 +7,17 @@
 //! - `checker` turns deliveries into expected builds, with facts from `heads` and `declines`. `examination` gives the
 //!   rules the further facts that they need for one build, such as its `queues`, and carries out their decision.
 //! - `triggers` reads which workflows of Actions an update starts, and `due` what its build must have to pass.
-//! - `learning` records which updates are not built. `dismissal` dismisses missing builds, and corrects that record.
+//! - `dismissal` dismisses missing builds, and corrects the record of the updates that are not built.
 //! - `rescue` sends a withheld webhook unless `evidence` speaks against it. `redelivery` prepares it.
 //! - `survey` reads existing heads for precedents, and `recording` records what builds each update. `check/` compares
 //!   existing heads with an endpoint's settings, and follows its findings, which `unbuilt_heads` shows.
-//! - `view` has a build's current state. `missing_facts`, `built_elsewhere` and `without_ci` explain a missing one.
+//! - `view` has a build's current state. `missing_facts` and `advice` explain a missing one.
+//! - `missing_problems` and `stopped_workflows` find the problems that become alerts.
+//! - `tasks` runs the checker and the reads of forges in a server, and `sql/` has all queries.
 //!
 //! [`crate::pushes`] lists builds with their results.
 
-mod built_elsewhere;
+mod advice;
 mod check;
 mod checker;
 mod declines;
@@ -25,7 +27,6 @@ mod evidence;
 mod examination;
 mod forge;
 mod heads;
-mod learning;
 pub(crate) mod missing_facts;
 pub(crate) mod missing_problems;
 pub(crate) mod queues;
@@ -42,7 +43,6 @@ pub mod tasks;
 mod triggers;
 pub mod unbuilt_heads;
 mod view;
-pub(crate) mod without_ci;
 
 pub use surehook_core::model::builds::ExpectationState;
 use surehook_core::model::builds::precedent::Precedents;

@@ -116,7 +116,7 @@ impl Reporter {
         let description = description.as_deref();
         let status = NewStatus { sha: &sha, state: report.state, context, description, target_url, creator: &creator };
 
-        super::sql::unknown_statuses::make_room(&self.app.database, repository.repository_id).await?;
+        super::sql::statuses::make_room(&self.app.database, repository.repository_id).await?;
         statuses::insert(&self.app.database, repository.repository_id, &status).await?.ok_or_else(|| {
             AppError::invalid(format!(
                 "A commit can have at most {CONTEXTS_MAX} contexts, each with at most {PER_CONTEXT_MAX} statuses."

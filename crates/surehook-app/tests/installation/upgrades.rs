@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use surehook_app::alerts::sql::{monitors, outages, pages};
+use surehook_app::alerts::sql::{outages, pages};
 use surehook_app::installation::migrations;
 use surehook_runtime::Database;
 use surehook_runtime::migrate::{Component, migrate_all};
@@ -242,7 +242,7 @@ async fn an_earlier_release_decides_about_alerts_only_while_it_checks_for_them()
     ] {
         installation.execute(change).await;
         outages::record_check(&session, Duration::from_secs(600)).await.unwrap();
-        assert_eq!(monitors::is_earlier_release_deciding(&session).await.unwrap(), expected, "{change}");
+        assert_eq!(outages::is_earlier_release_deciding(&session).await.unwrap(), expected, "{change}");
     }
 }
 

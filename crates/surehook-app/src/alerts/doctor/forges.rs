@@ -5,9 +5,9 @@ use surehook_outbox::store::monitoring::endpoint_checks;
 use surehook_store::forges;
 use surehook_store::forges::remotes::waits::{PUSH_WAITS, WaitingPush};
 
-use super::overdue::allow_catching_up;
+use super::Finding;
+use super::overdue::{self, allow_catching_up};
 use super::parts::{about, combine};
-use super::{Finding, late_pushes};
 use crate::builds::sql::forge_statuses::{self, Undecided};
 use crate::forges::{ForgeHealth, ForgeView, SkippedRepository, expiry_notice, lost_events};
 use crate::wording::{count, when};
@@ -21,7 +21,7 @@ pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
     let deadlines = endpoint_checks::build_deadlines(database).await?;
     let undecided = forge_statuses::undecided(database, &deadlines).await?;
     let session = database.session().await?;
-    let all_late = late_pushes::list(&session, app.push_wait_max).await?;
+    let all_late = overdue::late_pushes(&session, app.push_wait_max).await?;
 
     let mut findings = Vec::new();
     for forge in forges::list(&session).await? {
@@ -43,9 +43,7 @@ pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
         let mut failure = listing(&forge, failure_persists);
         if forge.failures == 0 || forge.last_error_cause == Cause::RateLimited {
             add_to_skipped(&mut forge, &late);
-        } else if !late.is_empty()
-            || late_pushes::awaits_listing(&session, forge.connection_id, app.push_wait_max).await?
-        {
+        } else if !late.is_empty() || overdue::awaits_listing(&session, forge.connection_id, app.push_wait_max).await? {
             failure = failure.map(|failure| with_late_pushes(failure, &late));
         }
 

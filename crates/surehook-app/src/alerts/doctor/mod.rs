@@ -16,7 +16,6 @@ mod imported;
 mod jobs;
 #[cfg(test)]
 mod kinds_table;
-mod late_pushes;
 mod locks;
 pub mod monitor;
 mod overdue;
@@ -30,7 +29,6 @@ mod retention;
 mod secrets;
 mod selections;
 mod self_check;
-mod shared_secrets;
 mod storage;
 mod tokens;
 mod watch_tests;
@@ -110,7 +108,7 @@ impl Check {
             Self::Secrets => {
                 let mut findings = secrets::check(app).await?;
                 if purpose == Purpose::Report {
-                    findings.extend(shared_secrets::check(&app.database).await?);
+                    findings.extend(secrets::check_shared(&app.database).await?);
                 }
                 Ok(findings)
             }

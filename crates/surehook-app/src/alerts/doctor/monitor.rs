@@ -13,7 +13,6 @@ use surehook_store::repositories::lookup::{self, Health};
 use uuid::Uuid;
 
 use super::{Check, Purpose};
-use crate::alerts::sql::monitors;
 use crate::alerts::sql::outages::{self, Continuity};
 use crate::{App, AppError};
 
@@ -210,7 +209,7 @@ async fn run_check(app: &App, scheduled: &mut Scheduled, round: &Round) -> Resul
     }
     let session = app.database.session().await?;
     // Every process runs a check that is not local, so two releases could undo each other's results.
-    if !check.is_local() && monitors::is_earlier_release_deciding(&session).await? {
+    if !check.is_local() && outages::is_earlier_release_deciding(&session).await? {
         return Ok(());
     }
 

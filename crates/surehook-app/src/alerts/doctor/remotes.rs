@@ -6,8 +6,8 @@ use surehook_core::telemetry::remotes::RemoteGauges;
 use surehook_store::forges::remotes::waits::{PUSH_WAITS, WaitingPush};
 use surehook_store::forges::remotes::{self, Remote, polls};
 
-use super::overdue::allow_catching_up;
-use super::{Finding, late_pushes};
+use super::Finding;
+use super::overdue::{self, allow_catching_up};
 use crate::wording::{count, span_words};
 use crate::{App, AppError};
 
@@ -37,7 +37,7 @@ pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
     }
 
     for WaitingPush { repository_id, name, connection_id, error, .. } in
-        late_pushes::list(&session, app.push_wait_max).await?
+        overdue::late_pushes(&session, app.push_wait_max).await?
     {
         // A connection has one alert for all its repositories.
         if connection_id.is_none() {

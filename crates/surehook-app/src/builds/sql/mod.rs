@@ -1,6 +1,6 @@
 //! Commit statuses and expected builds. The rules are in core's `model/builds`.
 //!
-//! - `statuses` stores what CI servers report, within the limit of `unknown_statuses`. `forge_statuses` schedules the
+//! - `statuses` stores what CI servers report. `forge_statuses` schedules the
 //!   reads of a forge, and `status_reads` the extra ones.
 //! - `expected` has a row for each delivered or withheld update, and `demands` applies the endpoint's filters to it.
 //!   `pull_request_changes` starts and ends those of pull requests, and `deadline_checks` has each server's progress.
@@ -35,4 +35,3 @@ pub mod start_times;
 pub mod status_reads;
 pub mod statuses;
 pub mod unbuilt_heads;
-pub mod unknown_statuses;

@@ -13,10 +13,9 @@ use jiff::{SignedDuration, Timestamp};
 use strum::{EnumString, IntoStaticStr};
 use url::{Position, Url};
 
-use crate::model::builds::facts::checks::{Dated, dated};
+use crate::model::builds::facts::checks::{Dated, Progress, dated};
 use crate::model::builds::facts::class::UpdateClass;
 use crate::model::builds::facts::context_glob::ContextGlob;
-use crate::model::builds::facts::progress::Progress;
 use crate::model::builds::facts::status::{CommitStatus, Report, Trigger};
 use crate::model::builds::facts::update::Update;
 

@@ -3,10 +3,9 @@
 //! - `gathered` holds the facts about one ref. `update` has one push or pull request, with its `class` and its `keys`.
 //!   `demand` applies an endpoint's filters to it, and `sightings` has the other refs that had its commit.
 //! - `status` has one report of a CI server, and `reporter` classifies the service behind it. `checks` decides which
-//!   statuses are current, and `progress` what they say together. `blocked_runs` recognizes an approval in Gitea Actions.
+//!   statuses are current, and what they say together.
 //! - `triggers` says which workflows of Actions an update starts.
 
-pub(super) mod blocked_runs;
 pub(super) mod checks;
 pub(super) mod ci_files;
 pub(super) mod class;
@@ -16,7 +15,6 @@ pub(super) mod ending;
 pub(super) mod gathered;
 pub(super) mod history;
 pub mod keys;
-pub(super) mod progress;
 pub mod pull_request;
 pub(super) mod reporter;
 pub(super) mod sightings;

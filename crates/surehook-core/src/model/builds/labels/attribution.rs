@@ -10,10 +10,9 @@ use std::collections::{HashMap, HashSet};
 
 use jiff::Timestamp;
 
-use crate::model::builds::facts::checks::{Check, Dated};
+use crate::model::builds::facts::checks::{Check, Dated, Progress};
 use crate::model::builds::facts::class::UpdateClass;
 use crate::model::builds::facts::context_glob::ContextGlob;
-use crate::model::builds::facts::progress::Progress;
 use crate::model::builds::facts::sightings::{PUSHED_TOGETHER_WITHIN, SharedPush, Sighting, SightingKind};
 use crate::model::builds::facts::status::{StatusState, Trigger};
 use crate::model::builds::facts::update::{MERGE_QUEUE, Update, UpdateKind, short_ref_name};

@@ -11,10 +11,9 @@ use jiff::Timestamp;
 use super::jobs::CommitBuild;
 use super::owners::heads_of;
 use super::roles::{LabeledFacts, Role};
-use crate::model::builds::facts::checks::{Dated, dated};
+use crate::model::builds::facts::checks::{Dated, Progress, dated};
 use crate::model::builds::facts::demand::Demand;
 use crate::model::builds::facts::ending::Ending;
-use crate::model::builds::facts::progress::Progress;
 use crate::model::builds::facts::status::{CommitStatus, StatusState};
 use crate::model::builds::facts::update::{BuildTarget, PushOrder, Update, UpdateKind};
 

@@ -12,9 +12,8 @@ use jiff::Timestamp;
 
 use super::attribution::Attribution;
 use super::rivals::count_builds;
-use crate::model::builds::facts::checks::{Check, Dated};
+use crate::model::builds::facts::checks::{Check, Dated, Progress};
 use crate::model::builds::facts::context_glob::ContextGlob;
-use crate::model::builds::facts::progress::Progress;
 use crate::model::builds::facts::reporter::{has_tag_word, is_auxiliary};
 use crate::model::builds::facts::sightings::{PUSHED_TOGETHER_WITHIN, SharedPush};
 use crate::model::builds::facts::status::Trigger;

@@ -14,13 +14,12 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::model::builds::facts::blocked_runs;
 use crate::model::builds::facts::checks::{self, Check, dated};
 use crate::model::builds::facts::class::UpdateClass;
 use crate::model::builds::facts::context_glob::ContextGlob;
 use crate::model::builds::facts::gathered::BuildFacts;
 use crate::model::builds::facts::reporter::{CiKind, Reporter};
-use crate::model::builds::facts::status::{Report, StatusState, Trigger};
+use crate::model::builds::facts::status::{self, Report, StatusState, Trigger};
 use crate::model::builds::policy::Policy;
 use crate::model::builds::usual::memories::UsualBuilds;
 use crate::model::builds::usual::precedent::Precedents;
@@ -73,7 +72,7 @@ impl BuildFacts {
 
         let mut fixed_roles = HashMap::new();
         for reports in self.statuses.values_mut() {
-            blocked_runs::mark_approvals(reports);
+            status::mark_approvals(reports);
             fixed_roles.extend(fixed_roles_of(reports, &glob, usual_builder));
         }
 

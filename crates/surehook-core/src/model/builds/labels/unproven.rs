@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::roles::LabeledFacts;
-use crate::model::builds::facts::checks::{Dated, dated};
+use crate::model::builds::facts::checks::{Dated, Progress, dated};
 use crate::model::builds::facts::class::UpdateClass;
-use crate::model::builds::facts::progress::Progress;
 use crate::model::builds::facts::status::{CommitStatus, Report};
 use crate::model::builds::facts::update::BuildTarget;
 

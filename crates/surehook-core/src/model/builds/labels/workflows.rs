@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::roles::{LabeledFacts, Role};
-use crate::model::builds::facts::checks::{self, Dated};
+use crate::model::builds::facts::checks::{self, Dated, Progress};
 use crate::model::builds::facts::class::UpdateClass;
-use crate::model::builds::facts::progress::Progress;
 use crate::model::builds::facts::reporter::{Reporter, Workflow, is_github_workflow};
 use crate::model::builds::facts::status::Report;
 use crate::model::builds::facts::update::Update;

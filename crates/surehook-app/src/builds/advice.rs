@@ -1,18 +1,23 @@
-//! The advice for missing builds in repositories that have never had a status, and so may have no CI.
+//! The advice for a missing build whose cause is not a lost webhook.
 
+use surehook_core::model::builds::Policy;
 use surehook_outbox::model::scope::{SCOPES_MAX, Selector};
 use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
+use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
 use surehook_runtime::{Database, DatabaseError};
 use surehook_store::endpoints::scopes;
 
+use super::label;
 use super::sql::expected::ExpectedBuild;
-use super::sql::statuses;
+use super::sql::{facts, statuses};
 use crate::wording::shell_quote;
 
+/// The advice for missing builds in repositories that have never had a status, and so may have no CI.
+///
 /// A sentence without a final period, with the command that excludes a build's repository from its endpoint.
 /// `None` if the repository has had a status.
-pub(crate) async fn advice(database: &Database, build: &ExpectedBuild) -> Result<Option<String>, DatabaseError> {
+pub(super) async fn without_ci(database: &Database, build: &ExpectedBuild) -> Result<Option<String>, DatabaseError> {
     let repository_id = build.push.repository_id;
     let repository = &build.repository;
     if statuses::has_had_any(database, repository_id).await? {
@@ -55,6 +60,32 @@ fn remedy(endpoint: &str, mode: SendMode, scopes: &[String]) -> String {
     }
     let options = Vec::from_iter(scopes.iter().map(|scope| format!("--repo {}", shell_quote(scope))));
     format!("exclude it with `{command} {}`", options.join(" "))
+}
+
+/// The advice for a missing build whose commit was built for another ref, as by GitHub's merge queue.
+///
+/// A sentence without a final period, with the command that makes the other build count.
+/// `None` if the build would still be missing after that command.
+pub(super) async fn built_elsewhere(
+    database: &Database,
+    deadline: &BuildDeadline,
+    build: &ExpectedBuild,
+) -> Result<Option<String>, DatabaseError> {
+    if deadline.shares_builds || build.expectation.started_at.is_some() {
+        return Ok(None);
+    }
+
+    let per_commit = Policy { shares_builds: true, ..Policy::of(deadline) };
+    let labeled = label(database, facts::read_own(database, &[&build.push]).await?, per_commit).await?;
+    if labeled.coverage(&build.push).status.is_none() {
+        return Ok(None);
+    }
+
+    Ok(Some(format!(
+        "If the CI builds each commit only once, as with a merge queue, run \
+         `surehook endpoint set {} --expect-build-per commit`",
+        deadline.name
+    )))
 }
 
 #[cfg(test)]
