@@ -14,11 +14,15 @@ use uuid::Uuid;
 use super::delivery_text::{NAME_CHARS_MAX, describe};
 
 /// A delivery gets a fresh attempt after a minute. This leaves time for its result.
-pub const FAILING_MAX_S: f64 = 65.0;
+pub(super) const FAILING_MAX_S: f64 = 65.0;
 const GONE: Cause = Cause::Http(410);
 
 /// `pending_max` is the age at which a delivery becomes a member of `oldest_pending`.
-pub async fn add(client: &impl Sql, problems: &mut [Problem], pending_max: Duration) -> Result<(), DatabaseError> {
+pub(super) async fn add(
+    client: &impl Sql,
+    problems: &mut [Problem],
+    pending_max: Duration,
+) -> Result<(), DatabaseError> {
     let pending_kinds =
         [Kind::AlertEndpointFailing, Kind::CircuitOpen, Kind::EndpointFailing, Kind::EndpointGone, Kind::OldestPending];
     let pending = read(client, problems, &pending_kinds, Undelivered::Pending).await?;

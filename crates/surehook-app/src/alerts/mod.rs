@@ -22,7 +22,7 @@ pub mod doctor;
 mod follow_ups;
 pub mod heartbeat;
 pub mod loops;
-pub mod members;
+mod members;
 pub mod monitor;
 pub mod overview;
 mod pages;

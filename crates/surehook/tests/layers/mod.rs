@@ -65,6 +65,9 @@ const FORBIDDEN: &[(&str, &str)] = &[
     ("surehook_outbox::store", "surehook_outbox::http"),
 ];
 
+/// These may not use a subject's `sql` module either.
+const INTERFACES: &[&str] = &["surehook::cli", "surehook_web::api", "surehook_web::dashboard"];
+
 /// The embedded server is in the store's crate, but the command line starts it.
 const ALLOWED: (&str, &str) = ("surehook::cli", "surehook_store::postgres");
 
@@ -111,6 +114,7 @@ fn each_kind_of_violation_is_detected() {
         ("store", "use crate::cli::sql::rows;", None),
         ("cli::sql", "use super::Args;", Some("above the SQL")),
         ("git", "use crate::store::Row;", Some("cycle")),
+        ("cli", "use surehook_app::builds::sql::list;", Some("forbidden")),
         ("cli", "use surehook_store as database;", Some("forbidden")),
         ("cli", "use surehook_store::postgres::Embedded;", None),
         (
@@ -157,7 +161,8 @@ fn violations(source: &Source, layers: Option<Layers>) -> BTreeSet<String> {
         let is_match = |(user, used): &(&str, &str)| is_within(&module, user) && is_within(&path, used);
         // `lib.rs` itself defines a few items that the whole crate shares, such as `App`.
         let is_root_item = to != "*" && !source.top_level_modules.contains(to);
-        let reason = if FORBIDDEN.iter().any(is_match) && !is_match(&ALLOWED) {
+        let is_interface = INTERFACES.iter().any(|interface| is_within(&module, interface));
+        let reason = if FORBIDDEN.iter().any(is_match) && !is_match(&ALLOWED) || is_interface && is_sql(&target) {
             "forbidden"
         } else if is_sql(&reference.module) && target[0] == reference.module[0] && !is_sql(&target) {
             "above the SQL"

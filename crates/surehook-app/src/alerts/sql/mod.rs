@@ -6,5 +6,5 @@
 pub mod duplicate_ids;
 pub mod outages;
 pub mod pages;
-pub mod process_starts;
-pub mod scopes;
+pub(super) mod process_starts;
+pub(super) mod scopes;

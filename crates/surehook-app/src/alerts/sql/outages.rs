@@ -15,7 +15,7 @@ const CATCH_UP_MAX_S: f64 = 90.0;
 
 /// Whether surehook has been running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Continuity {
+pub(crate) enum Continuity {
     Steady,
     /// No process has checked for alerts since the outage began.
     Interrupted,
@@ -64,7 +64,7 @@ pub async fn record_server_start(client: &impl Sql, served_until: Timestamp) -> 
 }
 
 /// Whether a server is running, and has not yet had the time to do the work that an outage left.
-pub async fn is_server_catching_up(client: &impl Sql) -> Result<bool, DatabaseError> {
+pub(crate) async fn is_server_catching_up(client: &impl Sql) -> Result<bool, DatabaseError> {
     if continuity(client).await? != Continuity::CatchingUp {
         return Ok(false);
     }
@@ -72,7 +72,7 @@ pub async fn is_server_catching_up(client: &impl Sql) -> Result<bool, DatabaseEr
     Ok(client.fetch_one(&CHECK_RUNNING_SERVER, &[]).await?.try_get(0)?)
 }
 
-pub async fn continuity(client: &impl Sql) -> Result<Continuity, DatabaseError> {
+pub(crate) async fn continuity(client: &impl Sql) -> Result<Continuity, DatabaseError> {
     statement!(
         READ_CONTINUITY = "
         SELECT due_at < clock_timestamp() - make_interval(secs => $1) AS is_interrupted,

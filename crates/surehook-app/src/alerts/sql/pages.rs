@@ -14,7 +14,7 @@ use uuid::Uuid;
 const PRUNED_MAX: i64 = 1_000;
 
 /// The open pages and those that resolved within `history`, oldest first. Omits the kinds of a later release.
-pub async fn list_recent(client: &impl Sql, history: SignedDuration) -> Result<Vec<Page>, DatabaseError> {
+pub(crate) async fn list_recent(client: &impl Sql, history: SignedDuration) -> Result<Vec<Page>, DatabaseError> {
     // The `coalesce` is the expression of the index `alert_pages_by_end`.
     statement!(
         LIST_RECENT_PAGES = "
@@ -32,7 +32,7 @@ pub async fn list_recent(client: &impl Sql, history: SignedDuration) -> Result<V
     Ok(pages)
 }
 
-pub async fn numbers(client: &impl Sql) -> Result<PageNumbers, DatabaseError> {
+pub(crate) async fn numbers(client: &impl Sql) -> Result<PageNumbers, DatabaseError> {
     let mut numbers = PageNumbers::default();
     statement!(LIST_NUMBERS = "SELECT kind, subject, number FROM alert_page_numbers");
     for row in client.fetch_all(&LIST_NUMBERS, &[]).await? {
@@ -45,7 +45,7 @@ pub async fn numbers(client: &impl Sql) -> Result<PageNumbers, DatabaseError> {
 /// another key. Idempotent.
 ///
 /// Returns false while an alert from that time is open, because its page must get the same key.
-pub async fn retire_number(client: &impl Sql, alert: &Alert, number: i32) -> Result<bool, DatabaseError> {
+pub(crate) async fn retire_number(client: &impl Sql, alert: &Alert, number: i32) -> Result<bool, DatabaseError> {
     statement!(
         FIND_EARLIER_OPEN_ALERT = "
         SELECT FROM alerts WHERE kind = $1 AND subject = $2 AND resolved_at IS NULL AND opened_at <= $3"
@@ -93,14 +93,14 @@ pub async fn prune(client: &impl Sql, retention_days: i32) -> Result<bool, Datab
 }
 
 /// Stores the state of a page and its members.
-pub async fn update(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseError> {
+pub(crate) async fn update(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseError> {
     statement!(UPDATE_PAGE = "UPDATE alert_pages SET named = $2::text::jsonb, resolved_at = $3 WHERE page_id = $1");
     transaction.run(&UPDATE_PAGE, &[&page.id(), &named_json(page), &page.message.alert.resolved_at]).await.map(drop)
 }
 
 /// Records the present alert endpoints as the recipients of each open page that none of them has. Returns the ids of those
 /// pages, whose triggers the caller must enqueue in the same transaction.
-pub async fn address_unreceived(transaction: &Transaction<'_>) -> Result<Vec<Uuid>, DatabaseError> {
+pub(crate) async fn address_unreceived(transaction: &Transaction<'_>) -> Result<Vec<Uuid>, DatabaseError> {
     statement!(
         ADDRESS_PAGES = "
         UPDATE alert_pages SET recipients = $1
@@ -112,7 +112,7 @@ pub async fn address_unreceived(transaction: &Transaction<'_>) -> Result<Vec<Uui
 }
 
 /// The recipients of each open page.
-pub async fn open_recipients(client: &impl Sql) -> Result<Vec<Vec<Uuid>>, DatabaseError> {
+pub(crate) async fn open_recipients(client: &impl Sql) -> Result<Vec<Vec<Uuid>>, DatabaseError> {
     statement!(
         LIST_OPEN_RECIPIENTS = "
         SELECT recipients FROM alert_pages WHERE coalesce(resolved_at, 'infinity') = 'infinity' AND recipients IS NOT NULL"
@@ -121,13 +121,13 @@ pub async fn open_recipients(client: &impl Sql) -> Result<Vec<Vec<Uuid>>, Databa
 }
 
 /// Stores the builds that a page and its follow-ups have named.
-pub async fn save_builds(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseError> {
+pub(crate) async fn save_builds(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseError> {
     statement!(SAVE_PAGE_BUILDS = "UPDATE alert_pages SET builds = $2::text::jsonb WHERE page_id = $1");
     let builds = serde_json::json!(page.message.builds).to_string();
     transaction.run(&SAVE_PAGE_BUILDS, &[&page.id(), &builds]).await.map(drop)
 }
 
-pub async fn insert(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseError> {
+pub(crate) async fn insert(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseError> {
     statement!(
         INSERT_PAGE = "
         INSERT INTO alert_pages (page_id, alert_id, kind, subject, number, dedup_key, name, details, cause, scope,

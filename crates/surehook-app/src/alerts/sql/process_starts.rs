@@ -6,18 +6,18 @@ use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statemen
 use uuid::Uuid;
 
 /// The recent processes that have ended abruptly, and were followed by another.
-pub struct Crashes {
+pub(crate) struct Crashes {
     /// Processes that ended together count once.
-    pub restarts: i64,
+    pub(crate) restarts: i64,
     /// The host of the latest.
-    pub node: String,
+    pub(crate) node: String,
     /// The time since the latest.
-    pub quiet_s: f64,
+    pub(crate) quiet_s: f64,
 }
 
 /// Records that a new process is running, and reads the crashes of the last 20 minutes. A process has ended if it has
 /// not called this for `ended_after`.
-pub async fn renew(
+pub(crate) async fn renew(
     client: &impl Sql,
     process_id: Uuid,
     node: &str,
@@ -29,7 +29,7 @@ pub async fn renew(
 }
 
 /// Idempotent.
-pub async fn remove(client: &impl Sql, process_id: Uuid) -> Result<(), DatabaseError> {
+pub(crate) async fn remove(client: &impl Sql, process_id: Uuid) -> Result<(), DatabaseError> {
     statement!(REMOVE_PROCESS = "DELETE FROM process_starts WHERE process_id = $1");
     client.run(&REMOVE_PROCESS, &[&process_id]).await.map(drop)
 }

@@ -7,7 +7,7 @@ use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
 /// The dependencies of these subjects.
-pub async fn read(client: &impl Sql, subjects: &[&str]) -> Result<Scopes, DatabaseError> {
+pub(crate) async fn read(client: &impl Sql, subjects: &[&str]) -> Result<Scopes, DatabaseError> {
     statement!(READ_DEPENDENCIES = include_str!("scopes_dependencies.sql"));
     let ids = Vec::from_iter(subjects.iter().copied().filter_map(subject_id));
     let mut scopes = Scopes::default();
@@ -30,7 +30,7 @@ pub async fn read(client: &impl Sql, subjects: &[&str]) -> Result<Scopes, Databa
 
 /// The followed repositories and the endpoints that have begun to fail, as tentative problems. The outage of a host
 /// reaches them one by one, and its first page can then name them all.
-pub async fn early_failures(client: &impl Sql) -> Result<Vec<Problem>, DatabaseError> {
+pub(crate) async fn early_failures(client: &impl Sql) -> Result<Vec<Problem>, DatabaseError> {
     statement!(
         LIST_FAILING_REMOTES = "
         SELECT repository_id, r.name, 'remote_' || m.problem AS kind

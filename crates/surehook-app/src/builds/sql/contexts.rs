@@ -11,7 +11,7 @@ const CONTEXTS_PER_BUILD_MAX: u32 = 30;
 const PRECEDENTS_MAX: u32 = 10_000;
 
 /// The unwatched ones among an endpoint's latest builds, and a few of the others. Newest first.
-pub async fn recent_builds(client: &impl Sql, endpoint_id: Uuid) -> Result<Vec<RecentBuild>, DatabaseError> {
+pub(crate) async fn recent_builds(client: &impl Sql, endpoint_id: Uuid) -> Result<Vec<RecentBuild>, DatabaseError> {
     statement!(
         LIST_RECENT_BUILDS = include_str!("contexts_recent_builds.sql"),
         BUILDS_MAX,
@@ -25,7 +25,10 @@ pub async fn recent_builds(client: &impl Sql, endpoint_id: Uuid) -> Result<Vec<R
 }
 
 /// The contexts of the precedents of these repositories, each after the name of its repository.
-pub async fn of_precedents(client: &impl Sql, repositories: &[&str]) -> Result<Vec<(String, String)>, DatabaseError> {
+pub(crate) async fn of_precedents(
+    client: &impl Sql,
+    repositories: &[&str],
+) -> Result<Vec<(String, String)>, DatabaseError> {
     statement!(
         LIST_PRECEDENT_CONTEXTS = "
         SELECT DISTINCT r.name, p.context FROM repositories AS r JOIN build_precedents AS p USING (repository_id)

@@ -51,11 +51,11 @@ pub struct RepositoryBuilds {
 }
 
 /// The same builds, counted in three ways.
-pub struct BuildFigures {
-    pub total: BuildCounts,
-    pub by_period: Vec<BuildCounts>,
+pub(crate) struct BuildFigures {
+    pub(crate) total: BuildCounts,
+    pub(crate) by_period: Vec<BuildCounts>,
     /// Those with the most builds that were never built come first, then late ones, then rescued ones.
-    pub by_repository: Vec<RepositoryBuilds>,
+    pub(crate) by_repository: Vec<RepositoryBuilds>,
 }
 
 impl BuildCounts {
@@ -85,7 +85,7 @@ impl std::fmt::Display for BuildCounts {
 
 /// Counts the builds whose webhooks were delivered or withheld in consecutive periods, of which the last has no end.
 /// Periods that begin at midnight in UTC are much cheaper to count than others.
-pub async fn read(
+pub(crate) async fn read(
     database: &Database,
     period_starts: &[Timestamp],
     endpoint_id: Option<Uuid>,
@@ -120,7 +120,7 @@ pub async fn read(
 }
 
 /// When the oldest finished build that is stored was delivered. Other builds can outlast the retention period.
-pub async fn oldest_finished_at(
+pub(crate) async fn oldest_finished_at(
     database: &Database,
     endpoint_id: Option<Uuid>,
 ) -> Result<Option<Timestamp>, DatabaseError> {

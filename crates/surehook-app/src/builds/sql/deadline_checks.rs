@@ -18,18 +18,18 @@ pub(crate) const RESTARTS_MAX: u32 = 3;
 const PRUNED_MAX: u64 = 5_000;
 
 /// The progress of one server's deadline check.
-pub struct BuildCheck {
-    pub feed_cursor: String,
-    pub endpoint_ids: Vec<Uuid>,
+pub(crate) struct BuildCheck {
+    pub(crate) feed_cursor: String,
+    pub(crate) endpoint_ids: Vec<Uuid>,
     /// The database's current time.
-    pub alive_at: Timestamp,
-    pub checked_at: Timestamp,
+    pub(crate) alive_at: Timestamp,
+    pub(crate) checked_at: Timestamp,
 }
 
 /// Records that the server accepts statuses now. If it did not since the last call, the deadlines of its builds start
 /// again, because a CI server may need as long to retry. The first call continues from another server's
 /// progress, or else from `first_cursor`.
-pub async fn beat(
+pub(crate) async fn beat(
     database: &Database,
     storage_id: Uuid,
     was_interrupted: bool,
@@ -46,7 +46,7 @@ pub async fn beat(
     Ok(read_row!(row => BuildCheck { feed_cursor, endpoint_ids, alive_at, checked_at }))
 }
 
-pub async fn save(database: &Database, storage_id: Uuid, check: &BuildCheck) -> Result<(), DatabaseError> {
+pub(crate) async fn save(database: &Database, storage_id: Uuid, check: &BuildCheck) -> Result<(), DatabaseError> {
     statement!(
         SAVE_PROGRESS = "
         UPDATE build_checks SET feed_cursor = $2, endpoint_ids = $3, checked_at = $4 WHERE storage_id = $1"
@@ -56,14 +56,14 @@ pub async fn save(database: &Database, storage_id: Uuid, check: &BuildCheck) -> 
 }
 
 /// The time before which the deliveries of all pushes have been read.
-pub async fn checked_at(database: &Database) -> Result<Option<Timestamp>, DatabaseError> {
+pub(crate) async fn checked_at(database: &Database) -> Result<Option<Timestamp>, DatabaseError> {
     statement!(READ_CHECKED_AT = "SELECT max(checked_at) FROM build_checks");
     Ok(database.session().await?.fetch_one(&READ_CHECKED_AT, &[]).await?.try_get(0)?)
 }
 
 /// The storages and hosts of running servers that have completed no check for two minutes, although one was due since
 /// `enabled_at`.
-pub async fn stalled(database: &Database, enabled_at: Timestamp) -> Result<Vec<(Uuid, String)>, DatabaseError> {
+pub(crate) async fn stalled(database: &Database, enabled_at: Timestamp) -> Result<Vec<(Uuid, String)>, DatabaseError> {
     statement!(
         LIST_STALLED_CHECKS = "
         SELECT storage_id, s.node
@@ -76,7 +76,11 @@ pub async fn stalled(database: &Database, enabled_at: Timestamp) -> Result<Vec<(
 
 /// Deletes this server's open builds whose repository is gone or whose endpoint is not listed, and likewise any unbuilt
 /// heads. Without endpoints, it also ends the check.
-pub async fn forget_others(database: &Database, storage_id: Uuid, endpoint_ids: &[Uuid]) -> Result<(), DatabaseError> {
+pub(crate) async fn forget_others(
+    database: &Database,
+    storage_id: Uuid,
+    endpoint_ids: &[Uuid],
+) -> Result<(), DatabaseError> {
     statement!(
         FORGET_OTHER_BUILDS = "
         WITH ended AS (DELETE FROM build_checks WHERE cardinality($2::uuid[]) = 0),

@@ -66,13 +66,16 @@ async fn of_batch(
 }
 
 /// The commits other than its head on which a status can count for a push, at any endpoint.
-pub async fn earlier_commits(database: &Database, push: &BuildTarget) -> Result<BTreeSet<String>, DatabaseError> {
+pub(crate) async fn earlier_commits(
+    database: &Database,
+    push: &BuildTarget,
+) -> Result<BTreeSet<String>, DatabaseError> {
     let demands = of_targets(database, &[push]).await?;
     Ok(demands.values().filter_map(Demand::earlier_commit).map(str::to_owned).collect())
 }
 
 /// Whether the endpoint gets the forge's own body of a push, and that lists no commits.
-pub async fn lists_no_commits(
+pub(crate) async fn lists_no_commits(
     database: &Database,
     push: &BuildTarget,
     endpoint_id: Uuid,

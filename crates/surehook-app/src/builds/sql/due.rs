@@ -10,7 +10,10 @@ use uuid::Uuid;
 use super::expected::ExpectedBuild;
 
 /// By event and endpoint, what is due for the builds that have finished, and whose survey has ended since.
-pub async fn settled(database: &Database, event_ids: &[Uuid]) -> Result<HashMap<(Uuid, Uuid), Due>, DatabaseError> {
+pub(crate) async fn settled(
+    database: &Database,
+    event_ids: &[Uuid],
+) -> Result<HashMap<(Uuid, Uuid), Due>, DatabaseError> {
     // `IS TRUE` rules out a scan of a whole partial index.
     statement!(
         LIST_SETTLED = "
@@ -28,7 +31,7 @@ pub async fn settled(database: &Database, event_ids: &[Uuid]) -> Result<HashMap<
 }
 
 /// Stores what a survey has found due and absent. Idempotent.
-pub async fn save(database: &Database, build: &ExpectedBuild, due: &Due) -> Result<(), DatabaseError> {
+pub(crate) async fn save(database: &Database, build: &ExpectedBuild, due: &Due) -> Result<(), DatabaseError> {
     statement!(
         SAVE_DUE = "
         UPDATE expected_builds SET due = $3::text::jsonb
@@ -39,7 +42,7 @@ pub async fn save(database: &Database, build: &ExpectedBuild, due: &Due) -> Resu
 }
 
 /// Stores whether the chat must not call the late result of a build passed, although it is green. Idempotent.
-pub async fn save_late_doubt(
+pub(crate) async fn save_late_doubt(
     database: &Database,
     build: &ExpectedBuild,
     is_doubtful: bool,

@@ -17,7 +17,7 @@ pub(crate) const IS_PUSH_TO_REF: &str = "event_type = 'RepositoryPushed' AND cre
     AND repository_ref = $1::uuid::text || ' ' || left(convert_from($3::bytea, getdatabaseencoding()), 500)";
 
 /// The pushes and pull requests among these events that can be built.
-pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Update>, DatabaseError> {
+pub(crate) async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Update>, DatabaseError> {
     let mut updates = Vec::new();
     let mut others = BTreeSet::from_iter(event_ids.iter().copied());
     inspect_pushes(database, event_ids, |event_id, pushed_at, push| {

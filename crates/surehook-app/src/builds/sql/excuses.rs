@@ -15,7 +15,7 @@ use super::expected::ExpectedBuild;
 /// The most keys that are listed for an endpoint.
 const LISTED_MAX: u32 = 5_000;
 
-pub async fn of_repository(
+pub(crate) async fn of_repository(
     client: &impl Sql,
     endpoint_id: Uuid,
     repository_id: Uuid,
@@ -35,7 +35,7 @@ pub async fn of_repository(
 }
 
 /// Applies a rule to the excuses of a build's endpoint and repository.
-pub async fn change(
+pub(crate) async fn change(
     database: &Database,
     build: &ExpectedBuild,
     rule: impl FnOnce(&mut Excuses),
@@ -54,7 +54,7 @@ pub async fn change(
 }
 
 /// An endpoint's newest excused keys, with one entry for each repository, class and person. Each has its repository's name.
-pub async fn list(client: &impl Sql, endpoint_id: Uuid) -> Result<Vec<(String, UpdateKeys)>, DatabaseError> {
+pub(crate) async fn list(client: &impl Sql, endpoint_id: Uuid) -> Result<Vec<(String, UpdateKeys)>, DatabaseError> {
     statement!(
         LIST_EXCUSED_KEYS = "
         SELECT r.name AS repository, e.kind, e.family, e.person, e.area
@@ -75,7 +75,11 @@ pub async fn list(client: &impl Sql, endpoint_id: Uuid) -> Result<Vec<(String, U
 
 /// Deletes an endpoint's counts, or those of one repository, except for proven keys. Returns the number of entries that
 /// [`list`] loses.
-pub async fn forget(database: &Database, endpoint_id: Uuid, repository_id: Option<Uuid>) -> Result<i64, DatabaseError> {
+pub(crate) async fn forget(
+    database: &Database,
+    endpoint_id: Uuid,
+    repository_id: Option<Uuid>,
+) -> Result<i64, DatabaseError> {
     statement!(
         FORGET_EXCUSES = "
         WITH forgotten AS (
@@ -96,7 +100,7 @@ pub async fn forget(database: &Database, endpoint_id: Uuid, repository_id: Optio
 }
 
 /// Deletes the counts whose repository is gone or whose endpoint is not listed.
-pub async fn forget_others(database: &Database, endpoint_ids: &[Uuid]) -> Result<(), DatabaseError> {
+pub(crate) async fn forget_others(database: &Database, endpoint_ids: &[Uuid]) -> Result<(), DatabaseError> {
     statement!(
         FORGET_OTHER_EXCUSES = "
         DELETE FROM build_excuses AS e USING repositories AS r

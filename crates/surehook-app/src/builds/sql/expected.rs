@@ -30,38 +30,38 @@ const MISSING_LISTED_MAX: u32 = 200;
 
 /// A push or pull request that was delivered to, or withheld from, an endpoint with a deadline.
 #[derive(Clone, Debug)]
-pub struct ExpectedBuild {
-    pub endpoint_id: Uuid,
-    pub delivery_id: Uuid,
-    pub delivered_at: Timestamp,
+pub(crate) struct ExpectedBuild {
+    pub(crate) endpoint_id: Uuid,
+    pub(crate) delivery_id: Uuid,
+    pub(crate) delivered_at: Timestamp,
     /// Whether one of its webhooks was delivered. Otherwise `delivered_at` is when they were withheld.
-    pub is_sent: bool,
+    pub(crate) is_sent: bool,
     /// When its withheld webhooks were queued.
-    pub rescued_at: Option<Timestamp>,
+    pub(crate) rescued_at: Option<Timestamp>,
     /// Why it became missing without a rescue.
-    pub rescue_obstacle: Option<RescueObstacle>,
+    pub(crate) rescue_obstacle: Option<RescueObstacle>,
     /// The repository's current name.
-    pub repository: String,
-    pub interruptions: i32,
+    pub(crate) repository: String,
+    pub(crate) interruptions: i32,
     /// Whether the repository belongs to a forge connection, where its statuses are reported.
-    pub is_on_forge: bool,
+    pub(crate) is_on_forge: bool,
     pub(crate) forge_read_at: Option<Timestamp>,
-    pub forge_error: Option<String>,
+    pub(crate) forge_error: Option<String>,
     /// See [`Ending::BuiltInFork`].
-    pub is_built_in_fork: bool,
+    pub(crate) is_built_in_fork: bool,
     /// Whether its pull request had a conflict when it was last read.
-    pub has_conflict: bool,
+    pub(crate) has_conflict: bool,
     /// See [`StoredBuild::has_release`].
-    pub has_release: bool,
+    pub(crate) has_release: bool,
     /// See [`Decision::is_untriggered`].
-    pub is_untriggered: bool,
-    pub push: BuildTarget,
-    pub expectation: Expectation,
+    pub(crate) is_untriggered: bool,
+    pub(crate) push: BuildTarget,
+    pub(crate) expectation: Expectation,
 }
 
 impl ExpectedBuild {
     /// The build as the rules see it at this time.
-    pub fn stored(&self, now: Timestamp) -> StoredBuild<'_> {
+    pub(crate) fn stored(&self, now: Timestamp) -> StoredBuild<'_> {
         let is_read_from_forge = self.is_on_forge && !self.expectation.is_past_deadline();
         let known_until = if is_read_from_forge { self.forge_read_at.unwrap_or_default().min(now) } else { now };
         StoredBuild {
@@ -80,19 +80,19 @@ impl ExpectedBuild {
 }
 
 /// A delivery of a push that has succeeded or was withheld.
-pub struct Delivered<'a> {
-    pub endpoint_id: Uuid,
-    pub delivery_id: Uuid,
-    pub delivered_at: Timestamp,
+pub(crate) struct Delivered<'a> {
+    pub(crate) endpoint_id: Uuid,
+    pub(crate) delivery_id: Uuid,
+    pub(crate) delivered_at: Timestamp,
     /// Whether it only accompanies the push webhook, as GitHub's `create` does.
-    pub is_secondary: bool,
-    pub is_sent: bool,
-    pub push: &'a BuildTarget,
+    pub(crate) is_secondary: bool,
+    pub(crate) is_sent: bool,
+    pub(crate) push: &'a BuildTarget,
 }
 
 /// Expects a build, whichever server has the repository, because it may move. Idempotent.
 /// A redelivery reopens a dismissed build, unless it was withdrawn.
-pub async fn expect(database: &Database, new: &Delivered<'_>) -> Result<(), DatabaseError> {
+pub(crate) async fn expect(database: &Database, new: &Delivered<'_>) -> Result<(), DatabaseError> {
     statement!(EXPECT_BUILD = include_str!("expected_expect.sql"));
     // A status can finish the build before the response is recorded.
     statement!(
@@ -125,7 +125,7 @@ pub async fn expect(database: &Database, new: &Delivered<'_>) -> Result<(), Data
 }
 
 /// Dismisses a build that has not started, because the CI server has answered that it will not build. Idempotent.
-pub async fn decline(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> Result<(), DatabaseError> {
+pub(crate) async fn decline(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> Result<(), DatabaseError> {
     // `IS TRUE` rules out a scan of a whole partial index.
     statement!(
         DECLINE_BUILD = "
@@ -143,7 +143,7 @@ pub async fn decline(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> 
 
 /// The builds, of this storage and of those without a server, that may have a new state because of a change after
 /// `since`, or a deadline before `now`. Ordered by endpoint, repository and ref.
-pub async fn to_examine(
+pub(crate) async fn to_examine(
     database: &Database,
     storage_id: Uuid,
     deadlines: &[BuildDeadline],
@@ -166,7 +166,11 @@ pub async fn to_examine(
 }
 
 /// Stores a build's next state and what decided it, unless the state has changed meanwhile.
-pub async fn save(database: &Database, build: &ExpectedBuild, decision: &Decision<'_>) -> Result<(), DatabaseError> {
+pub(crate) async fn save(
+    database: &Database,
+    build: &ExpectedBuild,
+    decision: &Decision<'_>,
+) -> Result<(), DatabaseError> {
     statement!(SAVE_BUILD = include_str!("expected_save.sql"));
     let Decision { next, coverage, obstacle, .. } = *decision;
     let previous: &str = build.expectation.state.into();
@@ -190,7 +194,7 @@ pub async fn save(database: &Database, build: &ExpectedBuild, decision: &Decisio
 }
 
 /// Records that the build's tag has a release. Idempotent.
-pub async fn record_release(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
+pub(crate) async fn record_release(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
     statement!(
         RECORD_RELEASE = "UPDATE expected_builds SET has_release = true WHERE event_id = $1 AND endpoint_id = $2"
     );
@@ -198,7 +202,7 @@ pub async fn record_release(database: &Database, build: &ExpectedBuild) -> Resul
 }
 
 /// Records that the fork of the build's pull request has a pipeline. Idempotent.
-pub async fn record_fork_build(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
+pub(crate) async fn record_fork_build(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
     statement!(
         RECORD_FORK_BUILD =
             "UPDATE expected_builds SET is_built_in_fork = true WHERE event_id = $1 AND endpoint_id = $2"
@@ -207,7 +211,10 @@ pub async fn record_fork_build(database: &Database, build: &ExpectedBuild) -> Re
 }
 
 /// Why surehook dismissed the builds of these events, by event and endpoint.
-pub async fn endings(database: &Database, event_ids: &[Uuid]) -> Result<HashMap<(Uuid, Uuid), Ending>, DatabaseError> {
+pub(crate) async fn endings(
+    database: &Database,
+    event_ids: &[Uuid],
+) -> Result<HashMap<(Uuid, Uuid), Ending>, DatabaseError> {
     // The subquery looks up each build by its key. A join could start with all dismissed builds.
     statement!(
         LIST_ENDINGS = "
@@ -226,11 +233,11 @@ pub async fn endings(database: &Database, event_ids: &[Uuid]) -> Result<HashMap<
 }
 
 /// The builds that are expected of one push.
-pub async fn of_event(database: &Database, event_id: Uuid) -> Result<Vec<ExpectedBuild>, DatabaseError> {
+pub(crate) async fn of_event(database: &Database, event_id: Uuid) -> Result<Vec<ExpectedBuild>, DatabaseError> {
     of_events(database, &[event_id]).await
 }
 
-pub async fn of_events(database: &Database, event_ids: &[Uuid]) -> Result<Vec<ExpectedBuild>, DatabaseError> {
+pub(crate) async fn of_events(database: &Database, event_ids: &[Uuid]) -> Result<Vec<ExpectedBuild>, DatabaseError> {
     statement!(
         LIST_BUILDS_OF_EVENTS = "
         SELECT {BUILD_COLUMNS}, r.name AS repository,
@@ -245,7 +252,7 @@ pub async fn of_events(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Ex
 }
 
 /// The newest missing builds of one endpoint and repository.
-pub async fn missing_in(
+pub(crate) async fn missing_in(
     database: &Database,
     endpoint_id: Uuid,
     repository_id: Uuid,
@@ -265,7 +272,7 @@ pub async fn missing_in(
 }
 
 /// The build that one endpoint expects of a push.
-pub async fn find(
+pub(crate) async fn find(
     database: &Database,
     endpoint_id: Uuid,
     event_id: Uuid,
@@ -274,7 +281,7 @@ pub async fn find(
 }
 
 /// A few of the contexts of a push's commit. A forge's statuses can be older than the poll that found the push.
-pub async fn contexts(database: &Database, push: &BuildTarget) -> Result<Vec<String>, DatabaseError> {
+pub(crate) async fn contexts(database: &Database, push: &BuildTarget) -> Result<Vec<String>, DatabaseError> {
     statement!(
         LIST_CONTEXTS = "
         SELECT DISTINCT context FROM commit_statuses WHERE repository_id = $1 AND sha = $2 ORDER BY 1 LIMIT $3"
@@ -284,7 +291,7 @@ pub async fn contexts(database: &Database, push: &BuildTarget) -> Result<Vec<Str
 }
 
 /// Dismisses an endpoint's missing builds, or that of one push. Returns how many were dismissed, and how many remain.
-pub async fn dismiss(
+pub(crate) async fn dismiss(
     database: &Database,
     endpoint_id: Uuid,
     event_id: Option<Uuid>,
@@ -303,7 +310,10 @@ pub async fn dismiss(
 }
 
 /// The number of endpoints at which the build of each event is missing. Events without any are left out.
-pub async fn count_missing(database: &Database, event_ids: &[Uuid]) -> Result<HashMap<Uuid, i64>, DatabaseError> {
+pub(crate) async fn count_missing(
+    database: &Database,
+    event_ids: &[Uuid],
+) -> Result<HashMap<Uuid, i64>, DatabaseError> {
     // `IS TRUE` rules out a scan of a whole partial index.
     statement!(
         COUNT_MISSING = "

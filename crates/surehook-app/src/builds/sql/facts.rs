@@ -32,7 +32,7 @@ const SIGHTINGS_MAX: i64 = 10_000;
 const FORGE_TIME_ERROR: SignedDuration = SignedDuration::from_secs(30);
 
 /// Reads the facts about these pushes, which are to one ref. `later_max` limits the later pushes.
-pub async fn read(
+pub(crate) async fn read(
     database: &Database,
     pushes: &[&BuildTarget],
     later_max: Option<i64>,
@@ -49,12 +49,12 @@ pub async fn read(
 
 /// Like [`read`], without later pushes and endings. That is enough for a build that has its own result. The targets
 /// are of one repository, and either all pushes or all pull requests.
-pub async fn read_own(database: &Database, pushes: &[&BuildTarget]) -> Result<BuildFacts, DatabaseError> {
+pub(crate) async fn read_own(database: &Database, pushes: &[&BuildTarget]) -> Result<BuildFacts, DatabaseError> {
     with_statuses(database, pushes, &BTreeSet::new(), BuildFacts::default()).await
 }
 
 /// Those of these repositories that have any status.
-pub async fn reporting_repositories(database: &Database, ids: &[Uuid]) -> Result<Vec<Uuid>, DatabaseError> {
+pub(crate) async fn reporting_repositories(database: &Database, ids: &[Uuid]) -> Result<Vec<Uuid>, DatabaseError> {
     // `LIMIT 1` makes this one lookup for each repository, however many statuses it has.
     statement!(
         LIST_REPORTING_REPOSITORIES = "
@@ -116,7 +116,11 @@ fn undo_clock_error(pushes: &[&BuildTarget], updates: &mut Vec<Update>, facts: &
 }
 
 /// The history that the pushes to the same ref show, from this one up to the time `until`.
-pub async fn history(database: &Database, push: &BuildTarget, until: Timestamp) -> Result<History, DatabaseError> {
+pub(crate) async fn history(
+    database: &Database,
+    push: &BuildTarget,
+    until: Timestamp,
+) -> Result<History, DatabaseError> {
     statement!(
         LIST_PUSHES_TO_REF = "SELECT event_id FROM surehook_push_events WHERE {IS_PUSH_TO_REF} AND created_at <= $4",
         IS_PUSH_TO_REF
@@ -136,7 +140,7 @@ pub async fn history(database: &Database, push: &BuildTarget, until: Timestamp) 
 }
 
 /// The newest pushes to a ref from the time `since` on, whichever endpoints they were for.
-pub async fn latest_pushes(
+pub(crate) async fn latest_pushes(
     database: &Database,
     repository_id: Uuid,
     ref_name: &str,
@@ -212,7 +216,7 @@ pub async fn statuses_of(
 }
 
 /// The latest statuses of a repository.
-pub async fn latest_statuses(database: &Database, repository_id: Uuid) -> Result<Vec<Report>, DatabaseError> {
+pub(crate) async fn latest_statuses(database: &Database, repository_id: Uuid) -> Result<Vec<Report>, DatabaseError> {
     // `BETWEEN` selects the index `commit_statuses_by_repository`. With `=`, the index on the time alone would also
     // give this order. The planner chooses that one if a few repositories have most statuses, and then reads all of
     // them for a quiet repository.

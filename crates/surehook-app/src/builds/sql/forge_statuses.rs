@@ -55,16 +55,16 @@ pub struct DueRead {
 }
 
 /// The overdue builds of one connection that cannot be decided.
-pub struct Undecided {
-    pub connection_id: Uuid,
-    pub builds: i64,
+pub(crate) struct Undecided {
+    pub(crate) connection_id: Uuid,
+    pub(crate) builds: i64,
     /// The first of their repositories, by name.
-    pub repository: String,
-    pub is_rejected: bool,
-    pub error: Option<String>,
-    pub cause: Cause,
+    pub(crate) repository: String,
+    pub(crate) is_rejected: bool,
+    pub(crate) error: Option<String>,
+    pub(crate) cause: Cause,
     /// The repositories whose statuses the forge refuses to show.
-    pub rejected_repositories: Vec<String>,
+    pub(crate) rejected_repositories: Vec<String>,
 }
 
 /// A status from a forge, dated by the database's clock.
@@ -102,7 +102,10 @@ pub async fn due(
 
 /// The connections with builds whose deciding read is overdue, also counted from a change of the connection.
 /// Repositories that a working listing lacks are left out, because they have their own alert.
-pub async fn undecided(database: &Database, deadlines: &[BuildDeadline]) -> Result<Vec<Undecided>, DatabaseError> {
+pub(crate) async fn undecided(
+    database: &Database,
+    deadlines: &[BuildDeadline],
+) -> Result<Vec<Undecided>, DatabaseError> {
     let grace_s = Work::StatusRead.rules().overdue_after.as_secs_f64();
     statement!(
         LIST_UNDECIDED = include_str!("forge_statuses_undecided.sql"),
@@ -121,7 +124,7 @@ pub async fn undecided(database: &Database, deadlines: &[BuildDeadline]) -> Resu
 }
 
 /// The commits of the newest pushes to the same ref that followed this one, newest first.
-pub async fn later_commits(database: &Database, push: &BuildTarget) -> Result<Vec<String>, DatabaseError> {
+pub(crate) async fn later_commits(database: &Database, push: &BuildTarget) -> Result<Vec<String>, DatabaseError> {
     if push.is_pull_request() {
         return pull_request_changes::later_heads(database, push, LATER_PUSHES_MAX.into()).await;
     }
@@ -228,7 +231,7 @@ async fn clear_start_failures(
 
 /// Records a successful read. After an outage of the forge the deadline starts again, because the CI server could not
 /// report either.
-pub async fn record_read(
+pub(crate) async fn record_read(
     database: &Database,
     read: &DueRead,
     is_running: bool,
@@ -250,7 +253,11 @@ pub async fn record_read(
 }
 
 /// Records failed reads, unless the connection was changed after they started.
-pub async fn record_failure(database: &Database, reads: &[DueRead], error: &ForgeError) -> Result<(), DatabaseError> {
+pub(crate) async fn record_failure(
+    database: &Database,
+    reads: &[DueRead],
+    error: &ForgeError,
+) -> Result<(), DatabaseError> {
     statement!(
         RECORD_FAILED_READS = "
         UPDATE expected_builds
@@ -278,7 +285,7 @@ pub async fn record_failure(database: &Database, reads: &[DueRead], error: &Forg
 }
 
 /// Forgets the failed reads of a connection whose settings have changed, and requests them again.
-pub async fn retry_failed(client: &impl Sql, connection_id: Uuid) -> Result<(), DatabaseError> {
+pub(crate) async fn retry_failed(client: &impl Sql, connection_id: Uuid) -> Result<(), DatabaseError> {
     statement!(
         CLEAR_FAILED_READS = include_str!("forge_statuses_clear_failures.sql"),
         RESTARTS_DEADLINE,

@@ -16,7 +16,7 @@ use super::expected::ExpectedBuild;
 use super::{events, facts, pull_request_changes};
 
 /// The keys are unknown if the event has expired. For `built_head`, see [`EventKeys::of_push`].
-pub async fn of_update(
+pub(crate) async fn of_update(
     database: &Database,
     update: &Update,
     built_head: Option<&str>,
@@ -38,7 +38,7 @@ pub async fn of_update(
 }
 
 /// Keeps the facts for as long as the build, unless none is known. Idempotent.
-pub async fn save_missed(
+pub(crate) async fn save_missed(
     database: &Database,
     build: &ExpectedBuild,
     missed: &MissedUpdate,
@@ -61,7 +61,10 @@ pub async fn save_missed(
 }
 
 /// The facts that [`save_missed`] has stored for a build.
-pub async fn find_missed(database: &Database, build: &ExpectedBuild) -> Result<Option<MissedUpdate>, DatabaseError> {
+pub(crate) async fn find_missed(
+    database: &Database,
+    build: &ExpectedBuild,
+) -> Result<Option<MissedUpdate>, DatabaseError> {
     missed_at(&database.session().await?, build.push.event_id, build.endpoint_id).await
 }
 
@@ -80,7 +83,7 @@ pub(super) async fn missed_at(
 }
 
 /// The facts that [`save_missed`] has stored for these events, by event and endpoint.
-pub async fn list_missed(
+pub(crate) async fn list_missed(
     database: &Database,
     event_ids: &[Uuid],
 ) -> Result<HashMap<(Uuid, Uuid), MissedUpdate>, DatabaseError> {

@@ -18,24 +18,24 @@ pub(super) const IS_LATE: &str = "(was_missed AND state IN ('running', 'finished
 pub(super) const WAS_RESCUED: Fragment = fragment!("({IS_RESCUED} AND started_at IS NOT NULL)", IS_RESCUED);
 
 /// Selects builds. All conditions that are set must match.
-pub struct BuildSelection {
+pub(crate) struct BuildSelection {
     /// The endpoints that have a deadline.
-    pub endpoint_ids: Vec<Uuid>,
+    pub(crate) endpoint_ids: Vec<Uuid>,
     /// One of them.
-    pub only_endpoint_id: Option<Uuid>,
-    pub repository_id: Option<Uuid>,
+    pub(crate) only_endpoint_id: Option<Uuid>,
+    pub(crate) repository_id: Option<Uuid>,
     /// A branch, a tag or a full ref name.
-    pub ref_name: Option<String>,
-    pub event_ids: Option<Vec<Uuid>>,
-    pub subset: BuildSubset,
-    pub since: Option<Timestamp>,
+    pub(crate) ref_name: Option<String>,
+    pub(crate) event_ids: Option<Vec<Uuid>>,
+    pub(crate) subset: BuildSubset,
+    pub(crate) since: Option<Timestamp>,
     /// The delivery time, event and endpoint of the previous page's last build.
-    pub after: Option<(Timestamp, Uuid, Uuid)>,
+    pub(crate) after: Option<(Timestamp, Uuid, Uuid)>,
 }
 
 /// A condition on the stored facts of a build.
 #[derive(Clone, Copy, Debug)]
-pub enum BuildSubset {
+pub(crate) enum BuildSubset {
     All,
     InState(ExpectationState),
     /// Its commit, or the one that decided it, has had a failure or an error.
@@ -82,7 +82,7 @@ impl BuildSubset {
 }
 
 /// Lists builds, most recently delivered first.
-pub async fn page(
+pub(crate) async fn page(
     database: &Database,
     selection: &BuildSelection,
     limit: i64,
@@ -129,7 +129,7 @@ pub async fn page(
 }
 
 /// The event and endpoint of each build of these events that is or was missing.
-pub async fn missed(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uuid, Uuid)>, DatabaseError> {
+pub(crate) async fn missed(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uuid, Uuid)>, DatabaseError> {
     statement!(
         LIST_MISSED = "SELECT event_id, endpoint_id FROM expected_builds WHERE event_id = ANY ($1) AND {WAS_MISSED}",
         WAS_MISSED

@@ -18,24 +18,24 @@ const EXAMINED_MAX: u32 = 500;
 
 /// The missing builds of one repository and class of refs at one endpoint that have started, or those that have not.
 #[derive(Clone, Debug)]
-pub struct Misses {
-    pub endpoint_id: Uuid,
-    pub repository_id: Uuid,
-    pub repository: String,
-    pub ref_class: Option<String>,
-    pub has_started: bool,
+pub(crate) struct Misses {
+    pub(crate) endpoint_id: Uuid,
+    pub(crate) repository_id: Uuid,
+    pub(crate) repository: String,
+    pub(crate) ref_class: Option<String>,
+    pub(crate) has_started: bool,
     /// When the first of them started.
-    pub first_started_at: Option<Timestamp>,
-    pub builds: i64,
+    pub(crate) first_started_at: Option<Timestamp>,
+    pub(crate) builds: i64,
     /// The events of the newest of them, newest first. An unbuilt head has its own id here.
-    pub event_ids: Vec<Uuid>,
-    pub newest_delivered_at: Timestamp,
+    pub(crate) event_ids: Vec<Uuid>,
+    pub(crate) newest_delivered_at: Timestamp,
     /// When the last build that worked began, of those that began before the newest missing one was delivered.
-    pub worked_at: Option<Timestamp>,
+    pub(crate) worked_at: Option<Timestamp>,
 }
 
 /// The missing builds of these endpoints, by endpoint and newest first.
-pub async fn list(client: &impl Sql, deadlines: &[BuildDeadline]) -> Result<Vec<Misses>, DatabaseError> {
+pub(crate) async fn list(client: &impl Sql, deadlines: &[BuildDeadline]) -> Result<Vec<Misses>, DatabaseError> {
     statement!(LIST_MISSES = include_str!("missing.sql"), MISSING_BUILDS, EVENTS_MAX);
     let ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
     let needs_no_result = Vec::from_iter(deadlines.iter().map(|deadline| deadline.result_within_s.is_none()));
@@ -49,7 +49,10 @@ pub async fn list(client: &impl Sql, deadlines: &[BuildDeadline]) -> Result<Vec<
 }
 
 /// The latest build of an update like this one.
-pub async fn earlier_build(database: &Database, build: &ExpectedBuild) -> Result<Option<EarlierBuild>, DatabaseError> {
+pub(crate) async fn earlier_build(
+    database: &Database,
+    build: &ExpectedBuild,
+) -> Result<Option<EarlierBuild>, DatabaseError> {
     statement!(FIND_EARLIER_BUILD = include_str!("missing_earlier_build.sql"), EXAMINED_MAX);
     let name = &build.push.ref_name;
     let prefix = ["refs/tags/", "refs/pull/", "refs/merge-requests/"].into_iter().find(|start| name.starts_with(start));
@@ -62,7 +65,7 @@ pub async fn earlier_build(database: &Database, build: &ExpectedBuild) -> Result
 
 /// Moves the deadline of a build that has not started to at most 15 seconds from now, but only once.
 /// `within_s` is the time allowed for its first status.
-pub async fn await_merge(client: &impl Sql, build: &ExpectedBuild, within_s: i32) -> Result<(), DatabaseError> {
+pub(crate) async fn await_merge(client: &impl Sql, build: &ExpectedBuild, within_s: i32) -> Result<(), DatabaseError> {
     statement!(
         AWAIT_MERGE = "
         UPDATE expected_builds
@@ -74,7 +77,11 @@ pub async fn await_merge(client: &impl Sql, build: &ExpectedBuild, within_s: i32
 }
 
 /// Records for every endpoint whether the pull request of this event has a conflict. Idempotent.
-pub async fn record_conflict(client: &impl Sql, event_id: Uuid, has_conflict: bool) -> Result<(), DatabaseError> {
+pub(crate) async fn record_conflict(
+    client: &impl Sql,
+    event_id: Uuid,
+    has_conflict: bool,
+) -> Result<(), DatabaseError> {
     statement!(
         RECORD_CONFLICT = "UPDATE expected_builds SET has_conflict = $2 WHERE event_id = $1 AND has_conflict <> $2"
     );

@@ -10,28 +10,28 @@
 //! - `missing` and `outcomes` are read for alerts, `start_times` for statistics, and `samples` for the check of an endpoint.
 //!   `unbuilt_heads` keeps the findings of that check, and `contexts` is read for an endpoint's health.
 
-pub mod contexts;
+pub(crate) mod contexts;
 pub mod counts;
 pub mod deadline_checks;
-pub mod demands;
-pub mod due;
-pub mod events;
-pub mod excuses;
-pub mod expected;
+pub(super) mod demands;
+pub(super) mod due;
+pub(super) mod events;
+pub(crate) mod excuses;
+pub(crate) mod expected;
 pub mod facts;
 pub mod forge_statuses;
-pub mod keys;
-pub mod list;
-pub mod missing;
-pub mod outcomes;
-pub mod precedents;
-pub mod pull_request_changes;
-pub mod queues;
-pub mod records;
-pub mod rescues;
-pub mod samples;
-pub(crate) mod shared_pushes;
+pub(crate) mod keys;
+pub(crate) mod list;
+pub(super) mod missing;
+pub(crate) mod outcomes;
+pub(super) mod precedents;
+pub(crate) mod pull_request_changes;
+pub(super) mod queues;
+pub(crate) mod records;
+pub(crate) mod rescues;
+pub(super) mod samples;
+mod shared_pushes;
 pub mod start_times;
-pub mod status_reads;
+pub(super) mod status_reads;
 pub mod statuses;
-pub mod unbuilt_heads;
+pub(crate) mod unbuilt_heads;

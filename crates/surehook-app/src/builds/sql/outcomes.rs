@@ -13,7 +13,7 @@ use super::{excuses, keys, records};
 const MISSING_REFS_MAX: u32 = 20;
 
 /// `None` if the build has expired.
-pub async fn find(client: &impl Sql, build: &AlertedBuild) -> Result<Option<BuildOutcome>, DatabaseError> {
+pub(crate) async fn find(client: &impl Sql, build: &AlertedBuild) -> Result<Option<BuildOutcome>, DatabaseError> {
     statement!(
         FIND_OUTCOME = "
         SELECT state,
@@ -46,7 +46,7 @@ pub async fn find(client: &impl Sql, build: &AlertedBuild) -> Result<Option<Buil
 }
 
 /// The refs of these repositories that have a missing build at one of these endpoints, newest first.
-pub async fn missing_refs(
+pub(crate) async fn missing_refs(
     client: &impl Sql,
     endpoint_ids: &[Uuid],
     repository_ids: &[Uuid],

@@ -26,24 +26,24 @@ const CAUSES_MAX: usize = 1_000;
 const IS_POLLED_SINCE: &str = "coalesce(b.progressed_at <= m.last_success_at, true)";
 
 /// The builds of one repository and endpoint that are new, or have reported, since their last survey.
-pub struct DueSurvey {
-    pub repository_id: Uuid,
-    pub endpoint_id: Uuid,
-    pub event_ids: Vec<Uuid>,
+pub(crate) struct DueSurvey {
+    pub(crate) repository_id: Uuid,
+    pub(crate) endpoint_id: Uuid,
+    pub(crate) event_ids: Vec<Uuid>,
     /// Every push up to this time is known.
-    pub captured_until: Timestamp,
-    pub as_of: Timestamp,
+    pub(crate) captured_until: Timestamp,
+    pub(crate) as_of: Timestamp,
 }
 
 /// How far a survey has come.
-pub enum SurveyOutcome {
+pub(crate) enum SurveyOutcome {
     /// Something could not be read, so it is repeated after a minute.
     Unread,
     /// The builds of these events are recorded after their deadline, or after a minute if that has passed.
     Read { unrecorded: Vec<Uuid> },
 }
 
-pub async fn of_repository(database: &Database, repository_id: Uuid) -> Result<Precedents, DatabaseError> {
+pub(crate) async fn of_repository(database: &Database, repository_id: Uuid) -> Result<Precedents, DatabaseError> {
     statement!(LIST_PRECEDENTS = "SELECT kind, family, context FROM build_precedents WHERE repository_id = $1");
     let mut precedents = Precedents::default();
     for row in database.session().await?.fetch_all(&LIST_PRECEDENTS, &[&repository_id]).await? {
@@ -55,7 +55,7 @@ pub async fn of_repository(database: &Database, repository_id: Uuid) -> Result<P
 }
 
 /// Idempotent.
-pub async fn insert(
+pub(crate) async fn insert(
     database: &Database,
     repository_id: Uuid,
     class: &UpdateClass,
@@ -76,7 +76,7 @@ pub async fn insert(
 }
 
 /// The surveys that are due for these endpoints on this storage's server, oldest first.
-pub async fn due(
+pub(crate) async fn due(
     database: &Database,
     storage_id: Uuid,
     endpoint_ids: &[Uuid],
@@ -91,7 +91,7 @@ pub async fn due(
 
 /// Ends a survey, or schedules what remains of it. `within_s` is the endpoint's deadline. A build that has reported
 /// meanwhile stays due.
-pub async fn finish(
+pub(crate) async fn finish(
     database: &Database,
     survey: &DueSurvey,
     outcome: &SurveyOutcome,
@@ -119,7 +119,7 @@ pub async fn finish(
 }
 
 /// Whether a survey of the build's repository may still find its precedent.
-pub async fn is_survey_pending(database: &Database, build: &ExpectedBuild) -> Result<bool, DatabaseError> {
+pub(crate) async fn is_survey_pending(database: &Database, build: &ExpectedBuild) -> Result<bool, DatabaseError> {
     statement!(
         CHECK_PENDING_SURVEY = "
         SELECT EXISTS (SELECT FROM expected_builds AS b LEFT JOIN remotes AS m USING (repository_id)
@@ -132,7 +132,7 @@ pub async fn is_survey_pending(database: &Database, build: &ExpectedBuild) -> Re
 }
 
 /// The pushes and pull requests that name these commits.
-pub async fn updates_naming(
+pub(crate) async fn updates_naming(
     database: &Database,
     repository_id: Uuid,
     commits: &[&str],

@@ -16,15 +16,15 @@ use uuid::Uuid;
 const HISTORY_MAX: i64 = 1_000;
 
 /// A head of a pull request that has not been read from the mirror.
-pub struct UnreadHead {
-    pub event_id: Uuid,
-    pub head_sha: String,
+pub(crate) struct UnreadHead {
+    pub(crate) event_id: Uuid,
+    pub(crate) head_sha: String,
     /// The tip of the target branch, as last captured.
-    pub base_sha: Option<String>,
+    pub(crate) base_sha: Option<String>,
 }
 
 /// Idempotent.
-pub async fn insert(
+pub(crate) async fn insert(
     client: &impl Sql,
     event_id: Uuid,
     repository_id: Uuid,
@@ -68,7 +68,7 @@ pub async fn insert(
 
 /// Records that the pull request of a build was found closed or as a draft, although no event has said so.
 /// `updated_at` is by the forge's clock.
-pub async fn insert_ending(
+pub(crate) async fn insert_ending(
     client: &impl Sql,
     build_event_id: Uuid,
     change: PullRequestChange,
@@ -87,7 +87,7 @@ pub async fn insert_ending(
 
 /// Records the target branch of an open pull request. If no event has reported that branch, the builds that filters
 /// have dismissed are expected again. Idempotent.
-pub async fn retarget(
+pub(crate) async fn retarget(
     client: &impl Sql,
     repository_id: Uuid,
     number: i64,
@@ -101,7 +101,7 @@ pub async fn retarget(
 }
 
 /// For each pull request whose head has this id or prefix, the last event that asked for its build. Newest first.
-pub async fn of_commit(
+pub(crate) async fn of_commit(
     database: &Database,
     commit: &str,
     aggregate_ids: Option<&[String]>,
@@ -125,7 +125,7 @@ pub async fn of_commit(
 }
 
 /// Those of these events whose heads have not been read.
-pub async fn unread_heads(database: &Database, event_ids: &[Uuid]) -> Result<Vec<UnreadHead>, DatabaseError> {
+pub(crate) async fn unread_heads(database: &Database, event_ids: &[Uuid]) -> Result<Vec<UnreadHead>, DatabaseError> {
     statement!(
         LIST_UNREAD_HEADS = "
         SELECT event_id, head_sha,
@@ -139,7 +139,7 @@ pub async fn unread_heads(database: &Database, event_ids: &[Uuid]) -> Result<Vec
 }
 
 /// Stores what the mirror shows about the head of an event.
-pub async fn save_head(
+pub(crate) async fn save_head(
     database: &Database,
     event_id: Uuid,
     has_skip_marker: bool,
@@ -154,19 +154,27 @@ pub async fn save_head(
 }
 
 /// Stores the files that the forge lists for the head of an event.
-pub async fn save_listed_paths(client: &impl Sql, event_id: Uuid, paths: &[String]) -> Result<(), DatabaseError> {
+pub(crate) async fn save_listed_paths(
+    client: &impl Sql,
+    event_id: Uuid,
+    paths: &[String],
+) -> Result<(), DatabaseError> {
     statement!(SAVE_LISTED_PATHS = "UPDATE pull_request_changes SET listed_paths = $2 WHERE event_id = $1");
     client.run(&SAVE_LISTED_PATHS, &[&event_id, &paths]).await.map(drop)
 }
 
 /// Stores the base of a stack that the pull request of an event has joined since.
-pub async fn save_stack_base(client: &impl Sql, event_id: Uuid, branch: &str) -> Result<(), DatabaseError> {
+pub(crate) async fn save_stack_base(client: &impl Sql, event_id: Uuid, branch: &str) -> Result<(), DatabaseError> {
     statement!(SAVE_STACK_BASE = "UPDATE pull_request_changes SET stack_base = $2 WHERE event_id = $1");
     client.run(&SAVE_STACK_BASE, &[&event_id, &branch]).await.map(drop)
 }
 
 /// Stores the ids of the workflows that the head of an event does not start.
-pub async fn save_excluded_workflows(client: &impl Sql, event_id: Uuid, ids: &[String]) -> Result<(), DatabaseError> {
+pub(crate) async fn save_excluded_workflows(
+    client: &impl Sql,
+    event_id: Uuid,
+    ids: &[String],
+) -> Result<(), DatabaseError> {
     statement!(SAVE_EXCLUDED_WORKFLOWS = "UPDATE pull_request_changes SET excluded_workflows = $2 WHERE event_id = $1");
     client.run(&SAVE_EXCLUDED_WORKFLOWS, &[&event_id, &ids]).await.map(drop)
 }
@@ -189,7 +197,7 @@ pub(crate) async fn facts(
 }
 
 /// Those of these events that ask for a build.
-pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Update>, DatabaseError> {
+pub(crate) async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Update>, DatabaseError> {
     statement!(
         LIST_UPDATES = "
         SELECT {TARGET_COLUMNS}, branch, is_from_fork, change = 'resumed' AS is_resumed,

@@ -16,7 +16,11 @@ const ENTRIES_MAX: u32 = 10_000;
 const DURATIONS_MAX: u32 = 9;
 
 /// Stores the time of the status that decides a build's state. Idempotent.
-pub async fn record_progress(database: &Database, build: &ExpectedBuild, at: Timestamp) -> Result<(), DatabaseError> {
+pub(crate) async fn record_progress(
+    database: &Database,
+    build: &ExpectedBuild,
+    at: Timestamp,
+) -> Result<(), DatabaseError> {
     statement!(
         RECORD_PROGRESS = "
         UPDATE expected_builds SET progressed_at = $3
@@ -28,7 +32,7 @@ pub async fn record_progress(database: &Database, build: &ExpectedBuild, at: Tim
 /// The builds of these endpoints that can share a queue with those delivered from `first` to `last`.
 ///
 /// A read of a forge counts only if it ended before `as_of`, because the check that started then has not seen a later one.
-pub async fn read(
+pub(crate) async fn read(
     database: &Database,
     endpoint_ids: &[Uuid],
     (first, last): (Timestamp, Timestamp),

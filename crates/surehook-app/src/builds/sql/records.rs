@@ -13,22 +13,26 @@ use uuid::Uuid;
 const LISTED_MAX: u32 = 5_000;
 
 /// A record without its updates.
-pub struct RecordSummary {
-    pub endpoint_id: Uuid,
-    pub repository_id: Uuid,
+pub(crate) struct RecordSummary {
+    pub(crate) endpoint_id: Uuid,
+    pub(crate) repository_id: Uuid,
     /// The repository's current name.
-    pub repository: String,
-    pub record: BuildRecord,
+    pub(crate) repository: String,
+    pub(crate) record: BuildRecord,
 }
 
-pub async fn find(client: &impl Sql, endpoint_id: Uuid, repository_id: Uuid) -> Result<BuildRecord, DatabaseError> {
+pub(crate) async fn find(
+    client: &impl Sql,
+    endpoint_id: Uuid,
+    repository_id: Uuid,
+) -> Result<BuildRecord, DatabaseError> {
     statement!(FIND_RECORD = "SELECT record::text FROM build_records WHERE endpoint_id = $1 AND repository_id = $2");
     let row = client.fetch_optional(&FIND_RECORD, &[&endpoint_id, &repository_id]).await?;
     row.as_ref().map_or(Ok(BuildRecord::default()), read_record)
 }
 
 /// Like [`find`], without the updates.
-pub async fn find_summary(
+pub(crate) async fn find_summary(
     client: &impl Sql,
     endpoint_id: Uuid,
     repository_id: Uuid,
@@ -42,7 +46,7 @@ pub async fn find_summary(
 }
 
 /// The records of these endpoints that have a stopped workflow, by endpoint and the repository's name.
-pub async fn with_stopped_workflows(
+pub(crate) async fn with_stopped_workflows(
     client: &impl Sql,
     endpoint_ids: &[Uuid],
 ) -> Result<Vec<RecordSummary>, DatabaseError> {
@@ -58,7 +62,10 @@ pub async fn with_stopped_workflows(
 }
 
 /// An endpoint's records in which an operator has accepted a context, by the repository's name.
-pub async fn with_accepted_contexts(client: &impl Sql, endpoint_id: Uuid) -> Result<Vec<RecordSummary>, DatabaseError> {
+pub(crate) async fn with_accepted_contexts(
+    client: &impl Sql,
+    endpoint_id: Uuid,
+) -> Result<Vec<RecordSummary>, DatabaseError> {
     statement!(
         LIST_ACCEPTED = "
         SELECT e.endpoint_id, repository_id, r.name AS repository, e.summary::text AS record
@@ -72,7 +79,7 @@ pub async fn with_accepted_contexts(client: &impl Sql, endpoint_id: Uuid) -> Res
 }
 
 /// Applies a rule to the record of an endpoint with this glob, and returns the result. The rule gets the database's time.
-pub async fn change(
+pub(crate) async fn change(
     database: &Database,
     (endpoint_id, repository_id): (Uuid, Uuid),
     glob: &str,
@@ -107,7 +114,7 @@ pub async fn change(
 }
 
 /// Deletes the records whose repository is gone or whose endpoint is not listed.
-pub async fn forget_others(database: &Database, endpoint_ids: &[Uuid]) -> Result<(), DatabaseError> {
+pub(crate) async fn forget_others(database: &Database, endpoint_ids: &[Uuid]) -> Result<(), DatabaseError> {
     statement!(
         FORGET_OTHER_RECORDS = "
         DELETE FROM build_records AS e USING repositories AS r

@@ -16,30 +16,30 @@ pub(super) const IS_RESCUED: &str = "rescued_at IS NOT NULL AND is_sent AND NOT 
 
 /// What surehook has read about a build's repository, and how far the other updates of its commit are.
 #[derive(Default)]
-pub struct RescueState {
+pub(crate) struct RescueState {
     /// When the statuses around it were last read from the forge, with no failure and no push since.
-    pub evidence_read_at: Option<Timestamp>,
+    pub(crate) evidence_read_at: Option<Timestamp>,
     /// Its check runs cannot be read, or its repository is followed without a forge connection.
-    pub has_unread_source: bool,
+    pub(crate) has_unread_source: bool,
     /// Another update of its commit has neither a status nor reached its deadline.
-    pub has_awaited_sibling: bool,
+    pub(crate) has_awaited_sibling: bool,
     /// When another update of its commit was rescued, after this one's deadline.
-    pub sibling_rescued_at: Option<Timestamp>,
+    pub(crate) sibling_rescued_at: Option<Timestamp>,
     /// When the mirror last matched its upstream. `None` unless the repository is followed.
-    pub fetched_at: Option<Timestamp>,
+    pub(crate) fetched_at: Option<Timestamp>,
     /// No poll of it is requested or being retried.
-    pub can_request_poll: bool,
+    pub(crate) can_request_poll: bool,
 }
 
 /// A commit that a CI server has built in time.
-pub struct BuiltCommit {
-    pub repository: String,
-    pub was_rescued: bool,
+pub(crate) struct BuiltCommit {
+    pub(crate) repository: String,
+    pub(crate) was_rescued: bool,
 }
 
 /// The commits among an endpoint's latest `count` builds whose webhooks were withheld, newest first. Omits those that only
 /// the build of a later commit covers.
-pub async fn latest_built_commits(
+pub(crate) async fn latest_built_commits(
     client: &impl Sql,
     endpoint_id: Uuid,
     count: usize,
@@ -53,7 +53,7 @@ pub async fn latest_built_commits(
 }
 
 /// The event and endpoint of each build of these events that counts as rescued once it has a status.
-pub async fn rescued(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uuid, Uuid)>, DatabaseError> {
+pub(crate) async fn rescued(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uuid, Uuid)>, DatabaseError> {
     statement!(
         LIST_RESCUED = "SELECT event_id, endpoint_id FROM expected_builds WHERE event_id = ANY ($1) AND {IS_RESCUED}",
         IS_RESCUED
@@ -63,7 +63,11 @@ pub async fn rescued(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uui
 }
 
 /// `within_s` is the endpoint's deadline for a first status.
-pub async fn state(database: &Database, build: &ExpectedBuild, within_s: i32) -> Result<RescueState, DatabaseError> {
+pub(crate) async fn state(
+    database: &Database,
+    build: &ExpectedBuild,
+    within_s: i32,
+) -> Result<RescueState, DatabaseError> {
     statement!(READ_RESCUE_STATE = include_str!("rescues_state.sql"));
     let params: Params<'_> = &[&build.push.event_id, &build.endpoint_id, &within_s];
     let Some(row) = database.session().await?.fetch_optional(&READ_RESCUE_STATE, params).await? else {
@@ -75,7 +79,7 @@ pub async fn state(database: &Database, build: &ExpectedBuild, within_s: i32) ->
 }
 
 /// The update of a target. For a push, also the `count` latest before it and after it, to its branch or to any tag.
-pub async fn with_neighbors(
+pub(crate) async fn with_neighbors(
     database: &Database,
     push: &BuildTarget,
     count: usize,
@@ -101,7 +105,7 @@ pub async fn with_neighbors(
 
 /// Those of these commits whose statuses may not be due to the forge's webhook for the build's branch, or for a tag if it
 /// is one: that push was rescued, missed or dismissed, or another branch has since got the commit.
-pub async fn without_own_build(
+pub(crate) async fn without_own_build(
     database: &Database,
     build: &ExpectedBuild,
     commits: &[String],
@@ -124,7 +128,7 @@ pub async fn without_own_build(
 }
 
 /// Makes a read of the statuses around a build due. Idempotent.
-pub async fn request_evidence(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
+pub(crate) async fn request_evidence(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
     statement!(
         REQUEST_EVIDENCE = "
         UPDATE expected_builds SET is_evidence_requested = true
@@ -134,7 +138,7 @@ pub async fn request_evidence(database: &Database, build: &ExpectedBuild) -> Res
 }
 
 /// Records that such a read has succeeded.
-pub async fn record_evidence(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
+pub(crate) async fn record_evidence(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
     statement!(
         RECORD_EVIDENCE = "
         UPDATE expected_builds SET is_evidence_requested = false, evidence_read_at = clock_timestamp()
@@ -145,7 +149,7 @@ pub async fn record_evidence(database: &Database, build: &ExpectedBuild) -> Resu
 
 /// Records a rescue and restarts the deadlines, in the transaction that queues the webhooks. Returns false if the build
 /// has changed since it was read.
-pub async fn start(transaction: &impl Sql, build: &ExpectedBuild) -> Result<bool, DatabaseError> {
+pub(crate) async fn start(transaction: &impl Sql, build: &ExpectedBuild) -> Result<bool, DatabaseError> {
     // `IS TRUE` rules out a scan of a whole partial index.
     statement!(
         START_RESCUE = "
@@ -157,7 +161,7 @@ pub async fn start(transaction: &impl Sql, build: &ExpectedBuild) -> Result<bool
 }
 
 /// Forgets a rescue that has ended without a delivery. Idempotent.
-pub async fn forget(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
+pub(crate) async fn forget(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
     statement!(
         FORGET_RESCUE = "
         UPDATE expected_builds SET rescued_at = NULL
@@ -168,7 +172,7 @@ pub async fn forget(database: &Database, build: &ExpectedBuild) -> Result<(), Da
 }
 
 /// The endpoint and event of each rescue on this storage's server that has not been delivered.
-pub async fn unsent(database: &Database, storage_id: Uuid) -> Result<Vec<(Uuid, Uuid)>, DatabaseError> {
+pub(crate) async fn unsent(database: &Database, storage_id: Uuid) -> Result<Vec<(Uuid, Uuid)>, DatabaseError> {
     statement!(
         LIST_UNSENT_RESCUES = "
         SELECT b.endpoint_id, b.event_id FROM expected_builds AS b JOIN repositories AS r USING (repository_id)

@@ -7,28 +7,28 @@ use surehook_store::endpoints::scopes::{MATCHES, distinct_scopes};
 use uuid::Uuid;
 
 /// A repository in an endpoint's scopes.
-pub struct SampledRepository {
-    pub repository_id: Uuid,
-    pub name: String,
-    pub connection_id: Option<Uuid>,
-    pub is_followed: bool,
-    pub is_paused: bool,
+pub(crate) struct SampledRepository {
+    pub(crate) repository_id: Uuid,
+    pub(crate) name: String,
+    pub(crate) connection_id: Option<Uuid>,
+    pub(crate) is_followed: bool,
+    pub(crate) is_paused: bool,
     /// It is a mirror whose files may lack the latest push.
-    pub is_outdated: bool,
+    pub(crate) is_outdated: bool,
     /// The latest time at which any of its refs is known to have changed.
-    pub active_at: Option<Timestamp>,
-    pub is_archived: bool,
+    pub(crate) active_at: Option<Timestamp>,
+    pub(crate) is_archived: bool,
     /// Its id in the forge.
-    pub upstream_id: Option<i64>,
+    pub(crate) upstream_id: Option<i64>,
     /// The short name, if a forge lists it.
-    pub default_branch: Option<String>,
+    pub(crate) default_branch: Option<String>,
     /// The home page of a followed repository.
-    pub web_url: Option<String>,
+    pub(crate) web_url: Option<String>,
 }
 
 /// Up to `limit` repositories, the most recently active first and archived ones last, and the number of all.
 /// `only_id` selects one of them.
-pub async fn repositories(
+pub(crate) async fn repositories(
     database: &Database,
     endpoint: &StoredEndpoint,
     only_id: Option<Uuid>,

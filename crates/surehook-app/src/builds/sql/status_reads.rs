@@ -21,16 +21,16 @@ const REQUEST_AGE_MAX_S: u32 = 600;
 
 /// A repository of a forge connection.
 #[derive(Clone, Debug)]
-pub struct ForgeSource {
-    pub repository_id: Uuid,
+pub(crate) struct ForgeSource {
+    pub(crate) repository_id: Uuid,
     /// Its current name.
-    pub name: String,
-    pub connection_id: Uuid,
-    pub upstream_id: i64,
+    pub(crate) name: String,
+    pub(crate) connection_id: Uuid,
+    pub(crate) upstream_id: i64,
 }
 
 /// The outcome of [`start`].
-pub enum ReadPermit {
+pub(crate) enum ReadPermit {
     /// With the database's time.
     Granted(Timestamp),
     /// Another read of the commit has just started.
@@ -40,7 +40,7 @@ pub enum ReadPermit {
 
 /// Asks for a read. It is made once a build of the commit is expected, which may be after this call. The request
 /// remains until a read that started after it has been stored.
-pub async fn request(client: &impl Sql, repository_id: Uuid, sha: &str) -> Result<(), DatabaseError> {
+pub(crate) async fn request(client: &impl Sql, repository_id: Uuid, sha: &str) -> Result<(), DatabaseError> {
     statement!(
         REQUEST_READ = "
         INSERT INTO status_reads (repository_id, sha, requested_at) VALUES ($1, $2, clock_timestamp())
@@ -51,7 +51,7 @@ pub async fn request(client: &impl Sql, repository_id: Uuid, sha: &str) -> Resul
 }
 
 /// Like [`request`], unless a read of the commit is known to have succeeded. Returns whether one is needed.
-pub async fn request_first(database: &Database, repository_id: Uuid, sha: &str) -> Result<bool, DatabaseError> {
+pub(crate) async fn request_first(database: &Database, repository_id: Uuid, sha: &str) -> Result<bool, DatabaseError> {
     // The update changes nothing. It makes a request that is still open count as an affected row.
     statement!(
         REQUEST_FIRST_READ = "
@@ -64,7 +64,7 @@ pub async fn request_first(database: &Database, repository_id: Uuid, sha: &str) 
 
 /// The repositories and commits with a recent request and a build, on this storage's server. New requests come
 /// before repeated ones, so that a failing forge delays no other.
-pub async fn requested(database: &Database, storage_id: Uuid) -> Result<Vec<(Uuid, String)>, DatabaseError> {
+pub(crate) async fn requested(database: &Database, storage_id: Uuid) -> Result<Vec<(Uuid, String)>, DatabaseError> {
     statement! {
         fn list_requested_reads() = include_str!("status_reads_requested.sql"),
             REQUEST_AGE_MAX_S, IS_CHECKED_HERE, IS_OPEN, IS_UNCONFIRMED, REQUESTED_MAX,
@@ -76,7 +76,7 @@ pub async fn requested(database: &Database, storage_id: Uuid) -> Result<Vec<(Uui
 }
 
 /// `None` unless a connection follows the repository.
-pub async fn source(database: &Database, repository_id: Uuid) -> Result<Option<ForgeSource>, DatabaseError> {
+pub(crate) async fn source(database: &Database, repository_id: Uuid) -> Result<Option<ForgeSource>, DatabaseError> {
     statement!(
         FIND_SOURCE = "
         SELECT repository_id, r.name, m.connection_id, m.upstream_id
@@ -90,7 +90,7 @@ pub async fn source(database: &Database, repository_id: Uuid) -> Result<Option<F
 }
 
 /// Takes one read from the connection's budget, unless a read of the commit started within `interval`.
-pub async fn start(
+pub(crate) async fn start(
     database: &Database,
     source: &ForgeSource,
     sha: &str,
@@ -108,7 +108,7 @@ pub async fn start(
 
 /// Removes a request that preceded the read, and makes the deadline check examine the commit's builds. The stored
 /// statuses do not, because they have the forge's times.
-pub async fn finish(
+pub(crate) async fn finish(
     database: &Database,
     repository_id: Uuid,
     sha: &str,

@@ -16,8 +16,8 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 /// As at GitHub.
-pub const PER_CONTEXT_MAX: i64 = 1_000;
-pub const CONTEXTS_MAX: i64 = 1_000;
+pub(crate) const PER_CONTEXT_MAX: i64 = 1_000;
+pub(crate) const CONTEXTS_MAX: i64 = 1_000;
 
 /// A repository whose statuses a token can read.
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ pub struct NewStatus<'a> {
 }
 
 /// The repositories that the token has any grant for and whose last segment is `name`, in any case.
-pub async fn repositories_named(
+pub(crate) async fn repositories_named(
     database: &Database,
     token_id: Uuid,
     name: &str,
@@ -90,7 +90,7 @@ pub async fn insert(
 }
 
 /// A page of a commit's statuses, newest first.
-pub async fn page(
+pub(crate) async fn page(
     database: &Database,
     repository_id: Uuid,
     sha: &str,
@@ -110,7 +110,11 @@ pub async fn page(
 }
 
 /// The newest status of each of a commit's contexts, by context.
-pub async fn latest(database: &Database, repository_id: Uuid, sha: &str) -> Result<Vec<CommitStatus>, DatabaseError> {
+pub(crate) async fn latest(
+    database: &Database,
+    repository_id: Uuid,
+    sha: &str,
+) -> Result<Vec<CommitStatus>, DatabaseError> {
     statement!(
         LIST_LATEST_STATUSES = "
         SELECT DISTINCT ON (lower(context))
@@ -125,7 +129,7 @@ pub async fn latest(database: &Database, repository_id: Uuid, sha: &str) -> Resu
 }
 
 /// The commit that a branch or tag names, or else the only commit with statuses whose id begins with `name`.
-pub async fn resolve_commit(
+pub(crate) async fn resolve_commit(
     database: &Database,
     repository_id: Uuid,
     name: &str,
@@ -148,7 +152,11 @@ pub async fn resolve_commit(
 
 /// Whether a commit can exist although the repository on disk lacks it: it has a status, or the repository belongs to a
 /// forge connection, whose mirror lacks the commits of pull requests from forks.
-pub async fn may_exist_elsewhere(database: &Database, repository_id: Uuid, sha: &str) -> Result<bool, DatabaseError> {
+pub(crate) async fn may_exist_elsewhere(
+    database: &Database,
+    repository_id: Uuid,
+    sha: &str,
+) -> Result<bool, DatabaseError> {
     statement!(
         CHECK_COMMIT_ELSEWHERE = "
         SELECT EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1 AND sha = $2)
@@ -172,13 +180,13 @@ pub(crate) fn read_state<T: FromStr>(row: &Row) -> Result<T, DatabaseError> {
 }
 
 /// `None` if it has expired.
-pub async fn find(client: &impl Sql, status_id: i64) -> Result<Option<CommitStatus>, DatabaseError> {
+pub(crate) async fn find(client: &impl Sql, status_id: i64) -> Result<Option<CommitStatus>, DatabaseError> {
     statement!(FIND_STATUS = "SELECT {STATUS_COLUMNS} FROM commit_statuses WHERE status_id = $1", STATUS_COLUMNS);
     client.fetch_optional(&FIND_STATUS, &[&status_id]).await?.as_ref().map(from_row).transpose()
 }
 
 /// Whether any status of a repository was ever stored.
-pub async fn has_had_any(database: &Database, repository_id: Uuid) -> Result<bool, DatabaseError> {
+pub(crate) async fn has_had_any(database: &Database, repository_id: Uuid) -> Result<bool, DatabaseError> {
     statement!(
         CHECK_ANY_STATUS = "
         SELECT WHERE EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1)
@@ -198,7 +206,7 @@ const EXAMINED: i64 = 16;
 /// Old ones are deleted rather than new ones rejected, so that a flood cannot keep a real status out.
 ///
 /// Makes room for one more status of a repository. May be repeated.
-pub async fn make_room(database: &Database, repository_id: Uuid) -> Result<(), DatabaseError> {
+pub(crate) async fn make_room(database: &Database, repository_id: Uuid) -> Result<(), DatabaseError> {
     // With `BETWEEN`, only `commit_statuses_by_repository` has this order. With `=`, the planner could read the
     // statuses of all repositories by time.
     statement!(

@@ -41,51 +41,51 @@ const DUE_MAX: u32 = 20;
 
 /// The head of a default branch or pull request, as a check has found it. The table describes the fields.
 #[derive(Clone, Debug)]
-pub struct FoundHead {
-    pub endpoint_id: Uuid,
-    pub repository_id: Uuid,
-    pub pull_request: Option<i64>,
-    pub ref_name: String,
-    pub head_sha: String,
-    pub commit_sha: String,
-    pub title: String,
-    pub url: Option<String>,
-    pub facts: HeadFacts,
-    pub pushed_at: Timestamp,
-    pub may_alert: bool,
-    pub started_at: Option<Timestamp>,
+pub(crate) struct FoundHead {
+    pub(crate) endpoint_id: Uuid,
+    pub(crate) repository_id: Uuid,
+    pub(crate) pull_request: Option<i64>,
+    pub(crate) ref_name: String,
+    pub(crate) head_sha: String,
+    pub(crate) commit_sha: String,
+    pub(crate) title: String,
+    pub(crate) url: Option<String>,
+    pub(crate) facts: HeadFacts,
+    pub(crate) pushed_at: Timestamp,
+    pub(crate) may_alert: bool,
+    pub(crate) started_at: Option<Timestamp>,
 }
 
 /// A stored head.
 #[derive(Clone, Debug)]
-pub struct KeptHead {
-    pub head_id: Uuid,
-    pub repository: String,
-    pub state: ExpectationState,
-    pub deciding_status_id: Option<i64>,
-    pub found: FoundHead,
+pub(crate) struct KeptHead {
+    pub(crate) head_id: Uuid,
+    pub(crate) repository: String,
+    pub(crate) state: ExpectationState,
+    pub(crate) deciding_status_id: Option<i64>,
+    pub(crate) found: FoundHead,
 }
 
 /// A head whose build should be read now.
-pub struct DueHead {
-    pub head: KeptHead,
-    pub as_of: Timestamp,
-    pub is_unfollowed: bool,
+pub(crate) struct DueHead {
+    pub(crate) head: KeptHead,
+    pub(crate) as_of: Timestamp,
+    pub(crate) is_unfollowed: bool,
     /// Its mirror is not polled, perhaps only for a while.
-    pub is_stopped: bool,
+    pub(crate) is_stopped: bool,
     /// An expected build has taken its place.
-    pub is_superseded: bool,
+    pub(crate) is_superseded: bool,
 }
 
 /// What a read has shown about a head.
-pub enum HeadChange {
+pub(crate) enum HeadChange {
     Judged { state: ExpectationState, status: Option<CommitStatus>, may_alert: bool },
     Ended(Ending),
     Superseded,
 }
 
 /// Stores a finding. Repeating it keeps the state of the same commit.
-pub async fn keep(database: &Database, head: &FoundHead) -> Result<(), DatabaseError> {
+pub(crate) async fn keep(database: &Database, head: &FoundHead) -> Result<(), DatabaseError> {
     statement!(KEEP_HEAD = include_str!("unbuilt_heads_keep.sql"));
     let params: Params<'_> = &[
         &head.endpoint_id,
@@ -108,7 +108,7 @@ pub async fn keep(database: &Database, head: &FoundHead) -> Result<(), DatabaseE
 }
 
 /// The number of an endpoint's heads that wait for their deadline.
-pub async fn count_expected(database: &Database, endpoint_id: Uuid) -> Result<i64, DatabaseError> {
+pub(crate) async fn count_expected(database: &Database, endpoint_id: Uuid) -> Result<i64, DatabaseError> {
     statement!(
         COUNT_EXPECTED_HEADS = "SELECT count(*) FROM unbuilt_heads WHERE endpoint_id = $1 AND state = 'expected'"
     );
@@ -117,7 +117,11 @@ pub async fn count_expected(database: &Database, endpoint_id: Uuid) -> Result<i6
 
 /// The heads of these endpoints that are expected or missing: first those that can alert, and then the newest.
 /// Omits a superseded head even before its next read, so that no list has one build twice.
-pub async fn list(database: &Database, endpoint_ids: &[Uuid], limit: i64) -> Result<Vec<KeptHead>, DatabaseError> {
+pub(crate) async fn list(
+    database: &Database,
+    endpoint_ids: &[Uuid],
+    limit: i64,
+) -> Result<Vec<KeptHead>, DatabaseError> {
     statement!(
         LIST_HEADS = "
         SELECT {HEAD_COLUMNS}
@@ -131,7 +135,7 @@ pub async fn list(database: &Database, endpoint_ids: &[Uuid], limit: i64) -> Res
 }
 
 /// Ids of anything else are ignored.
-pub async fn with_ids(database: &Database, head_ids: &[Uuid]) -> Result<Vec<KeptHead>, DatabaseError> {
+pub(crate) async fn with_ids(database: &Database, head_ids: &[Uuid]) -> Result<Vec<KeptHead>, DatabaseError> {
     statement!(
         FIND_HEADS = "
         SELECT {HEAD_COLUMNS}
@@ -143,7 +147,7 @@ pub async fn with_ids(database: &Database, head_ids: &[Uuid]) -> Result<Vec<Kept
 }
 
 /// The heads that the server of this storage should read now, most urgent first.
-pub async fn due(
+pub(crate) async fn due(
     database: &Database,
     storage_id: Uuid,
     deadlines: &[BuildDeadline],
@@ -171,13 +175,13 @@ pub async fn due(
 }
 
 /// Schedules the next read of a head, whether or not this one succeeds.
-pub async fn start_read(database: &Database, head: &KeptHead) -> Result<(), DatabaseError> {
+pub(crate) async fn start_read(database: &Database, head: &KeptHead) -> Result<(), DatabaseError> {
     statement!(START_HEAD_READ = "UPDATE unbuilt_heads SET checked_at = now() WHERE head_id = $1");
     database.session().await?.run(&START_HEAD_READ, &[&head.head_id]).await.map(drop)
 }
 
 /// Stores the result of a read, unless the head's state has changed meanwhile.
-pub async fn save(database: &Database, head: &KeptHead, change: &HeadChange) -> Result<(), DatabaseError> {
+pub(crate) async fn save(database: &Database, head: &KeptHead, change: &HeadChange) -> Result<(), DatabaseError> {
     statement!(
         SAVE_HEAD = "
         UPDATE unbuilt_heads SET state = $3, deciding_status_id = $4, started_at = $5, may_alert = $6
@@ -203,7 +207,7 @@ pub async fn save(database: &Database, head: &KeptHead, change: &HeadChange) -> 
 }
 
 /// Dismisses an endpoint's missing heads, or one of them. Returns how many were dismissed, and how many still alert.
-pub async fn dismiss(
+pub(crate) async fn dismiss(
     database: &Database,
     endpoint_id: Uuid,
     head_id: Option<Uuid>,
