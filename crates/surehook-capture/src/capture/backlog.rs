@@ -78,6 +78,7 @@ impl Backlog {
 
     /// Moves updates into the batch until it is full. Blocking.
     pub(super) fn fill(&mut self, repository: &gix::Repository, limits: &Limits, cache: &FactsCache) {
+        // The tags of one commit share their facts, so the cache has them under that commit.
         let mut objects = Objects::new(repository);
         let mut read = |update: &RefTransition, known: &mut KnownCommits| {
             let range = Update { name: &update.name, before: update.transition.before, after: update.transition.after };
@@ -88,25 +89,32 @@ impl Backlog {
             });
             Arc::clone(entry.or_insert_with(|| Arc::new(read_update(&mut objects, range, known, limits))))
         };
+
+        // Shared facts count once toward the batch's size.
         let mut counted = HashSet::new();
         let mut new_bytes = |facts: &Arc<Facts>| if counted.insert(Arc::as_ptr(facts)) { facts.bytes() } else { 0 };
         let mut bytes: usize = self.batch.steps.iter().map(|update| new_bytes(&update.facts)).sum();
+
         while self.batch.steps.len() < UPDATES_MAX && bytes <= FACTS_BYTES {
+            // The commits of earlier pushes are no longer new. Neither are those of earlier refs in a push of many.
             if self.current.updates.is_empty() || self.current.prepared >= INDEPENDENT_REFS_MAX {
                 self.known.add(self.current.values.drain(..));
             }
             if self.current.updates.is_empty() {
                 self.start_next_push(&mut read);
             }
+
             let Some((update, facts)) = self.current.updates.pop_front() else { break };
             let facts = facts.unwrap_or_else(|| read(&update, &mut self.known));
             bytes += new_bytes(&facts);
+
             self.current.prepared += 1;
             self.current.values.extend([update.transition.before, update.transition.after]);
             let seq = self.seqs.entry(update.name.clone()).or_default();
             *seq += 1;
             self.batch.steps.push(PreparedUpdate { seq: *seq, facts, step: update });
         }
+
         self.batch.more = !self.current.updates.is_empty() || !self.later.is_empty();
     }
 
@@ -161,8 +169,10 @@ fn group_by_push(updates: Vec<(RefTransition, Option<i64>)>) -> Vec<Vec<RefTrans
     let mut names = BTreeSet::new();
     let mut previous_ns = None;
     for (update, started_ns) in updates {
-        let is_other_push =
-            std::mem::replace(&mut previous_ns, started_ns).zip(started_ns).is_some_and(|(a, b)| a != b);
+        let is_other_push = previous_ns.is_some() && started_ns.is_some() && previous_ns != started_ns;
+        previous_ns = started_ns;
+
+        // A push updates each ref at most once.
         if let Some(push) = pushes.last_mut()
             && !is_other_push
             && push.last().is_some_and(|last| belong_together(&last.transition, &update.transition))

@@ -271,6 +271,7 @@ impl Capturer {
         let git_dir = repository.git_dir(&self.storage_root);
         let object_format = repository.object_format.clone();
         let directory = git_dir.clone();
+
         let read = move || {
             let cursors = BTreeMap::new();
             let request = PrepareRequest {
@@ -290,6 +291,7 @@ impl Capturer {
         let mut refs =
             blocking::run(move || Owner::read(&directory, read)).await.map_err(interrupted)?.map_err(owner_error)??;
 
+        // With null values in the cursors, the next capture finds a creation for each ref.
         if baseline == Baseline::Told {
             for (value, _) in refs.values_mut() {
                 *value = value.kind().null();

@@ -43,11 +43,14 @@ impl RefFiles {
                 match absent_is_none(entry.metadata())? {
                     Some(file) if file.is_symlink() => return Err(io::Error::other("a ref is a symbolic link")),
                     Some(file) if file.is_dir() => directories.push(name),
-                    Some(file) => loose.extend([(name, Version::of(&file, now))]),
+                    Some(file) => {
+                        loose.insert(name, Version::of(&file, now));
+                    }
                     None => {}
                 }
             }
         }
+
         // packed-refs comes last, because Git writes it before removing the loose files that it packs.
         let version = |name: &str| {
             absent_is_none(fs::metadata(git_dir.join(name)))

@@ -38,6 +38,8 @@ pub(crate) fn prepare_replacement(
     committed: HighWater,
 ) -> io::Result<BTreeMap<Vec<u8>, Position>> {
     let values = snapshot::baseline(git_dir, kind).map_err(io::Error::other)?;
+
+    // A backup that has every captured update keeps the later ones in its reflogs. An older one gets the current marks.
     let mut pending = BTreeMap::new();
     if is_current(git_dir, committed) {
         pending = snapshot::scan(git_dir, kind, cursors, &BTreeSet::new()).chains;
@@ -46,6 +48,8 @@ pub(crate) fn prepare_replacement(
         if_exists(std::fs::remove_file(git_dir.join(RESERVATION_FILE)))?;
         directory::write_high_water(git_dir, committed)?;
     }
+
+    // Every other ref starts a new reflog. Its cursor is marked if the backup has another value.
     let mut positions = BTreeMap::new();
     for (name, cursor) in cursors.iter().filter(|(name, _)| !pending.contains_key(*name)) {
         let log = snapshot::log_path(git_dir, name);
@@ -59,6 +63,7 @@ pub(crate) fn prepare_replacement(
         };
         positions.insert(name.clone(), position);
     }
+
     rustix::fs::syncfs(std::fs::File::open(git_dir)?)?;
     Ok(positions)
 }

@@ -44,6 +44,7 @@ pub fn open(git_dir: &Path, repository_id: Uuid) -> Result<gix::Repository, Stri
         Err(error) => return Err(format!("cannot access {shown}: {error}")),
     }
     check_file_types(git_dir)?;
+
     let repository = surehook_git::open_options()
         .config_overrides(["core.useReplaceRefs=false"])
         .open(git_dir)
@@ -56,6 +57,8 @@ pub fn open(git_dir: &Path, repository_id: Uuid) -> Result<gix::Repository, Stri
                 ),
             }
         })?;
+
+    // Capture reads the files of refs itself.
     if let Some(other) = repository.config_snapshot().string("extensions.refStorage").filter(|kind| *kind != "files") {
         let command = surehook_git::imported::migrate_refs_command(git_dir);
         return Err(format!(
@@ -65,6 +68,8 @@ pub fn open(git_dir: &Path, repository_id: Uuid) -> Result<gix::Repository, Stri
     if !git_dir.join("refs").is_dir() {
         return Err(format!("{shown} has no refs directory"));
     }
+
+    // The refs of another repository at this path would look like updates.
     let id = repository.config_snapshot().string("surehook.repositoryId").map(|id| id.to_string());
     match id.as_deref().map(Uuid::parse_str) {
         Some(Ok(id)) if id == repository_id => Ok(repository),
@@ -162,6 +167,7 @@ pub(super) fn write_durably(git_dir: &Path, name: &str, content: &[u8]) -> io::R
 /// Syncs these refs, their reflogs and their directories, so that a power failure cannot leave them behind the
 /// database. Skips the files and directories that have not changed since this process synced them.
 pub fn sync_refs<'a>(git_dir: &Path, names: impl Iterator<Item = &'a [u8]>) -> io::Result<()> {
+    // The files of each ref and reflog, and the directories above them.
     let mut paths = BTreeSet::from([git_dir.join("packed-refs")]);
     let mut lacks_ref = false;
     for name in names {
@@ -170,12 +176,16 @@ pub fn sync_refs<'a>(git_dir: &Path, names: impl Iterator<Item = &'a [u8]>) -> i
             paths.extend(path.ancestors().take_while(|path| *path != git_dir).map(Path::to_path_buf));
         }
     }
+
+    // With many files, one sync of the whole file system is faster.
     if paths.len() >= SYNC_EACH_MAX {
         return rustix::fs::syncfs(File::open(git_dir)?).map_err(io::Error::from);
     }
+
     let now = UNIX_EPOCH.elapsed().unwrap_or_default();
     let mut changed = Vec::from_iter(paths.iter().map(|path| (path.as_path(), Version::at(path, now))));
     changed.retain(|(_, version)| *version != Version::Missing && !SYNCED.lock().contains(version));
+
     // Locking HEAD changes the top directory with every push, but only its entries for refs and reflogs matter.
     let needs_top = lacks_ref || changed.iter().any(|(path, _)| path.parent() == Some(git_dir));
     for path in changed.iter().map(|(path, _)| *path).chain(needs_top.then_some(git_dir)) {
@@ -187,6 +197,8 @@ pub fn sync_refs<'a>(git_dir: &Path, names: impl Iterator<Item = &'a [u8]>) -> i
             Err(error) => return Err(error),
         }
     }
+
+    // Remember these versions, so that the next push skips those that it does not change.
     let mut synced = SYNCED.lock();
     if synced.len() >= SYNCED_MAX {
         synced.clear();

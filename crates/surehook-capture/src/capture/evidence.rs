@@ -50,12 +50,16 @@ pub(super) fn apply_records(
         let captured_ns = progress.record_times_ns.get(name).copied().unwrap_or(i64::MIN);
         Pending::new(first.attempts(name), second.attempts(name), captured_ns)
     };
+
+    // The refs that have moved get the recorded updates that their reflogs lack.
     let mut chains = Chains::new();
     for (name, chain) in std::mem::take(&mut found.chains) {
         let (steps, is_deferred) = pending(&name).of_moved(&cursor(&name), chain);
         found.unsettled += usize::from(is_deferred);
         chains.insert(name, steps);
     }
+
+    // A ref can also have changed and returned to its value, which only the records show.
     let is_unmoved = |name: &&[u8]| !chains.contains_key(*name) && scope.includes(name) && pending(name).has_commits();
     let unmoved: Vec<&[u8]> = recorded_names(first).filter(is_unmoved).collect();
     for (name, state) in refs::read_some(git_dir, kind, unmoved) {
@@ -69,9 +73,12 @@ pub(super) fn apply_records(
         chains.insert(name.to_vec(), pending(name).of_unmoved(&cursor(name), state));
     }
     chains.retain(|_, steps| !steps.is_empty());
+
     for name in &progress.released {
         // A time that all of them share sends them oldest first.
-        chains.get_mut(name).into_iter().flatten().take(1).for_each(|creation| creation.time_ns = Some(0));
+        if let Some(creation) = chains.get_mut(name).and_then(|steps| steps.first_mut()) {
+            creation.time_ns = Some(0);
+        }
     }
     chains
 }
@@ -103,6 +110,7 @@ fn find_unproven(
 ) -> Vec<Vec<u8>> {
     let mut names = Vec::new();
     let mut packed = Vec::new();
+
     for (name, steps) in chains.iter().filter(|(name, _)| !released.contains(*name)) {
         match steps.first().filter(|first| first.transition.before.is_null()) {
             Some(Step { attempt: Some(attempt), .. }) if records.is_bulk(attempt, UNPROVEN_REFS_MAX) => {
@@ -116,6 +124,7 @@ fn find_unproven(
             _ => {}
         }
     }
+
     if packed.len() > UNPROVEN_REFS_MAX {
         names.append(&mut packed);
     }

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use gix::ObjectId;
-use surehook_core::model::repositories::cursor::HighWater;
+use surehook_core::model::repositories::cursor::{Cursor, HighWater};
 use surehook_store::forges::remotes;
 use surehook_store::repositories::cursors as store;
 use uuid::Uuid;
@@ -64,15 +64,21 @@ impl Capturer {
     pub async fn plan_hold(&self, repository_id: Uuid, resolution: Resolution) -> Result<HoldPlan, CaptureError> {
         let run = Run::new(self, self.repository(repository_id).await?, Confirmed::Yes);
         run.read_hook_records().await?;
+
         let session = self.database.session().await?;
         let recorded = Arc::new(run.read_database(&session, None).await?);
         let is_mirror = remotes::is_mirror(&session, repository_id).await?;
         drop(session);
+
         let committed = run.repository.last_sequence;
         let is_stale_copy = committed > 0 && !is_mirror && run.is_behind(committed).await?;
+
+        // First find the updates that a confirmed capture would send with the present cursors.
         let chains = run.compare(&recorded, recorded.cursors.clone()).await?;
         let is_unmarked = |name: &&Vec<u8>| recorded.cursors.get(*name).is_some_and(|cursor| !is_marked(cursor));
         let names: Vec<Vec<u8>> = chains.keys().filter(is_unmarked).cloned().collect();
+
+        // The resolution decides which of those cursors get another position.
         let positions = match (is_stale_copy, resolution) {
             (true, _) => run.positions_in_copy(&recorded, names, resolution).await?,
             (false, Resolution::Send) => BTreeMap::new(),
@@ -85,13 +91,21 @@ impl Capturer {
                 names.into_iter().filter(has_vanished).map(|name| (name, marker(zero))).collect()
             }
         };
-        let mut realigned = recorded.cursors.clone();
-        realigned.retain(|name, cursor| positions.get(name).map(|position| cursor.place = Some(*position)).is_some());
+
+        // Then compare again, as the capture will once those positions are stored.
+        let mut realigned = Cursors::new();
+        for (name, cursor) in &recorded.cursors {
+            if let Some(position) = positions.get(name) {
+                realigned.insert(name.clone(), Cursor { place: Some(*position), ..*cursor });
+            }
+        }
         let mut cursors = recorded.cursors.clone();
         cursors.extend(realigned.clone());
         let chains = if realigned.is_empty() { chains } else { run.compare(&recorded, cursors).await? };
+
         let is_skipped = |(name, cursor): &(&Vec<u8>, &_)| is_marked(cursor) && !chains.contains_key(*name);
         let skipped_refs = if resolution == Resolution::Skip { realigned.iter().filter(is_skipped).count() } else { 0 };
+
         let mut updates = Vec::new();
         for (name, steps) in chains {
             for step in steps {
@@ -138,6 +152,7 @@ impl Run<'_> {
                 deletions: &recorded.deletions,
                 confirmed: true,
             };
+
             let mut differences = Differences::read(&request, None)?;
             differences.apply_records(&request, [&recorded.hook_records; 2], &recorded.progress);
             differences.take_unproven(&request, &recorded.hook_records, &recorded.progress);
@@ -157,11 +172,14 @@ impl Run<'_> {
     ) -> Result<BTreeMap<Vec<u8>, Position>, CaptureError> {
         let last_push = self.repository.last_pushed_at.map_or(0, jiff::Timestamp::as_second);
         let since = last_push - CLOCK_DIFFERENCE_SECONDS;
+
+        // The values that receivers got around the last push.
         let session = self.capturer.database.session().await?;
         let id = self.repository.repository_id;
         let sent: HashMap<Vec<u8>, Vec<ObjectId>> =
             store::sent_values(&session, id, &names, since - CLOCK_DIFFERENCE_SECONDS).await?;
         drop(session);
+
         let recorded = Arc::clone(recorded);
         let kind = self.repository.hash_kind();
         self.read_as_owner(move |git_dir: &Path| {

@@ -38,6 +38,8 @@ impl Inherited {
         let mut unknown = snapshot::baseline(git_dir, kind)?;
         unknown.retain(|name, _| scope.includes(name));
         let records = Records::read(git_dir);
+
+        // The origin of the repository decides some refs at once. The circumstances of its arrival decide the others.
         let mut cursors = Cursors::new();
         let mut held = Held::default();
         let arrival = match self {
@@ -53,6 +55,8 @@ impl Inherited {
             Self::Before(start) => Some(Arrival::of(git_dir, kind, *start, has_origin(&repository))?),
         };
         let verdicts = arrival.as_ref().map(|arrival| arrival.judge(&unknown, &records)).unwrap_or_default();
+
+        // The hook records of inherited updates count as captured, so that they add no events.
         for name in recorded_names(&records).filter(|name| scope.includes(name)) {
             let is_sent =
                 !cursors.contains_key(name) && matches!(verdicts.get(name), None | Some(ArrivalVerdict::SendFrom(_)));
@@ -61,15 +65,22 @@ impl Inherited {
             let last = records.attempts(name).iter().take_while(is_inherited).last();
             held.record_times_ns.extend(last.map(|attempt| (name.to_vec(), attempt.time_ns)));
         }
+
         for (name, (value, position)) in unknown {
             match verdicts.get(&name) {
-                Some(ArrivalVerdict::SendFrom(cursor)) => cursors.extend(cursor.map(|cursor| (name, cursor))),
-                Some(ArrivalVerdict::Hold) => {
-                    held.cursors.extend([(name, Cursor { value, place: Some(position), seq: 0 })]);
+                Some(ArrivalVerdict::SendFrom(Some(cursor))) => {
+                    cursors.insert(name, *cursor);
                 }
-                Some(ArrivalVerdict::Inherited) | None => cursors.extend([(name, (value, position))]),
+                Some(ArrivalVerdict::SendFrom(None)) => {}
+                Some(ArrivalVerdict::Hold) => {
+                    held.cursors.insert(name, Cursor { value, place: Some(position), seq: 0 });
+                }
+                Some(ArrivalVerdict::Inherited) | None => {
+                    cursors.insert(name, (value, position));
+                }
             }
         }
+
         Ok((cursors, held))
     }
 }

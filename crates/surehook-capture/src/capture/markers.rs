@@ -33,11 +33,14 @@ pub(super) fn is_marked(cursor: &Cursor) -> bool {
 
 /// Like [`derive()`], for a marked cursor. The reflog lines up to the copy's value are history, and produce no update.
 pub(super) fn derive_marked(cursor: &Cursor, disk: ObjectId, log: &Log) -> Derived {
+    // Find the last line that produced the copy's value.
     let is_of_copy = |value: ObjectId| cursor.place == Some(marker(value));
     let produced_copy = |line: &Line| line.update.as_ref().is_some_and(|update| is_of_copy(update.new));
     let history = log.lines.iter().rposition(produced_copy);
     let start = history.map_or(Position::START, |at| log.lines[at].place);
     let later = Log { begins: Begins::AfterPlace(start), lines: log.lines[history.map_or(0, |at| at + 1)..].to_vec() };
+
+    // Derive the updates from the later lines. Without any, only another value on disk is an update.
     let is_replaced = if cursor.place == Some(OUTDATED) { disk.is_null() } else { !is_of_copy(disk) };
     let mut transitions = match later.lines.iter().find_map(|line| line.update.as_ref()) {
         Some(first) => derive(&Cursor { value: first.old, ..*cursor }, disk, &later).transitions,
@@ -48,6 +51,8 @@ pub(super) fn derive_marked(cursor: &Cursor, disk: ObjectId, log: &Log) -> Deriv
         }
         None => Vec::new(),
     };
+
+    // The first update starts at the value that receivers know, and not at the copy's.
     let Some(first) = transitions.first_mut() else { return Derived { transitions, moved: None } };
     first.before = cursor.value;
     // Receivers already know this value.

@@ -35,6 +35,7 @@ impl Run<'_> {
         {
             return Ok(());
         }
+
         // A mark also lags after a write error, so progress that the disk accounts for is not held.
         let is_progress = |RefTransition { name, transition }: &RefTransition| {
             if !transition.before.is_null() && !transition.after.is_null() {
@@ -43,6 +44,7 @@ impl Run<'_> {
             records.pushes.iter().any(|push| push.updates.get(name) == Some(&transition.after))
                 || records.hook_records.explains(name, transition.after)
         };
+
         let is_all_progress = backlog.updates().all(is_progress);
         if is_all_progress || !self.is_behind(committed).await? {
             return Ok(());

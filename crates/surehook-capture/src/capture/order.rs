@@ -44,6 +44,8 @@ impl Step {
 /// Times the last update of each ref by its file, unless a hook recorded it: reflogs have only whole seconds. Blocking.
 pub(super) fn add_file_times(git_dir: &Path, chains: &mut Chains) {
     let packed_ns = modified_ns(&git_dir.join("packed-refs"));
+
+    // A file's time belongs to the update only if it agrees with the reflog. A packed ref has no file of its own.
     let mut timed: Vec<(i64, &mut Step)> = Vec::new();
     for (name, chain) in chains {
         let Some(step) = chain.last_mut().filter(|step| step.attempt.is_none() && !step.transition.after.is_null())
@@ -59,6 +61,8 @@ pub(super) fn add_file_times(git_dir: &Path, chains: &mut Chains) {
             timed.push((time_ns, step));
         }
     }
+
+    // Files that were written in quick succession belong to one push, and all get the time of its start.
     timed.sort_by_key(|(time_ns, _)| *time_ns);
     let mut started_ns = 0;
     let mut previous_ns = i64::MIN;
@@ -88,6 +92,8 @@ pub(super) fn ages(repository: &gix::Repository) -> impl FnMut(ObjectId) -> Age 
     move |value| {
         let tagged = objects.tag_seconds(value).unwrap_or(0);
         let Ok(Some(commit)) = objects.peel(value) else { return (tagged, (0, 0)) };
+
+        // Commits of the same second are ordered by their number of ancestors in that second.
         let (seconds, depth) = *known.entry(commit).or_insert_with(|| {
             let Ok(mut link) = objects.link(commit) else { return (0, 0) };
             let seconds = link.seconds;
@@ -101,6 +107,7 @@ pub(super) fn ages(repository: &gix::Repository) -> impl FnMut(ObjectId) -> Age 
             }
             (seconds, depth)
         });
+
         // A tag is never older than its commit, whatever the tagger's clock showed.
         (tagged.max(seconds), (seconds, depth))
     }
@@ -114,9 +121,12 @@ pub(super) fn merge(chains: Chains, mut age: impl FnMut(ObjectId) -> Age) -> Vec
     let has_creation = |chain: &[Step]| chain.iter().any(|step| step.transition.before.is_null());
     let created: Vec<Vec<u8>> =
         chains.iter().filter(|(_, chain)| has_creation(chain)).map(|(name, _)| name.clone()).collect();
+
     let mut rest: Vec<(Vec<u8>, VecDeque<Step>)> =
         chains.into_iter().map(|(name, chain)| (name, chain.into())).collect();
     rest.sort_by_cached_key(|(name, _)| version_key(name));
+
+    // Only the next update of each ref competes: by its time, then by the age of its value, then by the ref's name.
     let has_choice = rest.len() > 1;
     let mut head = |index: usize, (name, chain): &(Vec<u8>, VecDeque<Step>)| {
         let after = chain.front()?.transition.after;
@@ -128,6 +138,8 @@ pub(super) fn merge(chains: Chains, mut age: impl FnMut(ObjectId) -> Age) -> Vec
         let age = if has_choice && !after.is_null() { age(after) } else { (place(chain.front()), (0, 0)) };
         Some(Reverse((time_ns, age, index)))
     };
+
+    // Take the earliest, and let the following update of its ref compete.
     let mut heads: BinaryHeap<_> = rest.iter().enumerate().filter_map(|(index, chain)| head(index, chain)).collect();
     let mut merged = Vec::new();
     while let Some(Reverse((_, _, index))) = heads.pop() {

@@ -44,6 +44,8 @@ impl<'n> Provenance<'n> {
         let RefTransition { name, transition } = &prepared.step;
         let push = push_of(prepared, &push_records.pushes);
         let hook = push_records.hook_records.find(name, transition.after, transition.seconds);
+
+        // The sources of the pusher, best first.
         let from_push = push.and_then(|push| push.pusher.clone()).map(|name| Person { name, email: None });
         let from_hook = || {
             let record = hook.as_ref().map(|hook| hook.record).filter(|record| !record.pusher.is_empty())?;
@@ -51,6 +53,7 @@ impl<'n> Provenance<'n> {
             Some(Person { email: person.email.filter(|email| !email.is_empty()), ..person })
         };
         let from_reflog = || transition.identity.as_ref().map(|who| Person::decode(&who.name, &who.email));
+
         let reconstructed = match transition.evidence {
             Evidence::Exact => false,
             Evidence::Reconstructed => true,
@@ -59,6 +62,7 @@ impl<'n> Provenance<'n> {
                 !transition.after.is_null() && hook.as_ref().is_none_or(|hook| hook.before != transition.before)
             }
         };
+
         let options = push.map(|push| push.push_options.as_slice()).or(hook.as_ref().map(|hook| hook.options));
         Self {
             push_id: push.map(|push| push.push_id),

@@ -72,6 +72,8 @@ impl Pending {
         if self.is_just_deleted || (self.is_changing && chain.is_empty()) {
             return (fill(cursor, &self.attempts, None), true);
         }
+
+        // Split the records into those from before the reflog's first update, and those that the reflog also shows.
         let logged_from = match chain.first() {
             None => self.attempts.len(),
             Some(first) if first.before.is_null() => self.after_last_deletion(),
@@ -79,6 +81,8 @@ impl Pending {
             Some(first) => self.attempts.iter().position(|attempt| attempt.after == first.after).unwrap_or(0),
         };
         let (unlogged, mut logged) = self.attempts.split_at(logged_from);
+
+        // The earlier records fill the gap. The later ones only add their times to the reflog's updates.
         let mut steps = fill(cursor, unlogged, gap.or_else(|| Some(unexplained(cursor, cursor.value))));
         let mut recorded = steps.len();
         for transition in chain {
@@ -89,6 +93,8 @@ impl Pending {
                 recorded = steps.len();
             }
         }
+
+        // While a push is changing the ref, the updates that have no record yet wait for the next round.
         let is_deferred = self.is_changing && recorded < steps.len();
         if is_deferred {
             steps.truncate(recorded);
@@ -122,6 +128,7 @@ fn fill(cursor: &Cursor, attempts: &[Attempt], gap: Option<Transition>) -> Vec<S
     let value_after = |steps: &[Step]| steps.last().map_or(cursor.value, |step| step.transition.after);
     let mut was_packed = false;
     let mut unused = attempts;
+
     for (at, attempt) in attempts.iter().enumerate().filter(|(_, attempt)| attempt.is_committed) {
         let value = value_after(&steps);
         // Git reports packing a ref as setting it to its own value, and then deleting it.
@@ -130,6 +137,7 @@ fn fill(cursor: &Cursor, attempts: &[Attempt], gap: Option<Transition>) -> Vec<S
         if attempt.after == value || is_pruning {
             continue;
         }
+
         // Receivers never saw the ref return to its value in a copy.
         let before = attempt.before.filter(|_| !(steps.is_empty() && is_marked(cursor))).unwrap_or(value);
         let seconds = Some(attempt.time_ns / NANOS_PER_SECOND);
@@ -140,6 +148,7 @@ fn fill(cursor: &Cursor, attempts: &[Attempt], gap: Option<Transition>) -> Vec<S
             let evidence = Evidence::Reconstructed;
             steps.push(Step::new(Transition { before: value, evidence, ..unexplained(cursor, before) }, None));
         }
+
         if before != attempt.after {
             let update =
                 Transition { before, evidence: Evidence::Exact, seconds, ..unexplained(cursor, attempt.after) };
@@ -147,12 +156,15 @@ fn fill(cursor: &Cursor, attempts: &[Attempt], gap: Option<Transition>) -> Vec<S
         }
         unused = &attempts[at + 1..];
     }
+
+    // The last step must end where the gap does.
     let Some(gap) = gap else { return steps };
     let last = unused.iter().rfind(|attempt| attempt.after == gap.after).copied();
     if last.is_none() && !gap.after.is_null() {
         // Git reports a deletion from packed-refs while the loose ref still exists.
         steps.pop_if(|step| step.transition.after.is_null());
     }
+
     let before = value_after(&steps);
     if before != gap.after {
         steps.push(Step::new(Transition { before, ..gap }, last));

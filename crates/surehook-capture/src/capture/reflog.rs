@@ -108,6 +108,8 @@ impl Log {
         let mut log = Self { begins: Begins::AtFirstLine, lines: Vec::new() };
         let first = first_line(source)?;
         let birth_hash = first.as_deref().map(hash);
+
+        // Usually the cursor's line is where it was, and only the rest is read. Otherwise it is searched by its hash.
         let mut from = 0;
         let mut wanted = None;
         match position {
@@ -118,6 +120,7 @@ impl Log {
             }
             other => wanted = other,
         }
+
         each_line(source, from, |end, text| {
             let position = Position { offset: end, line_hash: Some(hash(text)), birth_hash };
             if let Some(wanted) = wanted
@@ -197,6 +200,8 @@ fn first_line<S: Source + ?Sized>(source: &S) -> io::Result<Option<Vec<u8>>> {
 /// The text of the line that ends at this offset, if one does.
 fn line_before<S: Source + ?Sized>(source: &S, offset: u64) -> io::Result<Option<Vec<u8>>> {
     let mut window = 1024;
+
+    // Read ever more before the offset, until the start of the line is included.
     loop {
         let from = offset.saturating_sub(window);
         let Ok(length) = usize::try_from(offset - from) else { return Ok(None) };
@@ -204,6 +209,7 @@ fn line_before<S: Source + ?Sized>(source: &S, offset: u64) -> io::Result<Option
         if length == 0 || source.read_at(from, &mut text)? < length || text.pop() != Some(b'\n') {
             return Ok(None);
         }
+
         match text.iter().rposition(|byte| *byte == b'\n') {
             Some(before) => return Ok(Some(text.split_off(before + 1))),
             None if from == 0 => return Ok(Some(text)),
@@ -220,6 +226,8 @@ fn each_line<S: Source + ?Sized>(source: &S, from: u64, mut visit: impl FnMut(u6
     let mut block = vec![0; BLOCK_BYTES];
     let mut pending: Vec<u8> = Vec::new();
     let mut offset = from;
+
+    // A line can span blocks, so `pending` keeps its start.
     loop {
         let count = source.read_at(offset, &mut block)?;
         let mut rest = &block[..count];
@@ -235,6 +243,7 @@ fn each_line<S: Source + ?Sized>(source: &S, from: u64, mut visit: impl FnMut(u6
             }
             rest = &rest[at + 1..];
         }
+
         pending.extend_from_slice(rest);
         bound_line(pending.len())?;
         offset += count as u64;

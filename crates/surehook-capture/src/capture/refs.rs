@@ -95,6 +95,7 @@ impl Refs {
             self.read_errors.push(read_error(io::Error::other("nested too deep")));
             return;
         }
+
         let entries = match std::fs::read_dir(directory) {
             Ok(entries) => entries,
             // Git removes an empty directory when a ref needs its name.
@@ -104,6 +105,7 @@ impl Refs {
                 return;
             }
         };
+
         for entry in entries {
             let entry = match entry {
                 Ok(entry) => entry,
@@ -112,6 +114,7 @@ impl Refs {
                     return;
                 }
             };
+
             let child = [name.as_slice(), b"/", entry.file_name().as_bytes()].concat();
             let is_directory =
                 entry.file_type().map(|kind| if kind.is_symlink() { entry.path().is_dir() } else { kind.is_dir() });
@@ -185,12 +188,14 @@ pub fn is_ref_name(name: &[u8]) -> bool {
 
 fn read_loose_file(path: &Path, kind: gix::hash::Kind) -> RefState {
     let unknown = |reason: &dyn std::fmt::Display| RefState::Unknown(format!("{}: {reason}", path.display()));
+
     // Old versions of Git stored symbolic refs as symbolic links.
     if let Ok(target) = std::fs::read_link(path)
         && target.as_os_str().as_bytes().starts_with(b"refs/")
     {
         return RefState::Symbolic;
     }
+
     let mut text = Vec::new();
     if let Err(error) = open_file(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut text)) {
         return match error.kind() {
@@ -201,6 +206,8 @@ fn read_loose_file(path: &Path, kind: gix::hash::Kind) -> RefState {
     if text.starts_with(b"ref:") {
         return RefState::Symbolic;
     }
+
+    // An object id can be followed only by white space.
     let digits = kind.len_in_hex();
     if text.len() < digits || text.get(digits).is_some_and(|byte| !byte.is_ascii_whitespace()) {
         return unknown(&"not a valid object id");
@@ -236,9 +243,12 @@ fn parse_packed(bytes: &[u8], kind: gix::hash::Kind) -> Result<BTreeMap<Vec<u8>,
     let mut refs = BTreeMap::new();
     for (index, line) in bytes.split_inclusive(|byte| *byte == b'\n').enumerate() {
         let line = line.strip_suffix(b"\n").ok_or(index + 1)?;
+
+        // Skip the header, and the lines with the commit of an annotated tag.
         if line.starts_with(b"#") || line.starts_with(b"^") || line.is_empty() {
             continue;
         }
+
         if line.len() < digits + 2 || line[digits] != b' ' {
             return Err(index + 1);
         }

@@ -23,16 +23,20 @@ pub async fn capture_if_changed(capturer: &Capturer, repository: &Repository) ->
     let id = repository.repository_id;
     let row = (repository.last_sequence, repository.sequence_epoch);
     let git_dir = repository.git_dir(&capturer.storage_root);
+
     let wait = capturer.waits.begin(id);
     // Taken first, so that a change during the capture invalidates it.
     let fingerprint = blocking::run(move || unchanged::fingerprint(&git_dir)).await.map_err(interrupted)?.ok();
     drop(wait);
+
     if let Some(fingerprint) = &fingerprint
         && repository.state == RepositoryState::Active
         && capturer.unchanged.spares(id, fingerprint, row)
     {
         return Ok(Captured::default());
     }
+
+    // Only a capture that found nothing shows that this fingerprint needs none.
     let outcome = capturer.capture(id).await;
     match (&outcome, fingerprint) {
         (Ok(result), Some(fingerprint)) if *result == Captured::default() => {

@@ -105,15 +105,21 @@ impl CheckRepository {
     ) -> Result<(), DatabaseError> {
         let id = self.id;
         let transition = &update.step.transition;
+
+        // What the server stores before a push.
         self_checks::insert_repository(transaction, id, &format!("{SELF_CHECK_GROUP}/{id}"), self.storage_id).await?;
         let updates = [(update.step.name.clone(), transition.after)].into();
         let noted = NotedPush { push_id: id, updates, ..NotedPush::default() };
         running::begin(transaction, id, &noted, lease.is_active().then_some(lease)).await?;
+
+        // What a capture reads and checks.
         cursors::read_refs(transaction, id).await?;
         let was_active = lease.is_active();
         if !lease.covers(transaction, id).await? && was_active {
             return Err(DatabaseError::Unsuitable("the database does not confirm this server's lease".into()));
         }
+
+        // What a capture commits.
         let push = Push {
             repository_id: id,
             default_branch: None,

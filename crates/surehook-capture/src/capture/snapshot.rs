@@ -98,6 +98,7 @@ fn compare<'a>(
     deletions: &BTreeSet<Vec<u8>>,
     mut found: Found,
 ) -> Found {
+    // Only the refs that differ from their cursors need their reflogs read.
     let mut candidates: Vec<&[u8]> = Vec::new();
     for (name, state) in states {
         let cursor = cursors.get(name);
@@ -117,6 +118,7 @@ fn compare<'a>(
             }
         }
     }
+
     for (name, settled) in settle(git_dir, kind, &candidates, cursors, &mut found) {
         let cursor = cursors.get(name).copied().unwrap_or_else(|| Cursor::new(kind));
         match settled.derive(&cursor) {
@@ -124,9 +126,11 @@ fn compare<'a>(
             Err(reason) => found.unknown.push(reason.to_owned()),
         }
     }
+
     // Before `confirm`: if the refs are restored while it runs, it drops only some of the deletions.
     found.disappearance = mass_disappearance(git_dir, kind, scope, cursors, deletions, &found);
     confirm(git_dir, kind, &mut found);
+
     found.unknown.sort();
     found.unknown.dedup();
     found
@@ -165,6 +169,7 @@ pub fn baseline(git_dir: &Path, kind: gix::hash::Kind) -> Result<BTreeMap<Vec<u8
     let names: Vec<&[u8]> = all.names().filter(|name| name.len() <= REF_NAME_BYTES_MAX).collect();
     let none = BTreeMap::new();
     let mut baseline = BTreeMap::new();
+
     for (name, settled) in settle(git_dir, kind, &names, &none, &mut found) {
         match settled.state {
             RefState::Value(value) => {
@@ -175,6 +180,8 @@ pub fn baseline(git_dir: &Path, kind: gix::hash::Kind) -> Result<BTreeMap<Vec<u8
             RefState::Absent | RefState::Symbolic => {}
         }
     }
+
+    // A ref that is missing from the baseline would later look like a creation, so any doubt fails it.
     if let Some(reason) = all.doubts().next().map(str::to_owned).or(found.unknown.pop()) {
         return Err(reason);
     }
@@ -279,6 +286,7 @@ fn settle<'a>(
     found: &mut Found,
 ) -> BTreeMap<&'a [u8], Settled> {
     let mut settled = BTreeMap::new();
+
     // Packed refs are resolved in batches: each batch reads packed-refs once, and keeps its reflogs open meanwhile.
     let files_max = (getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 16).clamp(1, OPEN_LOGS_MAX);
     let mut open: Vec<&[u8]> = names.to_vec();
@@ -286,6 +294,8 @@ fn settle<'a>(
         if open.is_empty() {
             break;
         }
+
+        // A ref whose reflog changed while it was read gets another round.
         let mut packed_only = Vec::new();
         let mut again: Vec<&[u8]> = Vec::new();
         let mut finish = |name: &'a [u8], read: OpenLog, state: RefState| {
@@ -295,8 +305,10 @@ fn settle<'a>(
                 again.push(name);
             }
         };
+
         let mut remaining = open.into_iter().peekable();
         while remaining.peek().is_some() {
+            // Read each reflog before its ref. A loose ref is finished at once.
             let mut files = 0;
             while files < files_max
                 && let Some(name) = remaining.next()
@@ -313,6 +325,8 @@ fn settle<'a>(
                     },
                 }
             }
+
+            // The others share one read of packed-refs.
             let mut states = refs::read_some(git_dir, kind, packed_only.iter().map(|(name, _)| *name));
             for (name, read) in packed_only.drain(..) {
                 finish(name, read, states.remove(name).unwrap_or(RefState::Absent));
@@ -320,6 +334,7 @@ fn settle<'a>(
         }
         open = again;
     }
+
     found.unsettled += open.len();
     settled
 }
@@ -340,6 +355,7 @@ fn confirm(git_dir: &Path, kind: gix::hash::Kind, found: &mut Found) {
         .filter(|(_, chain)| chain.iter().any(|update| update.evidence == Evidence::Unexplained))
         .map(|(name, _)| name.clone())
         .collect();
+
     let states = refs::read_some(git_dir, kind, unexplained.iter().map(Vec::as_slice));
     for name in &unexplained {
         let captured = found.chains.get(name).and_then(|chain| chain.last()).map(|update| update.after);

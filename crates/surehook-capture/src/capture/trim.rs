@@ -61,18 +61,24 @@ pub fn trim(
     older_than_s: i64,
     kind: gix::hash::Kind,
 ) -> io::Result<Trimmed> {
+    // Most reflogs have nothing to remove, which needs no lock to find out.
     let path = log_path(git_dir, name);
     if keep_from(&read(&path)?, captured, older_than_s, kind)? == 0 {
         return Ok(Trimmed::Nothing);
     }
+
     let Some(_lock) = RefLock::take(git_dir, name)? else { return Ok(Trimmed::Busy) };
     let metadata = fs::metadata(&path)?;
     if !metadata.modified()?.elapsed().is_ok_and(|passed| passed > QUIET) {
         return Ok(Trimmed::Busy);
     }
+
+    // Git may have appended to the reflog before the lock was taken, so it is read again.
     let log = read(&path)?;
     let from = keep_from(&log, captured, older_than_s, kind)?;
     let (Ok(keep), true) = (usize::try_from(from), from > 0) else { return Ok(Trimmed::Nothing) };
+
+    // A crash leaves either the old or the new reflog whole.
     let new = git_dir.join(NEW_LOG);
     let mut file = OpenOptions::new().create(true).truncate(true).write(true).open(&new)?;
     file.write_all(&log[keep..])?;

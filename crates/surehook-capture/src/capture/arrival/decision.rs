@@ -78,6 +78,8 @@ impl RepositoryFacts {
     pub(super) fn judge(&self, refs: impl IntoIterator<Item = RefFacts>) -> Vec<ArrivalVerdict> {
         let findings: Vec<Finding> = refs.into_iter().map(|facts| self.examine(&facts)).collect();
         let count = |wanted: fn(&Finding) -> bool| findings.iter().filter(|finding| wanted(finding)).count();
+
+        // A few refs without evidence are sent, because a first push can precede the hooks.
         let is_few =
             !self.has_foreign_refs && count(|finding| matches!(finding, Finding::Loose(_))) <= UNPROVEN_REFS_MAX;
         let was_created_elsewhere = self.head_ns.is_some_and(|head_ns| head_ns < self.arrived_ns());
@@ -86,6 +88,7 @@ impl RepositoryFacts {
             && !(self.is_clone() || self.has_origin || was_created_elsewhere)
             && count(|finding| matches!(finding, Finding::Inherited | Finding::Brought)) == 0
             && count(|finding| matches!(finding, Finding::Packed)) <= 1;
+
         let send =
             |base: Base| ArrivalVerdict::SendFrom(base.filter(|(_, position)| !is_new || *position != Position::START));
         let verdicts = findings.iter().map(|finding| match finding {
@@ -129,14 +132,18 @@ impl RepositoryFacts {
         if let Some(finding) = self.examine_file_time(facts.loose_ns) {
             return finding;
         }
+
         let log = &facts.reflog;
         let base = |value: ObjectId, position: Position| (!value.is_null()).then_some((value, position));
         let base_of_line =
             |at: usize| base(log[at].before, at.checked_sub(1).map_or(Position::START, |at| log[at].end));
         let old_lines = log.iter().take_while(|line| line.seconds < self.arrived_ns() / NANOS_PER_SECOND).count();
         let end = log.last().map_or(Position::START, |line| line.end);
+
         let succeeded = |attempt: &&Attempt| attempt.is_committed || attempt.after == facts.value;
         let recorded_push = facts.attempts.iter().filter(succeeded).find(|attempt| self.is_own_push(attempt));
+
+        // A push in the reflog or in a hook record is proof. Otherwise only the ref's file and the reflog's age remain.
         if let Some(at) = (old_lines..log.len()).find(|at| log[*at].is_push) {
             Finding::Pushed(base_of_line(at))
         } else if let Some(attempt) = recorded_push {

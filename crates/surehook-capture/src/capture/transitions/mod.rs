@@ -55,6 +55,8 @@ pub fn derive(cursor: &Cursor, disk: ObjectId, log: &Log) -> Derived {
         Begins::AfterPlace(place) => Some(place),
         Begins::AtFirstLine => None,
     };
+
+    // If the reflog does not lead back to the cursor, one update covers the gap.
     let mut transitions = Vec::with_capacity(walk.lines.len() + 1);
     if walk.reached != cursor.value {
         let (evidence, place) = match walk.bridge {
@@ -73,6 +75,8 @@ pub fn derive(cursor: &Cursor, disk: ObjectId, log: &Log) -> Derived {
             identity: None,
         });
     }
+
+    // The walk went backwards, and the updates are captured oldest first.
     for index in walk.lines.iter().rev() {
         let line = &log.lines[*index];
         if let Some(update) = &line.update {
@@ -86,6 +90,8 @@ pub fn derive(cursor: &Cursor, disk: ObjectId, log: &Log) -> Derived {
             });
         }
     }
+
+    // Without an update, the cursor's position can still have moved, as after a trim.
     let position = found.unwrap_or_else(|| baseline_position(disk, log));
     let moved = (transitions.is_empty() && cursor.place != Some(position)).then_some(position);
     Derived { transitions, moved }
@@ -98,6 +104,7 @@ pub fn derive_symbolic(cursor: &Cursor, log: &Log) -> Derived {
         (None, Begins::AfterPlace(place)) => place,
         (None, Begins::AtFirstLine) => Position::START,
     };
+
     let transitions = if cursor.value.is_null() {
         Vec::new()
     } else {
@@ -110,6 +117,7 @@ pub fn derive_symbolic(cursor: &Cursor, log: &Log) -> Derived {
             identity: None,
         }]
     };
+
     let moved = (transitions.is_empty() && cursor.place != Some(place)).then_some(place);
     Derived { transitions, moved }
 }
@@ -131,10 +139,13 @@ struct Walk {
 fn walk_back(cursor: &Cursor, disk: ObjectId, log: &Log) -> Walk {
     let mut walk = Walk { lines: Vec::new(), reached: disk, bridge: None };
     let mut newest_occurrence = None;
+
     for (index, line) in log.lines.iter().enumerate().rev() {
         if walk.reached == cursor.value && newest_occurrence.is_none() {
             newest_occurrence = Some(walk.lines.len());
         }
+
+        // A line that did not produce the value belongs to a push that failed or is still running.
         let Some(update) = line.update.as_ref().filter(|update| update.new == walk.reached) else { continue };
         if update.old == update.new {
             // A rename or copy: earlier lines belong to another ref.
@@ -144,6 +155,7 @@ fn walk_back(cursor: &Cursor, disk: ObjectId, log: &Log) -> Walk {
         walk.lines.push(index);
         walk.reached = update.old;
     }
+
     if log.begins == Begins::AtFirstLine {
         drop_captured_lines(&mut walk, newest_occurrence, cursor, disk, log);
     }
@@ -157,6 +169,7 @@ fn drop_captured_lines(walk: &mut Walk, newest_occurrence: Option<usize>, cursor
     let birth_hash = cursor.place.and_then(|place| place.birth_hash);
     let is_same_log = birth_hash.is_some() && birth_hash == first.place.line_hash;
     let is_creation = first.update.as_ref().is_some_and(|update| update.old.is_null());
+
     if cursor.place.is_some() && is_creation && !is_same_log {
         // The ref was recreated, so the whole reflog is new.
         return;
@@ -165,6 +178,7 @@ fn drop_captured_lines(walk: &mut Walk, newest_occurrence: Option<usize>, cursor
         // The reflog was truncated exactly through the captured line.
         return;
     }
+
     if let Some(count) = newest_occurrence {
         // Lines before the last occurrence of the captured value may already be captured.
         walk.lines.truncate(count);
