@@ -11,9 +11,9 @@
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
 
 mod api;
+mod branches;
 mod cache;
 mod changed_paths;
-mod commits;
 mod credential;
 mod dialect;
 mod gitea;
@@ -25,7 +25,6 @@ mod meter;
 mod outline;
 mod profile;
 mod pull_requests;
-mod pushes;
 mod rate_limit;
 mod shorten;
 #[cfg(test)]
@@ -50,8 +49,8 @@ use self::api::Api;
 pub use self::api::visibility::if_visible;
 pub use self::changed_paths::ChangeSet;
 pub use self::credential::{AppKey, Credential};
+pub use self::dialect::LatestRuns;
 pub use self::dialect::pulls::PullDetails;
-pub use self::dialect::runs::LatestRuns;
 use self::dialect::{Dialect, ForgeCommit};
 pub use self::github::app_setup::{AppNeeds, AppSetup, ReceivedHooks};
 pub use self::meter::{Meter, MeterFuture};

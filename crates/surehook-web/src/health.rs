@@ -19,7 +19,7 @@ use surehook_capture::capture::storage::read_id;
 use surehook_core::files::Space;
 use surehook_core::model::alerts::problem::{Kind, LocalProblems};
 use surehook_core::telemetry::metrics::{BUSY_TABLES, CONTENT_TYPE, Metrics, Retention};
-use surehook_core::telemetry::{builds, endpoints, problems, storage, unmatched};
+use surehook_core::telemetry::{endpoints, sections};
 use surehook_outbox::store::monitoring::{endpoint_gauges, gauges};
 use surehook_outbox::store::publishing::unmatched::unmatched_events;
 use surehook_outbox::store::retention;
@@ -200,7 +200,7 @@ async fn scrape(health: &Health, series: Series) -> Result<Vec<u8>, String> {
     let lag_s = with_timeout(retention::read_status(&session)).await?.lag_s;
     let gauges = with_timeout(gauges::gauges(&session)).await?;
     let bloat = with_timeout(gauges::bloat(&session, &BUSY_TABLES)).await?;
-    let starts = with_timeout(start_times::read(&session, builds::PERIOD_S, None)).await?;
+    let starts = with_timeout(start_times::read(&session, sections::BUILD_STARTS_PERIOD_S, None)).await?;
     let watches = with_timeout(watches::gauges(&session)).await?;
     let remotes = with_timeout(remotes::polls::gauges(&session)).await?;
     let per_endpoint = with_timeout(endpoint_gauges::read(&session, endpoints_max)).await?;
@@ -216,11 +216,11 @@ async fn scrape(health: &Health, series: Series) -> Result<Vec<u8>, String> {
 
     let page = health.metrics.render(&gauges, &bloat, &alerts, &Retention { lag_s, held });
     let page = page.and_then(|page| endpoints::append_to(page, per_endpoint));
-    let page = page.and_then(|page| builds::append_to(page, starts.p50_ms, starts.p95_ms));
-    let page = page.and_then(|page| problems::append_to(page, &alerts, &health.problems.all()));
-    let page = page.and_then(|page| unmatched::append_to(page, &unmatched_counts));
+    let page = page.and_then(|page| sections::append_build_starts(page, starts.p50_ms, starts.p95_ms));
+    let page = page.and_then(|page| sections::append_problems(page, &alerts, &health.problems.all()));
+    let page = page.and_then(|page| sections::append_unmatched_events(page, &unmatched_counts));
     let is_active = health.lease.as_ref().is_some_and(Lease::is_active);
-    let page = page.and_then(|page| storage::append_to(page, is_active));
+    let page = page.and_then(|page| sections::append_role(page, is_active));
     page.and_then(|page| remotes.append_to(watches.append_to(page)?)).map_err(|error| error.to_string())
 }
 

@@ -18,7 +18,7 @@ use surehook_runtime::supervision::liveness::Liveness;
 
 use super::family::{counter_vec, gauge_vec, register, set_gauges};
 use super::log_queue;
-use super::remotes::PollResult;
+use super::sections::PollResult;
 use crate::model::repositories::maintenance::{Ended, Task};
 
 /// Frequently updated tables, whose dead rows are reported.

@@ -13,8 +13,7 @@ use surehook_core::model::forges::{ForgeError, ForgeStatus};
 use super::PAGING;
 use super::start_failures::FailedRun;
 use crate::api::{Newest, escaped, if_visible, visibility};
-use crate::dialect::ForgeCommit;
-use crate::dialect::runs::{LatestRun, LatestRuns};
+use crate::dialect::{ForgeCommit, LatestRun, LatestRuns};
 use crate::{Client, CommitResults, EXAMINED_RUNS_MAX, line, text, time};
 
 /// The app whose check suites are workflow runs.

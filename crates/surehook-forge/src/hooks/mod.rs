@@ -4,7 +4,6 @@ mod builds;
 mod claims;
 mod heading;
 mod push;
-mod subject;
 
 use std::borrow::Cow;
 
@@ -20,6 +19,7 @@ pub use self::claims::{BodyClaims, RepositoryAddresses};
 pub use self::heading::PullRequestHeading;
 pub use self::push::{PushHook, PushedBranch, Pusher};
 use crate::dialect::Dialect;
+use crate::dialect::hooks::SubjectFields;
 pub use crate::dialect::hooks::{Change, REF_EVENTS, SiteHeaders, Subject};
 use crate::dialect::pulls::state_of;
 use crate::{kinds, parse_outline};
@@ -173,6 +173,18 @@ fn json_of(body: &[u8]) -> Cow<'_, [u8]> {
 
 fn first_header<'a>(headers: &'a HeaderMap, names: &[&str]) -> Option<&'a str> {
     names.iter().find_map(|name| headers.get(*name)?.to_str().ok())
+}
+
+impl Subject {
+    /// Reads the body of the event `name`, which is JSON or a form. `None` for an event of the organization.
+    pub fn read(kind: ForgeKind, name: &str, body: &[u8]) -> serde_json::Result<Option<Self>> {
+        let json = json_of(body);
+        let fields: SubjectFields<'_> = serde_json::from_slice(&json)?;
+        let dialect = kinds::dialect_of(kind);
+        let change = dialect.change(name, &fields);
+        let subject = dialect.subject(name, fields);
+        Ok(subject.map(|subject| Self { change, ..subject }))
+    }
 }
 
 #[cfg(test)]

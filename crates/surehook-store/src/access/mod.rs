@@ -1,13 +1,12 @@
 //! Tokens, sessions and the audit log.
 //!
 //! This file finds a valid token and the repositories that it can read. `tokens` stores tokens and their grants,
-//! `sessions` the dashboard's sessions, and `audit` each change. `token_expiry` and `database_roles` serve health
-//! checks. A Git request is authorized in `repositories/permissions`.
+//! `sessions` the dashboard's sessions, and `audit` each change. `database_roles` serves a health check.
+//! A Git request is authorized in `repositories/permissions`.
 
 pub mod audit;
 pub mod database_roles;
 pub mod sessions;
-pub mod token_expiry;
 pub mod tokens;
 
 use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};

@@ -120,6 +120,18 @@ pub enum Revoked {
     Unknown,
 }
 
+/// A token that is about to expire or has expired, and that nothing has replaced.
+pub struct ExpiringToken {
+    pub token_id: Uuid,
+    pub note: Option<String>,
+    /// The names and patterns of the repositories that it can push to.
+    pub push: Vec<String>,
+    pub expires_at: Timestamp,
+    pub is_expired: bool,
+    /// A push has offered it since it expired.
+    pub is_refused: bool,
+}
+
 /// Creates a token and returns its value, which cannot be retrieved later. On error nothing is stored.
 pub async fn create(database: &Database, new: NewToken) -> Result<(Token, String), TokenError> {
     let NewToken { note, is_admin, push, read, view, status, owner, expires_at } = new;
@@ -345,6 +357,15 @@ pub(crate) fn is_well_formed(text: &str) -> bool {
 
 pub(crate) fn hash(text: &str) -> Vec<u8> {
     Sha256::digest(text.as_bytes()).to_vec()
+}
+
+/// Lists the expiring tokens in the order of their expiry. The statement has the rules.
+pub async fn list_expiring(database: &Database) -> Result<Vec<ExpiringToken>, DatabaseError> {
+    statement!(LIST_EXPIRING_TOKENS = include_str!("sql/token_expiry.sql"));
+    let rows = database.session().await?.fetch_all(&LIST_EXPIRING_TOKENS, &[]).await?;
+    rows.iter()
+        .map(|row| Ok(read_row!(row => ExpiringToken { token_id, note, push, expires_at, is_expired, is_refused })))
+        .collect()
 }
 
 fn normal_patterns(patterns: &[String]) -> Result<Vec<String>, TokenError> {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use surehook_core::model::alerts::problem::{Cause, Kind};
-use surehook_core::telemetry::watches::WatchGauges;
+use surehook_core::telemetry::sections::WatchGauges;
 use surehook_outbox::store::endpoints::endpoint_rows::resubscribe;
 use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, read_row, statement};
 use tokio_postgres::Row;

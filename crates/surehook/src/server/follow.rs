@@ -13,7 +13,7 @@ use surehook_capture::repository::remote::{PollMode, Poller, Synced};
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::forges::budget::Priority;
 use surehook_core::telemetry::metrics::Metrics;
-use surehook_core::telemetry::remotes::PollResult;
+use surehook_core::telemetry::sections::PollResult;
 use surehook_outbox::Wake;
 use surehook_outbox::worker::wake::ScheduleChanges;
 use surehook_runtime::supervision::loops::LoopProgress;

@@ -2,7 +2,7 @@
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
 use surehook_core::model::forges::schedule::Work;
-use surehook_core::telemetry::remotes::RemoteGauges;
+use surehook_core::telemetry::sections::RemoteGauges;
 use surehook_store::forges::remotes::waits::{PUSH_WAITS, WaitingPush};
 use surehook_store::forges::remotes::{self, Remote, polls};
 

@@ -2,7 +2,7 @@
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_runtime::Database;
-use surehook_store::access::token_expiry::{self, ExpiringToken};
+use surehook_store::access::tokens::{self, ExpiringToken};
 
 use super::{Finding, Level};
 use crate::AppError;
@@ -11,7 +11,7 @@ const NOTE_CHARACTERS_MAX: usize = 100;
 const GRANTS_NAMED_MAX: usize = 5;
 
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
-    Ok(token_expiry::list(database).await?.into_iter().map(evaluate).collect())
+    Ok(tokens::list_expiring(database).await?.into_iter().map(evaluate).collect())
 }
 
 fn evaluate(token: ExpiringToken) -> Finding {

@@ -5,7 +5,6 @@ mod branch;
 mod cleanup;
 mod database_record;
 mod drain;
-mod error;
 mod moves;
 mod restore;
 pub mod root_service;
@@ -18,6 +17,7 @@ use std::time::Duration;
 
 use surehook_git::backend::ObjectFormat;
 use surehook_git::command::{Git, GitSettings};
+use surehook_git::head::SetHeadError;
 use surehook_git::hosted::{HostedError, HostedRepositories, NewRepository as NewOnDisk};
 use surehook_git::lock::{self, Locked};
 use surehook_git::name::RepoName;
@@ -31,10 +31,10 @@ pub use self::branch::default_branch;
 pub use self::cleanup::StorageCleanup;
 pub use self::database_record::{DatabaseComparison, forget_database, is_of_another_database};
 pub use self::drain::{Drained, RunningPushes};
-pub use self::error::LifecycleError;
 pub use self::moves::freeze_layout;
 pub use self::restore::find_copy;
 pub use self::trash::TRASH_DAYS;
+use crate::capture::capturer::CaptureError;
 use crate::capture::storage::{self, read_or_create_id};
 
 /// The storage's location within a data directory.
@@ -74,6 +74,39 @@ pub enum HostingError {
     /// The database failed.
     #[error("database error")]
     Database(#[from] DatabaseError),
+}
+
+/// The error of operations that configure, drain, rename, undelete or purge a repository.
+#[derive(Debug, thiserror::Error)]
+pub enum LifecycleError {
+    #[error("{0} is still in use by a push, a backup or maintenance")]
+    Busy(String),
+    #[error("a backup or another command is using the repository directory")]
+    LayoutBusy,
+    #[error("another command is changing {0}, or was interrupted while doing so")]
+    Changed(String),
+    #[error("the files of {0} are missing")]
+    FilesMissing(String),
+    #[error("{0} still has its files")]
+    Intact(String),
+    #[error("cannot record the last pushes to {name}")]
+    Capture { name: String, source: CaptureError },
+    #[error(transparent)]
+    Head(#[from] SetHeadError),
+    #[error(transparent)]
+    Hosting(#[from] HostingError),
+}
+
+impl From<DatabaseError> for LifecycleError {
+    fn from(error: DatabaseError) -> Self {
+        Self::Hosting(error.into())
+    }
+}
+
+impl From<HostedError> for LifecycleError {
+    fn from(error: HostedError) -> Self {
+        Self::Hosting(error.into())
+    }
 }
 
 /// The directory of hosted repositories in a data directory.

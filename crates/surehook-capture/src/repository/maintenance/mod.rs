@@ -9,7 +9,6 @@
 
 mod plan;
 mod preemption;
-mod service;
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -17,6 +16,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use plan::STAMP_FILE;
+pub use preemption::Preemption;
 use surehook_core::blocking;
 use surehook_core::config::file::MaintenanceConfig;
 pub use surehook_core::model::repositories::maintenance::{Ended, Task};
@@ -26,6 +27,7 @@ use surehook_git::owner::Owner;
 use surehook_git::stale;
 use surehook_outbox::store::operate::database_time;
 use surehook_runtime::supervision::loops::LoopProgress;
+use surehook_runtime::supervision::periodic::{NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec};
 use surehook_runtime::{Database, DatabaseError};
 use surehook_store::repositories::cursors::read_refs;
 use surehook_store::repositories::{self, Origin, Repository, RepositoryState};
@@ -35,9 +37,6 @@ use uuid::Uuid;
 
 use crate::capture::directory;
 use crate::capture::trim::{self, Removable, Trimmed};
-pub use plan::STAMP_FILE;
-pub use preemption::Preemption;
-pub use service::MaintenanceService;
 
 /// A full repack of a very large repository takes hours.
 const TASKS_TIME_MAX: Duration = Duration::from_hours(12);
@@ -239,4 +238,32 @@ async fn allow_long_tasks(progress: &LoopProgress) {
         tokio::time::sleep(PROGRESS_EVERY).await;
     }
     std::future::pending::<()>().await;
+}
+
+/// The limit for one repository, apart from its maintenance tasks. It is never aborted.
+const OVERDUE_AFTER: Duration = Duration::from_mins(10);
+
+/// Runs a pass of [`Maintenance`] at intervals. A pass is safe to cancel at any point.
+pub struct MaintenanceService {
+    pub maintenance: Maintenance,
+    pub every: Duration,
+}
+
+impl PeriodicTask for MaintenanceService {
+    type Error = DatabaseError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            loop_name: "upkeep",
+            // A pass fails only if the repositories cannot be listed, which the scan reports.
+            on_failure: OnFailure::LogOnly,
+            on_stall: OnStall::Report(OVERDUE_AFTER),
+            ..TaskSpec::new("maintenance", self.every, "cannot start repository maintenance")
+        }
+    }
+
+    async fn run_once(&mut self, progress: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        self.maintenance.maintain_all(progress).await?;
+        Ok(NextRun::AfterInterval)
+    }
 }

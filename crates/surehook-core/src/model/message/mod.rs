@@ -2,7 +2,6 @@
 //!
 //! No code inspects the resulting text. To act on an error or a warning, use its code, its cause and its setting.
 
-mod reason;
 mod setting;
 #[cfg(test)]
 mod tests;
@@ -10,7 +9,6 @@ mod warning;
 
 use std::fmt;
 
-pub use self::reason::ReasonCode;
 pub use self::setting::Setting;
 pub use self::warning::{Warning, WarningCode};
 use super::alerts::problem::Cause;
@@ -193,5 +191,21 @@ impl From<&String> for Message {
 impl From<&str> for Message {
     fn from(text: &str) -> Self {
         text.to_owned().into()
+    }
+}
+
+/// The stored messages that the program acts on. The names are stored, so they never change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub enum ReasonCode {
+    /// The repository is held because its capture crashes the process. Confirming it retries the capture.
+    CaptureSuspended,
+    /// A poll cannot lock the mirror. Another server then takes the repository.
+    MirrorLocked,
+}
+
+impl ReasonCode {
+    pub fn as_str(self) -> &'static str {
+        self.into()
     }
 }

@@ -6,7 +6,7 @@ use surehook_core::model::alerts::problem::{Cause, Member, Problem};
 use surehook_core::model::forges::budget::Priority;
 use surehook_core::model::forges::remote::{PollError, RemoteProblem};
 use surehook_core::model::forges::schedule::{Jitter, Schedule, Streak, Work};
-use surehook_core::telemetry::remotes::RemoteGauges;
+use surehook_core::telemetry::sections::RemoteGauges;
 use surehook_runtime::{Database, DatabaseError, Fragment, RunStatement as _, Sql, fragment, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;

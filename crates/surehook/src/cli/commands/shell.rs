@@ -8,7 +8,7 @@ use clap_complete::Shell;
 use serde_json::json;
 use surehook_core::manual;
 
-use crate::cli::arguments::help::globals;
+use crate::cli::arguments::help;
 use crate::cli::output::{CliError, Out};
 
 /// Options of `surehook completions`.
@@ -41,9 +41,9 @@ pub(crate) fn completions(args: &CompletionsArgs, parser: Command, out: Out) -> 
 
 pub(crate) fn man_pages(args: &ManPagesArgs, parser: Command, out: Out) -> Result<(), CliError> {
     let directory = args.directory.to_string_lossy();
-    let pages = globals::hide_in_commands(naming_installed_manual(naming_variables(parser)));
+    let pages = help::hide_globals_in_commands(naming_installed_manual(naming_variables(parser)));
     std::fs::create_dir_all(&args.directory)
-        .and_then(|()| clap_mangen::generate_to(globals::refer_to("surehook(1).", pages), &args.directory))
+        .and_then(|()| clap_mangen::generate_to(help::refer_to_globals("surehook(1).", pages), &args.directory))
         .map_err(|error| {
             CliError::new(format!("Cannot write man pages to {directory}: {error}."), "Choose a writable directory.")
         })?;

@@ -1,7 +1,6 @@
 //! The options that every command accepts, and the configuration that completes them.
 
 mod configuration;
-mod logs;
 
 use std::path::PathBuf;
 
@@ -9,11 +8,12 @@ use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::{Args, ValueEnum};
 use surehook_app::views::mask::Mask;
 use surehook_core::config::file::PoolerKind;
+use surehook_core::telemetry::logs::{self, Style};
 use surehook_runtime::Schema;
 
 pub(crate) use self::configuration::Configuration;
 pub(super) use self::configuration::{DEFAULT_KEY, Selection, Source, invalid, key_beside};
-pub(super) use self::logs::{start_logs, start_logs_quietly};
+use super::output::CliError;
 
 /// Options that every command accepts, before or after its name.
 #[derive(Clone, Debug, Args)]
@@ -78,4 +78,24 @@ pub(crate) enum LogFormat {
     Text,
     /// One JSON object per line.
     Json,
+}
+
+/// Starts logging in the selected format.
+pub(crate) fn start_logs(globals: &Globals) -> Result<(), CliError> {
+    start_logs_with(globals, surehook_core::config::log_filter())
+}
+
+/// Logs only errors, unless `SUREHOOK_LOG` asks for more.
+pub(crate) fn start_logs_quietly(globals: &Globals) -> Result<(), CliError> {
+    start_logs_with(globals, Some(surehook_core::config::log_filter().unwrap_or_else(|| "error".into())))
+}
+
+fn start_logs_with(globals: &Globals, filter: Option<String>) -> Result<(), CliError> {
+    let style = match globals.log {
+        LogFormat::Text => Style::Text,
+        LogFormat::Json => Style::Json,
+    };
+    logs::start(style, filter.as_deref()).map_err(|error| {
+        CliError::new(format!("SUREHOOK_LOG is invalid: {error}."), "For example: SUREHOOK_LOG=surehook=debug,info")
+    })
 }

@@ -5,7 +5,6 @@ pub(super) mod captured;
 pub(super) mod explain;
 mod failure;
 pub(super) mod suggestions;
-mod warnings;
 
 use std::io::{self, BufRead as _, IsTerminal as _, Read, Write};
 use std::ops::ControlFlow;
@@ -16,7 +15,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 use surehook_app::views::mask::Mask;
 pub(super) use surehook_app::wording::{count, span_words, when};
-use surehook_app::{Page, PageRequest};
+use surehook_app::{Page, PageRequest, WithWarnings};
 use surehook_core::model::json;
 use surehook_core::telemetry::log_queue::StandardError;
 use surehook_core::telemetry::terminal;
@@ -137,6 +136,18 @@ impl Out {
         encoded.map_err(|error| {
             CliError::new(format!("Cannot encode the result as JSON: {error}."), "Please report this.")
         })
+    }
+
+    /// Prints the warnings to standard error, then the result.
+    pub(crate) fn with_warnings<T: Serialize>(
+        self,
+        result: &WithWarnings<T>,
+        text: impl FnOnce(&T) -> String,
+    ) -> Result<(), CliError> {
+        for warning in &result.warnings {
+            super::warn(&warning.to_string());
+        }
+        self.one(&result.value, || text(&result.value))
     }
 }
 

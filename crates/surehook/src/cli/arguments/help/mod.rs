@@ -1,7 +1,6 @@
 //! Lays out the help and the usage errors. `-h` fits on one screen, and `--help` shows all of a command's own
 //! options.
 
-pub(crate) mod globals;
 mod groups;
 #[cfg(test)]
 mod tests;
@@ -10,7 +9,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{ArgMatches, Command};
+use clap::{Arg, ArgMatches, Command};
 
 use self::groups::{COMMON_OPTIONS, GROUPS, Group};
 
@@ -44,7 +43,7 @@ pub(crate) fn matches_or_exit(parser: impl Fn() -> Command) -> ArgMatches {
 }
 
 fn lay_out(parser: Command) -> Command {
-    globals::refer_to("surehook --help", globals::hide_in_commands(arrange(parser, "surehook")))
+    refer_to_globals("surehook --help", hide_globals_in_commands(arrange(parser, "surehook")))
 }
 
 fn arrange(command: Command, path: &str) -> Command {
@@ -126,4 +125,26 @@ fn without_hidden_commands(mut error: clap::Error, root: &Command) -> clap::Erro
         }
     }
     error
+}
+
+/// Gives every command hidden copies of the global options. The parser then does not pass the visible ones down.
+pub(crate) fn hide_globals_in_commands(root: Command) -> Command {
+    let globals = root.get_arguments().filter(|option| option.is_global_set());
+    let hidden: Vec<Arg> = globals.map(|option| option.clone().hide(true)).collect();
+    root.mut_subcommands(|command| {
+        // `serve` and `worker` have their own --config.
+        let is_inherited = |global: &&Arg| command.get_arguments().all(|own| own.get_id() != global.get_id());
+        let inherited: Vec<Arg> = hidden.iter().filter(is_inherited).cloned().collect();
+        command.args(inherited)
+    })
+}
+
+/// Begins the notes of every command below `parent` with a line that refers to `page` for the global options.
+pub(crate) fn refer_to_globals(page: &str, parent: Command) -> Command {
+    parent.mut_subcommands(|command| {
+        let pointer = format!("Global options: --data, --json and others; see {page}");
+        let notes = command.get_after_long_help().or(command.get_after_help()).map(ToString::to_string);
+        let notes = format!("{pointer}\n\n{}", notes.unwrap_or_default());
+        refer_to_globals(page, command.after_long_help(notes.trim_end().to_owned()))
+    })
 }

@@ -3,7 +3,6 @@
 
 mod client;
 mod faulty;
-mod options;
 mod results;
 mod timeline;
 
@@ -12,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use clap::{Arg, Args};
 use secrecy::{ExposeSecret as _, SecretString};
 use surehook_app::access::sessions;
 use surehook_app::access::tokens::{self, CreateToken};
@@ -39,7 +39,6 @@ use url::Url;
 use uuid::Uuid;
 
 use self::client::{Login, SILENT_BRANCH};
-pub(crate) use self::options::DemoArgs;
 use self::timeline::Sources;
 use crate::cli::client::connect::{Connected, connect_receive, connect_service, data_dir};
 use crate::cli::commands::check::dashboard;
@@ -52,6 +51,19 @@ use crate::server::{ServeSettings, Server};
 const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8080);
 /// How long to wait for the build.
 const BUILD_WITHIN: Duration = Duration::from_secs(60);
+
+/// Options of `demo`.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "Examples:\n  \
+    surehook demo                 pushes once, then keeps serving your own pushes\n  \
+    surehook demo --once          exits after the build, with 0 only if it succeeded")]
+// `--listen` has no field, because `Configuration` holds its value.
+#[command(arg = demo_listen())]
+pub(crate) struct DemoArgs {
+    /// Exit after the build
+    #[arg(long)]
+    pub once: bool,
+}
 
 /// Runs the demo. With `once` it exits after the build. The exit code is 0 only if the build succeeded.
 pub(crate) async fn run(mut globals: Globals, DemoArgs { once }: DemoArgs) -> Result<ExitCode, CliError> {
@@ -367,4 +379,12 @@ fn next_steps(work: &Path, globals: &Globals) -> String {
          Watch it in the dashboard, or inspect the deliveries and the build{condition}:\n\n    {program} {options} delivery list\n    {program} {options} receive list\n\n\
          Press Ctrl-C to stop the demo."
     )
+}
+
+fn demo_listen() -> Arg {
+    Arg::new("listen")
+        .long("listen")
+        .value_name("ADDRESS")
+        .value_parser(surehook_core::config::input::listen_address)
+        .help("Address of the server and its dashboard [default: 127.0.0.1:8080, or else a free port]")
 }

@@ -1,13 +1,12 @@
 //! The long-running commands `serve` and `worker`.
 
-mod network;
-
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use surehook_app::alerts::watchdog::{Role, report_failed_start};
 use surehook_app::installation::{self, encryption};
 use surehook_capture::repository::hosted::{HostingError, root_service};
@@ -17,7 +16,6 @@ use surehook_core::manual;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_runtime::error::error_chain;
 
-pub(crate) use self::network::NetworkArgs;
 use crate::cli::arguments::inline_values;
 use crate::cli::client::connect::{Connected, connection_failure, data_dir, open_service};
 use crate::cli::client::installation::IfMissing;
@@ -276,6 +274,31 @@ impl From<ServeError> for CliError {
             ),
             ServeError::Watchdog(_) => Self::new(format!("{error}."), "Check this user's process limit (ulimit -u)."),
             ServeError::Metrics(_) => Self::new(format!("{}.", error_chain(&error)), "Please report this."),
+        }
+    }
+}
+
+/// Options that override `[http]` and `[metrics]` in the configuration file.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct NetworkArgs {
+    /// Serve HTTPS with this PEM certificate chain, which is reloaded when it changes
+    #[arg(long, value_name = "FILE", requires = "tls_key", value_parser = NonEmptyStringValueParser::new())]
+    tls_cert: Option<String>,
+    /// The PEM private key for --tls-cert
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    tls_key: Option<String>,
+    /// Serve /metrics only on this address, over plain HTTP, with all series and without a token
+    #[arg(long, value_name = "ADDRESS", value_parser = surehook_core::config::input::listen_address)]
+    metrics_listen: Option<SocketAddr>,
+}
+
+impl NetworkArgs {
+    fn apply(self, config: &mut Config) {
+        if let Some(files) = self.tls_cert.zip(self.tls_key) {
+            (config.http.tls_cert_file, config.http.tls_key_file) = files;
+        }
+        if let Some(address) = self.metrics_listen {
+            config.metrics.listen = address.to_string();
         }
     }
 }
