@@ -8,9 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::routing::EventRouter;
 use surehook_outbox::model::subject::subject_of;
-use surehook_outbox::store::jobs::purges::{self, Purge, PurgeStep};
-use surehook_outbox::store::jobs::{self, Job, JobKind, JobOutcome, Stepped};
-pub use surehook_outbox::store::jobs::{DEFAULT_RATE, JobState};
+use surehook_outbox::store::jobs::{self, Job, JobGroup, JobOutcome, Stepped};
+pub use surehook_outbox::store::jobs::{DEFAULT_RATE, JobKind, JobState};
 use surehook_outbox::store::lanes::workers;
 use surehook_outbox::store::operate::DeadLetterReason;
 use utoipa::ToSchema;
@@ -41,25 +40,6 @@ pub struct JobQuery {
     pub purges: bool,
 }
 
-/// The kind of a job. It includes purges, which have their own table and steps, and so are no [`JobKind`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
-#[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
-pub enum JobViewKind {
-    Replay,
-    Backfill,
-    Purge,
-}
-
-impl From<JobKind> for JobViewKind {
-    fn from(kind: JobKind) -> Self {
-        match kind {
-            JobKind::Replay => Self::Replay,
-            JobKind::Backfill => Self::Backfill,
-        }
-    }
-}
-
 row_view! {
     /// A background job and its progress.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -67,7 +47,7 @@ row_view! {
         pub job_id: Uuid,
         /// `replay`, `backfill` or `purge`.
         #[schema(value_type = String)]
-        pub kind: JobViewKind = job.kind.into(),
+        pub kind: JobKind,
         /// `running`, `done`, `cancelled` or `failed`.
         #[schema(value_type = String)]
         pub state: JobState,
@@ -75,7 +55,7 @@ row_view! {
         pub endpoint_id: Option<Uuid>,
         pub endpoint_name: Option<String>,
         /// The owner that a purge erases.
-        pub owner: Option<String> = None,
+        pub owner: Option<String>,
         /// The aggregate that the job is limited to.
         pub aggregate_id: Option<String>,
         /// The dead-letter reason that a replay is limited to.
@@ -97,7 +77,7 @@ row_view! {
         /// Skipped items, by reason.
         pub skipped: BTreeMap<String, i64>,
         /// What a purge waits for.
-        pub waiting_for: Option<String> = None,
+        pub waiting_for: Option<String>,
         /// When the next step is due.
         pub next_at: Timestamp,
         /// Consecutive failed steps.
@@ -111,46 +91,12 @@ row_view! {
     }
 }
 
-impl From<Purge> for JobView {
-    fn from(purge: Purge) -> Self {
-        let kept = [("sent_to_another_owner", purge.items_shared), ("awaited_by_another_endpoint", purge.items_needed)];
-        let kept = kept.into_iter().filter(|(_, items)| *items > 0);
-        Self {
-            job_id: purge.job_id,
-            kind: JobViewKind::Purge,
-            state: purge.state,
-            endpoint_id: purge.endpoint_id,
-            endpoint_name: purge.endpoint_name,
-            owner: purge.owner,
-            aggregate_id: None,
-            reason: None,
-            since: None,
-            until: None,
-            anyway: false,
-            new_ids: false,
-            rate: 0,
-            items_total: purge.items_total,
-            items_done: purge.items_done,
-            items_taken_up: 0,
-            skipped: kept.map(|(reason, items)| (reason.to_owned(), items)).collect(),
-            waiting_for: purge.waiting_for,
-            next_at: purge.next_at,
-            failures: purge.failures,
-            last_error: purge.last_error,
-            worked_by: purge.worked_by,
-            created_at: purge.created_at,
-            updated_at: purge.updated_at,
-            ended_at: purge.ended_at,
-        }
-    }
-}
-
 impl JobView {
     /// What happens to an item, as in "3 queued".
     pub fn done_word(&self) -> &'static str {
         match self.kind {
-            JobViewKind::Replay | JobViewKind::Backfill => "queued",
-            JobViewKind::Purge => "erased",
+            JobKind::Replay | JobKind::Backfill => "queued",
+            JobKind::Purge => "erased",
         }
     }
 
@@ -172,42 +118,30 @@ pub struct StartedJob {
 pub async fn list(app: &App, query: JobQuery, page: PageRequest) -> Result<Page<JobView>, AppError> {
     let (since, until) = time::range(app, query.since, query.until).await?;
     let after = page.after()?.or(until.map(|until| (until, Uuid::max())));
-    let (database, limit) = (&app.database, page.rows_to_read());
-    let mut rows: Vec<JobView> = if query.purges {
-        purges::list(database, query.state, limit, after).await?.into_iter().map(JobView::from).collect()
-    } else {
-        jobs::list(database, query.state, limit, after).await?.into_iter().map(JobView::from).collect()
-    };
+    let group = if query.purges { JobGroup::Purges } else { JobGroup::Sending };
+    let found = jobs::list(&app.database, group, query.state, page.rows_to_read(), after).await?;
+    let mut rows: Vec<JobView> = found.into_iter().map(JobView::from).collect();
     rows.retain(|job| Some(job.created_at) >= since);
     Ok(page.page(rows, |last| (last.created_at, last.job_id)))
 }
 
 pub async fn show(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
-    if let Some(job) = jobs::find(&app.database, job_id).await? {
-        return Ok(job.into());
-    }
-    purges::find(&app.database, job_id).await?.map(JobView::from).ok_or_else(|| not_found(job_id))
+    jobs::find(&app.database, job_id).await?.map(JobView::from).ok_or_else(|| not_found(job_id))
 }
 
 /// Stops a running job, or dismisses a failed one. Deliveries that it has queued are still sent.
 pub async fn cancel(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
     let change = async {
-        if let Some(purge) = purges::cancel(&app.database, job_id).await? {
-            return Ok(JobView::from(purge));
-        }
         let outcome = jobs::cancel(&app.database, job_id).await?;
-        changed(app, job_id, outcome, "Only a running or failed job can be cancelled.").await
+        changed(job_id, outcome, "Only a running or failed job can be cancelled.")
     };
     app.audited("job.cancel", job_id, json!({}), change).await
 }
 
 pub async fn resume(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
     let change = async {
-        if let Some(purge) = purges::resume(&app.database, job_id).await? {
-            return Ok(JobView::from(purge));
-        }
         let outcome = jobs::resume(&app.database, job_id).await?;
-        changed(app, job_id, outcome, "Only a cancelled or failed job can be resumed.").await
+        changed(job_id, outcome, "Only a cancelled or failed job can be resumed.")
     };
     app.audited("job.resume", job_id, json!({}), change).await
 }
@@ -215,15 +149,10 @@ pub async fn resume(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
 /// Runs a job's next step in this process, or waits briefly if none is due. Workers may be running the job too.
 pub async fn advance(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
     let process = surehook_core::config::process_name();
-    let wait = match purges::step(&app.database, Some(job_id), &process).await? {
-        PurgeStep::Advanced => None,
-        PurgeStep::Idle => {
-            match jobs::step(&app.database, Some(job_id), subject_of, &process, Some(&EventRouter)).await? {
-                Stepped::Did { .. } => None,
-                Stepped::Nothing { due_in } => Some(due_in.unwrap_or_default().clamp(POLL_MIN, POLL_MAX)),
-                Stepped::Failed { .. } => Some(POLL_MIN),
-            }
-        }
+    let wait = match jobs::step(&app.database, Some(job_id), subject_of, &process, Some(&EventRouter)).await? {
+        Stepped::Did { .. } => None,
+        Stepped::Nothing { due_in } => Some(due_in.unwrap_or_default().clamp(POLL_MIN, POLL_MAX)),
+        Stepped::Failed { .. } => Some(POLL_MIN),
     };
     let job = show(app, job_id).await?;
     if let (Some(wait), JobState::Running) = (wait, job.state) {
@@ -232,9 +161,8 @@ pub async fn advance(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
     Ok(job)
 }
 
-pub(crate) async fn started(app: &App, job: impl Into<JobView>) -> Result<StartedJob, AppError> {
-    let job = job.into();
-    Ok(StartedJob { job, workers: workers::count_alive(&app.database).await? })
+pub(crate) async fn started(app: &App, job: Job) -> Result<StartedJob, AppError> {
+    Ok(StartedJob { job: job.into(), workers: workers::count_alive(&app.database).await? })
 }
 
 /// Validates a requested rate, or returns the default.
@@ -245,7 +173,7 @@ pub(super) fn rate(requested: Option<i32>) -> Result<i32, AppError> {
     }
 }
 
-async fn changed(app: &App, job_id: Uuid, outcome: JobOutcome, rule: &str) -> Result<JobView, AppError> {
+fn changed(job_id: Uuid, outcome: JobOutcome, rule: &str) -> Result<JobView, AppError> {
     let state = match outcome {
         JobOutcome::Done(job) => return Ok((*job).into()),
         JobOutcome::Refused { why } => {
@@ -253,8 +181,7 @@ async fn changed(app: &App, job_id: Uuid, outcome: JobOutcome, rule: &str) -> Re
                 .hint("To start a new one, see: surehook endpoint backfill --help"));
         }
         JobOutcome::AlreadySo(job) => job.state,
-        // It may be a purge.
-        JobOutcome::Unknown => show(app, job_id).await?.state,
+        JobOutcome::Unknown => return Err(not_found(job_id)),
     };
     Err(AppError::conflict(format!("The state of job {job_id} is {state}.")).hint(rule))
 }

@@ -3,9 +3,9 @@
 use surehook_outbox::Database;
 use surehook_outbox::store::endpoints;
 use surehook_outbox::store::installation::encryption::{IfUnreadable, Rekey};
-use surehook_outbox::store::jobs::JobState;
 use surehook_outbox::store::jobs::problems::job_problems;
-use surehook_outbox::store::jobs::purges::{self, Purge, PurgeStep};
+use surehook_outbox::store::jobs::purges;
+use surehook_outbox::store::jobs::{self, Job, JobOutcome, JobState, Stepped};
 use surehook_outbox::store::operate::{ReplaySettings, Replayed, redeliver};
 use surehook_runtime::{ConnectionSettings, MasterKeys};
 use surehook_testkit::eventually;
@@ -26,11 +26,15 @@ async fn start_for_acme(outbox: &Outbox) -> Uuid {
     purges::start_for_owner(&outbox.database, "acme").await.unwrap().job_id
 }
 
+async fn step(outbox: &Outbox, only: Option<Uuid>) -> Stepped {
+    jobs::step(&outbox.database, only, |_| None, "test", None).await.unwrap()
+}
+
 /// Runs steps until the purge meets a condition.
-async fn run_until(outbox: &Outbox, job_id: Uuid, is_met: impl Fn(&Purge) -> bool) -> Purge {
+async fn run_until(outbox: &Outbox, job_id: Uuid, is_met: impl Fn(&Job) -> bool) -> Job {
     eventually(DEADLINE, async || {
-        purges::step(&outbox.database, Some(job_id), "test").await.unwrap();
-        let purge = purges::find(&outbox.database, job_id).await.unwrap().unwrap();
+        step(outbox, Some(job_id)).await;
+        let purge = jobs::find(&outbox.database, job_id).await.unwrap().unwrap();
         is_met(&purge).then_some(purge)
     })
     .await
@@ -40,12 +44,14 @@ async fn run_until(outbox: &Outbox, job_id: Uuid, is_met: impl Fn(&Purge) -> boo
 async fn finish(outbox: &Outbox, job_id: Uuid) -> [i64; 3] {
     let purge = run_until(outbox, job_id, |purge| purge.state == JobState::Done || purge.failures > 0).await;
     assert_eq!(purge.last_error, None);
-    assert_eq!(purge.items_total, purge.items_done + purge.items_shared + purge.items_needed);
-    [purge.items_done, purge.items_shared, purge.items_needed]
+    let kept = |reason: &str| purge.skipped.get(reason).copied().unwrap_or(0);
+    let counts = [purge.items_done, kept("sent_to_another_owner"), kept("awaited_by_another_endpoint")];
+    assert_eq!(purge.items_total, counts.iter().sum::<i64>());
+    counts
 }
 
 async fn until_waiting_for(outbox: &Outbox, job_id: Uuid, text: &str) {
-    let waits = |purge: &Purge| purge.waiting_for.as_ref().is_some_and(|obstacle| obstacle.contains(text));
+    let waits = |purge: &Job| purge.waiting_for.as_ref().is_some_and(|obstacle| obstacle.contains(text));
     let purge = run_until(outbox, job_id, |purge| waits(purge) || purge.state == JobState::Done).await;
     assert_eq!(purge.state, JobState::Running, "it has not waited for {text}");
 }
@@ -144,9 +150,12 @@ async fn a_long_history_is_erased_in_steps_that_survive_a_cancellation_and_a_fai
     let job_id = start(&outbox, endpoint_id).await;
 
     assert_eq!(run_until(&outbox, job_id, |purge| purge.items_done > 0).await.items_done, 200);
-    purges::cancel(&outbox.database, job_id).await.unwrap().unwrap();
-    assert_eq!(purges::step(&outbox.database, None, "test").await.unwrap(), PurgeStep::Idle);
-    purges::resume(&outbox.database, job_id).await.unwrap().unwrap();
+    assert!(matches!(jobs::cancel(&outbox.database, job_id).await.unwrap(), JobOutcome::Done(_)));
+    assert!(matches!(step(&outbox, None).await, Stepped::Nothing { .. }));
+    assert!(matches!(jobs::resume(&outbox.database, job_id).await.unwrap(), JobOutcome::Done(_)));
+
+    // A worker of release 0.11.0 would fail on a purge in this table.
+    assert_eq!(outbox.count("SELECT count(*) FROM outbox_jobs").await, 0);
 
     let break_steps = "ALTER TABLE outbox_events ADD CONSTRAINT broken CHECK (NOT is_erased) NOT VALID;
                        UPDATE outbox_purges SET failures = 8";
@@ -154,7 +163,7 @@ async fn a_long_history_is_erased_in_steps_that_survive_a_cancellation_and_a_fai
     let failed = run_until(&outbox, job_id, |purge| purge.state == JobState::Failed).await;
     assert!(failed.last_error.unwrap().contains("broken"));
     execute(&outbox, "ALTER TABLE outbox_events DROP CONSTRAINT broken").await;
-    purges::resume(&outbox.database, job_id).await.unwrap().unwrap();
+    assert!(matches!(jobs::resume(&outbox.database, job_id).await.unwrap(), JobOutcome::Done(_)));
 
     assert_eq!(finish(&outbox, job_id).await, [2550, 0, 0]);
     assert_eq!(outbox.count(KEPT_PAYLOADS).await, 0);

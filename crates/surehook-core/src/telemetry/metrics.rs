@@ -132,8 +132,8 @@ impl Metrics {
         for name in LOOP_NAMES {
             metrics.restarts.with_label_values(&[name]);
         }
-        for (kind, ended) in JobKind::WORDS.iter().flat_map(|kind| ["done", "skipped"].map(|ended| (*kind, ended))) {
-            metrics.job_items.with_label_values(&[kind, ended]);
+        for kind in [JobKind::Replay, JobKind::Backfill] {
+            metrics.observe_job(kind, 0, 0);
         }
         for result in <PollResult as strum::VariantNames>::VARIANTS {
             metrics.polls.with_label_values(&[result]);

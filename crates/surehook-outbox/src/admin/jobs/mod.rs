@@ -19,7 +19,7 @@ use crate::store::operate::SubjectOf;
 use crate::store::publishing::routing::Router;
 use crate::worker::wake::Wake;
 
-/// Called after each step with the kind of job and the numbers of enqueued and skipped items.
+/// Called after each step of a replay or backfill, with the kind of job and the numbers of enqueued and skipped items.
 pub type JobObserver = Arc<dyn Fn(JobKind, i64, i64) + Send + Sync>;
 
 /// Settings of the service.

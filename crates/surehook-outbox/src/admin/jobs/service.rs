@@ -9,9 +9,8 @@ use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::JobSettings;
-use crate::store::jobs::purges::{self, PurgeStep};
 use crate::store::jobs::step::{JobDuties, step_among};
-use crate::store::jobs::{Stepped, release_lane};
+use crate::store::jobs::{JobGroup, Stepped, release_lane};
 use crate::store::monitoring::work::HAS_JOB_WORK;
 use crate::store::publishing::routing::Router;
 use crate::worker::wake::Wake;
@@ -25,7 +24,7 @@ const STEP_ENDS_WITHIN: Duration = Duration::from_secs(2);
 /// While a job is always due, a search that finds no held lane is repeated after this time.
 const SEARCH_EVERY: Duration = Duration::from_millis(100);
 
-/// Runs one step of a due job, and one of a due purge, in each iteration.
+/// Runs one step of a due replay or backfill, and one of a due purge, in each iteration.
 pub struct JobService<'a> {
     /// The database that has the jobs.
     pub database: Database,
@@ -64,13 +63,23 @@ impl PeriodicTask for JobService<'_> {
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
-        let next_run = self.step_job().await?;
+        let next_run = match self.step(JobGroup::Sending).await? {
+            Stepped::Nothing { due_in } => self.release_held_lane(due_in).await?,
+            Stepped::Did { .. } | Stepped::Failed { .. } => {
+                // Otherwise a large job would hold up the events of every endpoint with a template.
+                if self.releases.found_none_at.is_none_or(|at| at.elapsed() >= SEARCH_EVERY) {
+                    self.release_held_lane(None).await?;
+                }
+                NextRun::Now
+            }
+        };
         if self.duties == JobDuties::Backfills {
             return Ok(next_run);
         }
-        Ok(match purges::step(&self.database, None, &self.settings.node).await? {
-            PurgeStep::Advanced => NextRun::Now,
-            PurgeStep::Idle => next_run,
+
+        Ok(match self.step(JobGroup::Purges).await? {
+            Stepped::Did { .. } => NextRun::Now,
+            Stepped::Nothing { .. } | Stepped::Failed { .. } => next_run,
         })
     }
 
@@ -84,19 +93,20 @@ impl PeriodicTask for JobService<'_> {
 }
 
 impl JobService<'_> {
-    /// Runs one step of a replay or backfill.
-    async fn step_job(&mut self) -> Result<NextRun, DatabaseError> {
-        let settings = &self.settings;
-        match step_among(&self.database, None, self.duties, settings.subject_of, &settings.node, self.router).await? {
-            Stepped::Nothing { due_in } => return self.release_held_lane(due_in).await,
-            Stepped::Did { job_id, kind, done, skipped, ended } => {
+    /// Runs one step of a job in `group`, and reports it.
+    async fn step(&self, group: JobGroup) -> Result<Stepped, DatabaseError> {
+        let JobSettings { subject_of, node, observer } = &self.settings;
+        let stepped = step_among(&self.database, None, group, self.duties, *subject_of, node, self.router).await?;
+        match &stepped {
+            Stepped::Nothing { .. } => {}
+            &Stepped::Did { job_id, kind, done, skipped, ended } => {
                 if done > 0 {
                     self.wake.wake();
                 }
                 if ended {
                     tracing::info!(job_id = %job_id, "job finished");
                 }
-                if let Some(observer) = &settings.observer {
+                if let (Some(observer), JobGroup::Sending) = (observer, group) {
                     observer(kind, done, skipped);
                 }
             }
@@ -107,11 +117,7 @@ impl JobService<'_> {
                 tracing::warn!(job_id = %job_id, error, "job step failed; retrying");
             }
         }
-        // Otherwise a large job would hold up the events of every endpoint with a template.
-        if self.releases.found_none_at.is_none_or(|at| at.elapsed() >= SEARCH_EVERY) {
-            self.release_held_lane(None).await?;
-        }
-        Ok(NextRun::Now)
+        Ok(stepped)
     }
 
     /// Releases one lane that no job holds any longer. `due_in` is the time until the next job is due.

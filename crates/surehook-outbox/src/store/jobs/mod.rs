@@ -1,4 +1,4 @@
-//! Creates, reads, cancels, resumes and runs the jobs in `outbox_jobs`.
+//! Creates, reads, cancels, resumes and runs jobs: bulk replays, backfills and purges.
 //!
 //! - `record` has the job's row. `step` locks it, does a unit of work and advances the cursor, in one transaction.
 //!   `problems` reports the jobs that have failed or stalled.
@@ -7,7 +7,11 @@
 //!   their deliveries. `hold`, `held_lanes`, `older_transactions` and `outdated` protect their order. `late` predicts
 //!   which events will arrive out of order, and `fragments` has the shared SQL.
 //! - `catch_up` resumes an endpoint with both a replay and a backfill.
-//! - `purges` are the jobs that erase history.
+//! - `purges` creates the jobs that erase history, and has their work.
+//!
+//! The rows of purges are in `outbox_purges`, and the others in `outbox_jobs`. One statement serves both tables. They
+//! cannot be one table while release 0.11.0 may share the database: it fails on an unknown kind in `outbox_jobs`, and
+//! reads `outbox_purges` to keep an erased owner's history from the next owner of that name.
 
 pub mod backfill;
 mod backfill_step;
@@ -41,7 +45,6 @@ use crate::model::sql_enum::impl_sql_enum;
 pub use backfill::{Backfill, BackfillCount, BackfillError};
 pub use backfill_step::release_lane;
 pub use record::{NewReplay, cancel, create_replay, find, list, resume};
-pub(super) use step::FAILURES_MAX;
 pub use step::{Stepped, step};
 
 /// Items per second: 10,000 take under two minutes, and new events are not crowded out.
@@ -58,8 +61,19 @@ pub enum JobKind {
     Replay,
     /// Sends an endpoint the stored events for which it has no delivery.
     Backfill,
+    /// Erases the history of a removed endpoint or of an owner. Its items are payloads, and it has no rate.
+    Purge,
 }
 impl_sql_enum!(JobKind);
+
+/// The jobs that are listed together. The two groups take turns at running a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JobGroup {
+    /// Replays and backfills.
+    Sending,
+    /// Purges.
+    Purges,
+}
 
 /// The state of a job.
 #[derive(
@@ -89,6 +103,8 @@ pub struct Job {
     pub endpoint_id: Option<Uuid>,
     /// The name of that endpoint.
     pub endpoint_name: Option<String>,
+    /// The owner that a purge erases.
+    pub owner: Option<String>,
     pub aggregate_id: Option<String>,
     pub reason: Option<DeadLetterReason>,
     pub since: Option<Timestamp>,
@@ -100,6 +116,8 @@ pub struct Job {
     pub items_done: i64,
     pub items_taken_up: i64,
     pub skipped: BTreeMap<String, i64>,
+    /// What a purge waits for.
+    pub waiting_for: Option<String>,
     pub next_at: Timestamp,
     pub failures: i32,
     pub last_error: Option<String>,
@@ -131,19 +149,35 @@ const COLUMNS: &str = "
     (SELECT p.name FROM endpoints AS p WHERE p.endpoint_id = j.endpoint_id) AS endpoint_name, j.aggregate_id,
     j.reason, j.since, j.until, j.anyway, j.new_ids, j.rate, j.items_total, j.items_done, j.items_taken_up,
     j.skipped::text AS skipped, j.next_at, j.failures, j.last_error, j.worked_by, j.created_at, j.updated_at,
-    j.ended_at";
+    j.ended_at, NULL::text AS owner, NULL::text AS waiting_for";
+
+/// The same columns in the same order, from the row `j` of `outbox_purges`. A payload that it keeps is a skipped item.
+const PURGE_COLUMNS: &str = "
+    j.job_id, 'purge'::text AS kind, j.state, j.endpoint_id,
+    (SELECT p.name FROM endpoints AS p WHERE p.endpoint_id = j.endpoint_id) AS endpoint_name,
+    NULL::text AS aggregate_id, NULL::text AS reason, NULL::timestamptz AS since, NULL::timestamptz AS until,
+    false AS anyway, false AS new_ids, 0 AS rate, j.items_total, j.items_done, 0::bigint AS items_taken_up,
+    json_strip_nulls(json_build_object('sent_to_another_owner', nullif(j.items_shared, 0),
+                                       'awaited_by_another_endpoint', nullif(j.items_needed, 0)))::text AS skipped,
+    j.next_at, j.failures, j.last_error, j.worked_by, j.created_at, j.updated_at, j.ended_at, j.owner, j.waiting_for";
+
+/// The assignments that make a job run again.
+const RESUME: &str = "state = 'running', ended_at = NULL, failures = 0, next_at = clock_timestamp()";
+
+/// The statement that changes a job of any kind.
+const CHANGE_JOB: &str = include_str!("sql/change.sql");
 
 fn from_row(row: &Row) -> Result<Job, DatabaseError> {
     Ok(read_row!(row => Job {
         job_id, kind, state, endpoint_id, endpoint_name, aggregate_id, reason, since, until, anyway, new_ids, rate,
         items_total, items_done, items_taken_up, next_at, failures, last_error, worked_by, created_at, updated_at,
-        ended_at;
+        ended_at, owner, waiting_for;
         skipped: serde_json::from_str(row.try_get("skipped")?)
             .map_err(|error| DatabaseError::Unsuitable(format!("cannot parse the job's skip counts: {error}")))?,
     }))
 }
 
-/// Counts the running jobs.
+/// Counts the running replays and backfills.
 pub async fn count_running(database: &Database) -> Result<i64, DatabaseError> {
     let session = database.session().await?;
     statement!(COUNT_RUNNING = "SELECT count(*) FROM outbox_jobs WHERE state = 'running'");

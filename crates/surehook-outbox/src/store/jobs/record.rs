@@ -3,7 +3,10 @@
 use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, Statement, statement};
 use uuid::Uuid;
 
-use super::{BackfillError, COLUMNS, Job, JobKind, JobOutcome, JobState, backfill, from_row};
+use super::{
+    BackfillError, CHANGE_JOB, COLUMNS, Job, JobGroup, JobKind, JobOutcome, JobState, PURGE_COLUMNS, RESUME, backfill,
+    from_row,
+};
 use crate::store::operate::{DeadLetterFilter, DeadLetterReason, DeadLetterSelection, count_selected};
 
 /// A replay of many dead letters.
@@ -66,29 +69,42 @@ pub async fn find(database: &Database, job_id: Uuid) -> Result<Option<Job>, Data
 }
 
 async fn find_in(client: &impl Sql, job_id: Uuid) -> Result<Option<Job>, DatabaseError> {
-    statement!(FIND_JOB = "SELECT {COLUMNS} FROM outbox_jobs AS j WHERE j.job_id = $1", COLUMNS);
+    statement!(
+        FIND_JOB = "
+        SELECT {COLUMNS} FROM outbox_jobs AS j WHERE j.job_id = $1
+        UNION ALL
+        SELECT {PURGE_COLUMNS} FROM outbox_purges AS j WHERE j.job_id = $1",
+        COLUMNS,
+        PURGE_COLUMNS
+    );
     let row = client.fetch_optional(&FIND_JOB, &[&job_id]).await?;
     row.as_ref().map(from_row).transpose()
 }
 
-/// Lists jobs, newest first, optionally in one state only. Continues after the job with this `created_at` and `job_id`.
+/// Lists the jobs of a group, newest first, optionally in one state only. Continues after the job with this `created_at`
+/// and `job_id`.
 pub async fn list(
     database: &Database,
+    group: JobGroup,
     state: Option<JobState>,
     limit: i64,
     after: Option<(jiff::Timestamp, Uuid)>,
 ) -> Result<Vec<Job>, DatabaseError> {
-    statement!(
-        LIST_JOBS = "
-        SELECT {COLUMNS} FROM outbox_jobs AS j
+    const LIST: &str = "
+        SELECT {COLUMNS} FROM {TABLE} AS j
          WHERE ($1::text IS NULL OR j.state = $1)
            AND ($3::timestamptz IS NULL OR j.created_at < $3 OR j.created_at = $3 AND j.job_id > $4)
-         ORDER BY j.created_at DESC, j.job_id LIMIT $2",
-        COLUMNS
-    );
+         ORDER BY j.created_at DESC, j.job_id LIMIT $2";
+    statement!(LIST_JOBS = LIST, COLUMNS, TABLE = "outbox_jobs");
+    statement!(LIST_PURGES = LIST, COLUMNS = PURGE_COLUMNS, TABLE = "outbox_purges");
+    let list = match group {
+        JobGroup::Sending => &LIST_JOBS,
+        JobGroup::Purges => &LIST_PURGES,
+    };
+
     let (created_at, job_id) = after.unzip();
     let session = database.session().await?;
-    let rows = session.fetch_all(&LIST_JOBS, &[&state.map(JobState::as_str), &limit, &created_at, &job_id]).await?;
+    let rows = session.fetch_all(list, &[&state.map(JobState::as_str), &limit, &created_at, &job_id]).await?;
     rows.iter().map(from_row).collect()
 }
 
@@ -96,12 +112,15 @@ pub async fn list(
 /// once the job service releases their lanes. Cancelling a failed job dismisses it. May be repeated.
 pub async fn cancel(database: &Database, job_id: Uuid) -> Result<JobOutcome, DatabaseError> {
     statement!(
-        CANCEL_JOB = "
-        UPDATE outbox_jobs AS j SET state = 'cancelled', ended_at = clock_timestamp(), updated_at = clock_timestamp()
-         WHERE j.job_id = $1 AND j.state IN ('running', 'failed') RETURNING {COLUMNS}",
-        COLUMNS
+        CANCEL_JOB = CHANGE_JOB,
+        STATES = "'running', 'failed'",
+        ASSIGNMENTS = "state = 'cancelled', ended_at = clock_timestamp()"
     );
-    change(&database.session().await?, job_id, &CANCEL_JOB).await
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    let outcome = change(&transaction, job_id, &CANCEL_JOB).await?;
+    transaction.commit().await?;
+    Ok(outcome)
 }
 
 /// Resumes a cancelled or failed job from its cursor. A backfill rescans its range, because its lanes were released.
@@ -119,23 +138,18 @@ pub async fn resume(database: &Database, job_id: Uuid) -> Result<JobOutcome, Dat
             Err(refused) => return Ok(JobOutcome::Refused { why: refused.to_string() }),
         }
     }
-    statement!(
-        RESUME_JOB = "
-        UPDATE outbox_jobs AS j
-           SET state = 'running', ended_at = NULL, failures = 0, next_at = clock_timestamp(),
-               updated_at = clock_timestamp()
-         WHERE j.job_id = $1 AND j.state IN ('cancelled', 'failed') RETURNING {COLUMNS}",
-        COLUMNS
-    );
-    let on = change(&transaction, job_id, &RESUME_JOB).await?;
+
+    statement!(RESUME_JOB = CHANGE_JOB, STATES = "'cancelled', 'failed'", ASSIGNMENTS = RESUME);
+    let outcome = change(&transaction, job_id, &RESUME_JOB).await?;
     transaction.commit().await?;
-    Ok(on)
+    Ok(outcome)
 }
 
 async fn change(client: &impl Sql, job_id: Uuid, update: &Statement) -> Result<JobOutcome, DatabaseError> {
-    let row = client.fetch_optional(update, &[&job_id]).await?;
-    if let Some(row) = row {
-        return Ok(JobOutcome::Done(Box::new(from_row(&row)?)));
-    }
-    Ok(find_in(client, job_id).await?.map_or(JobOutcome::Unknown, |job| JobOutcome::AlreadySo(Box::new(job))))
+    let is_changed = client.fetch_optional(update, &[&job_id]).await?.is_some();
+    Ok(match find_in(client, job_id).await? {
+        Some(job) if is_changed => JobOutcome::Done(Box::new(job)),
+        Some(job) => JobOutcome::AlreadySo(Box::new(job)),
+        None => JobOutcome::Unknown,
+    })
 }

@@ -9,20 +9,23 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use surehook_runtime::crash::point;
 use surehook_runtime::error::error_chain;
-use surehook_runtime::{Database, DatabaseError, RunStatement as _, Transaction, statement};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Session, Transaction, statement};
 use uuid::Uuid;
 
-use super::{COLUMNS, Job, JobKind, JobState, backfill_step, from_row, replay_step};
+use super::{
+    CHANGE_JOB, COLUMNS, Job, JobGroup, JobKind, JobState, PURGE_COLUMNS, backfill_step, from_row, purges, replay_step,
+};
 use crate::model::pace;
+use crate::store::endpoints::cancellation;
 use crate::store::operate::SubjectOf;
 use crate::store::publishing::routing::{Router, is_unreadable};
 
 /// The result of [`step`].
 #[derive(Clone, Debug)]
 pub enum Stepped {
-    /// No job was due, or other processes are running all due jobs.
+    /// No job was due, other processes are running all due jobs, or the due purge has to wait.
     Nothing {
-        /// When the next running job is due, if there is one.
+        /// When the next running replay or backfill is due, if there is one.
         due_in: Option<Duration>,
     },
     /// A step was committed.
@@ -62,6 +65,8 @@ pub(super) struct Progress {
     pub(super) waits: bool,
     /// The job examines its items again, so the counts of skipped ones start over.
     pub(super) restarts: bool,
+    /// The removed endpoint for whose pending deliveries a purge may be waiting.
+    pub(super) removed_endpoint_id: Option<Uuid>,
 }
 
 /// A waiting job polls at a twentieth of its age, within these bounds. Each poll leaves a dead row version that cannot
@@ -69,17 +74,17 @@ pub(super) struct Progress {
 const POLL_INTERVAL: [SignedDuration; 2] = [SignedDuration::from_millis(50), SignedDuration::from_secs(1)];
 
 /// Consecutive failures before a job fails. The delays between them total about four minutes.
-pub(in crate::store) const FAILURES_MAX: i32 = 9;
+const FAILURES_MAX: i32 = 9;
 
 /// Whether this process can run job `j`. `$1` can name a single job. A backfill of a routed endpoint needs a router
-/// (`$2`). `$3` admits only backfills.
+/// (`$2`). `$3` admits only backfills. `{KIND}` is the job's kind.
 const IS_RUNNABLE: &str = "
-    j.state = 'running' AND ($1::uuid IS NULL OR j.job_id = $1) AND (NOT $3 OR j.kind = 'backfill')
-    AND ($2 OR j.kind <> 'backfill'
+    j.state = 'running' AND ($1::uuid IS NULL OR j.job_id = $1) AND (NOT $3 OR {KIND} = 'backfill')
+    AND ($2 OR {KIND} <> 'backfill'
          OR NOT EXISTS (SELECT FROM endpoints AS p WHERE p.endpoint_id = j.endpoint_id AND p.routing IS NOT NULL))";
 
-/// Runs one step of the most overdue job, or of the job `only`. A step is atomic: after an error it was either
-/// committed whole or not at all. May be repeated, also concurrently. The backfill of a
+/// Runs one step of the most overdue job, or of the job `only`. Replays and backfills go before purges. A step is atomic:
+/// after an error it was either committed whole or not at all. May be repeated, also concurrently. The backfill of a
 /// [routed](crate::model::routing) endpoint needs a router.
 pub async fn step(
     database: &Database,
@@ -88,7 +93,15 @@ pub async fn step(
     worked_by: &str,
     router: Option<&dyn Router>,
 ) -> Result<Stepped, DatabaseError> {
-    step_among(database, only, JobDuties::All, subject_of, worked_by, router).await
+    let among = |group| step_among(database, only, group, JobDuties::All, subject_of, worked_by, router);
+    let sending = among(JobGroup::Sending).await?;
+    if !matches!(sending, Stepped::Nothing { .. }) {
+        return Ok(sending);
+    }
+    Ok(match among(JobGroup::Purges).await? {
+        Stepped::Nothing { .. } => sending,
+        purge => purge,
+    })
 }
 
 /// The jobs that a process runs.
@@ -100,10 +113,11 @@ pub enum JobDuties {
     Backfills,
 }
 
-/// Like [`step`], but leaves the jobs outside `duties` to other processes.
+/// Like [`step`], but for one group. It leaves the jobs outside `duties` to other processes.
 pub(crate) async fn step_among(
     database: &Database,
     only: Option<Uuid>,
+    group: JobGroup,
     duties: JobDuties,
     subject_of: SubjectOf,
     worked_by: &str,
@@ -112,22 +126,35 @@ pub(crate) async fn step_among(
     let only_backfills = duties == JobDuties::Backfills;
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
+
     // Locks the most overdue job. Concurrent callers skip it.
-    statement!(
-        LOCK_DUE_JOB = "
-        SELECT {COLUMNS}, clock_timestamp() AS now FROM outbox_jobs AS j
+    const LOCK_DUE: &str = "
+        SELECT {COLUMNS}, clock_timestamp() AS now FROM {TABLE} AS j
          WHERE {IS_RUNNABLE} AND j.next_at <= statement_timestamp()
-         ORDER BY j.next_at LIMIT 1 FOR UPDATE OF j SKIP LOCKED",
-        COLUMNS,
-        IS_RUNNABLE
+         ORDER BY j.next_at LIMIT 1 FOR UPDATE OF j SKIP LOCKED";
+    statement!(LOCK_DUE_JOB = LOCK_DUE, COLUMNS, TABLE = "outbox_jobs", IS_RUNNABLE, KIND = "j.kind");
+    statement!(
+        LOCK_DUE_PURGE = LOCK_DUE,
+        COLUMNS = PURGE_COLUMNS,
+        TABLE = "outbox_purges",
+        IS_RUNNABLE,
+        KIND = "'purge'"
     );
-    let Some(row) = transaction.fetch_optional(&LOCK_DUE_JOB, &[&only, &router.is_some(), &only_backfills]).await?
-    else {
+    let lock_due = match group {
+        JobGroup::Sending => &LOCK_DUE_JOB,
+        JobGroup::Purges => &LOCK_DUE_PURGE,
+    };
+    let Some(row) = transaction.fetch_optional(lock_due, &[&only, &router.is_some(), &only_backfills]).await? else {
+        // Only a rate needs the exact time. A purge that waits is found by the next poll.
+        if group == JobGroup::Purges {
+            return Ok(Stepped::Nothing { due_in: None });
+        }
         statement!(
             READ_TIME_UNTIL_DUE = "
             SELECT (extract(epoch FROM min(next_at) - clock_timestamp()) * 1000)::bigint FROM outbox_jobs AS j
              WHERE {IS_RUNNABLE}",
-            IS_RUNNABLE
+            IS_RUNNABLE,
+            KIND = "j.kind"
         );
         let due = transaction.fetch_one(&READ_TIME_UNTIL_DUE, &[&only, &router.is_some(), &only_backfills]).await?;
         let due_ms: Option<i64> = due.try_get(0)?;
@@ -135,11 +162,21 @@ pub(crate) async fn step_among(
             due_in: due_ms.map(|due_ms| Duration::from_millis(u64::try_from(due_ms).unwrap_or(0))),
         });
     };
+
     let job: Job = from_row(&row)?;
     let now: Timestamp = row.try_get("now")?;
     match work(&transaction, &job, now, subject_of, worked_by, router).await {
         Ok(progress) => {
             transaction.commit().await?;
+
+            if job.kind == JobKind::Purge && progress.waits {
+                // The removal has skipped the lanes that were locked, and the next sweep may be a minute away.
+                if progress.removed_endpoint_id.is_some() {
+                    cancellation::cancel_removed(&session, progress.removed_endpoint_id).await?;
+                }
+                return Ok(Stepped::Nothing { due_in: None });
+            }
+
             let done = progress.done + progress.taken_up;
             if job.kind == JobKind::Replay && done > 0 {
                 point("replay.committed");
@@ -155,7 +192,7 @@ pub(crate) async fn step_among(
         Err(error) => {
             transaction.rollback().await?;
             let error = error_chain(&error);
-            let given_up = record_failure(database, job.job_id, &error).await?;
+            let given_up = record_failure(&session, job.job_id, &error).await?;
             Ok(Stepped::Failed { job_id: job.job_id, error, given_up })
         }
     }
@@ -175,7 +212,10 @@ async fn work(
             Progress { waits: true, ..Progress::default() }
         }
         JobKind::Backfill => backfill_step::work(transaction, job, router).await?,
+        // A purge has its own counters and no rate, so it records its progress itself.
+        JobKind::Purge => return purges::work(transaction, job.job_id, worked_by).await,
     };
+
     let mut skipped = if progress.restarts { BTreeMap::new() } else { job.skipped.clone() };
     for (reason, items) in &progress.skipped {
         *skipped.entry((*reason).to_owned()).or_default() += items;
@@ -184,6 +224,7 @@ async fn work(
     let seen = job.items_done + progress.done + skipped.values().sum::<i64>();
     let skipped = serde_json::to_string(&skipped)
         .unwrap_or_else(|error| unreachable!("a map of text to numbers is always JSON: {error}"));
+
     let next_at = if progress.waits {
         now + (now.duration_since(job.created_at) / 20).clamp(POLL_INTERVAL[0], POLL_INTERVAL[1])
     } else {
@@ -208,16 +249,18 @@ async fn work(
 }
 
 /// Records the error and schedules a retry after 1, 2, 4, … seconds. Returns whether the job has failed for good.
-async fn record_failure(database: &Database, job_id: Uuid, error: &str) -> Result<bool, DatabaseError> {
+async fn record_failure(session: &Session, job_id: Uuid, error: &str) -> Result<bool, DatabaseError> {
     statement!(
-        RECORD_FAILURE = "
-        UPDATE outbox_jobs
-           SET failures = failures + 1, last_error = $2, updated_at = clock_timestamp(),
-               next_at = clock_timestamp() + 2 ^ failures * interval '1 second',
-               state = CASE WHEN failures + 1 >= $3 THEN 'failed' ELSE state END,
-               ended_at = CASE WHEN failures + 1 >= $3 THEN clock_timestamp() END
-         WHERE job_id = $1 AND state = 'running' RETURNING state = 'failed'"
+        RECORD_FAILURE = CHANGE_JOB,
+        STATES = "'running'",
+        ASSIGNMENTS = "
+            failures = failures + 1, last_error = $2,
+            next_at = clock_timestamp() + 2 ^ failures * interval '1 second',
+            state = CASE WHEN failures + 1 >= $3 THEN 'failed' ELSE state END,
+            ended_at = CASE WHEN failures + 1 >= $3 THEN clock_timestamp() END"
     );
-    let row = database.session().await?.fetch_optional(&RECORD_FAILURE, &[&job_id, &error, &FAILURES_MAX]).await?;
-    row.map_or(Ok(false), |row| Ok(row.try_get(0)?))
+    let Some(row) = session.fetch_optional(&RECORD_FAILURE, &[&job_id, &error, &FAILURES_MAX]).await? else {
+        return Ok(false);
+    };
+    Ok(row.try_get::<_, JobState>("state")? == JobState::Failed)
 }

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use surehook_app::PageRequest;
 use surehook_app::deliveries::DeliveryQuery;
-use surehook_app::jobs::{self, JobQuery, JobState, JobView, JobViewKind};
+use surehook_app::jobs::{self, JobKind, JobQuery, JobState, JobView};
 use surehook_app::time::TimeSpec;
 
 use super::dead_letters::skipped;
@@ -77,7 +77,7 @@ async fn show(visit: Visit) -> PageResult {
             progress aria-label="Items processed" max=(job.items_total) value=(job.items_done + job.items_skipped()) {}
             p {
                 strong { (progress(&job)) ". " }
-                @if job.kind != JobViewKind::Purge { "A webhook that runs out of attempts becomes a dead letter." }
+                @if job.kind != JobKind::Purge { "A webhook that runs out of attempts becomes a dead letter." }
                 @if let Some(obstacle) = &job.waiting_for { "It waits for " (obstacle) "." }
             }
             (skipped(&job.skipped))
@@ -100,9 +100,9 @@ async fn resume(visit: Visit) -> PageResult {
 fn title(job: &JobView) -> String {
     let endpoint = job.endpoint_name.as_deref().unwrap_or("all endpoints");
     match job.kind {
-        JobViewKind::Replay => format!("Replay to {endpoint}"),
-        JobViewKind::Backfill => format!("Backfill to {endpoint}"),
-        JobViewKind::Purge => format!("Purge of {}", job.owner.as_deref().unwrap_or(endpoint)),
+        JobKind::Replay => format!("Replay to {endpoint}"),
+        JobKind::Backfill => format!("Backfill to {endpoint}"),
+        JobKind::Purge => format!("Purge of {}", job.owner.as_deref().unwrap_or(endpoint)),
     }
 }
 

@@ -1,26 +1,16 @@
-//! Runs one step of the next due purge. A step is one transaction that erases a page of rows and advances the cursor.
+//! The work of a purge. Each step erases a page of rows and advances the cursor.
 
-use surehook_runtime::error::error_chain;
 use surehook_runtime::postgres::reader_plans::disable_jit;
-use surehook_runtime::{Database, DatabaseError, RunStatement as _, Session, Transaction, read_row, statement};
+use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, read_row, statement};
 use uuid::Uuid;
 
 use super::erase::{self, Cursor, ErasedPage};
 use super::owner;
 use super::payloads::PayloadCounts;
-use crate::store::endpoints::cancellation;
 use crate::store::endpoints::purge_conditions::STAGED_EVENTS;
-use crate::store::jobs::FAILURES_MAX;
+use crate::store::jobs::JobState;
+use crate::store::jobs::step::Progress;
 use crate::store::retention::LOCK_RETENTION;
-
-/// The result of [`step`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PurgeStep {
-    /// A page was erased, and the next step is due at once.
-    Advanced,
-    /// No purge was due, or the step had to wait or has failed. The purge's row says which.
-    Idle,
-}
 
 /// The value of `outbox_purges.phase`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
@@ -68,51 +58,16 @@ impl DuePurge {
     }
 }
 
-/// Runs one step of the most overdue purge, or of the purge `only`. May be repeated, also concurrently.
-pub async fn step(database: &Database, only: Option<Uuid>, worked_by: &str) -> Result<PurgeStep, DatabaseError> {
-    let mut session = database.session().await?;
-    let transaction = session.transaction().await?;
-    let Some(purge) = lock_due(&transaction, only).await? else { return Ok(PurgeStep::Idle) };
-    match work(&transaction, &purge, worked_by).await {
-        Ok(PurgeStep::Advanced) => {
-            transaction.commit().await?;
-            Ok(PurgeStep::Advanced)
-        }
-        Ok(PurgeStep::Idle) => {
-            transaction.commit().await?;
-            // The removal has skipped the lanes that were locked, and the next sweep may be a minute away.
-            if purge.endpoint_id.is_some() {
-                cancellation::cancel_removed(&session, purge.endpoint_id).await?;
-            }
-            Ok(PurgeStep::Idle)
-        }
-        Err(error) => {
-            transaction.rollback().await?;
-            record_failure(&session, purge.job_id, &error_chain(&error)).await?;
-            Ok(PurgeStep::Idle)
-        }
-    }
-}
-
-async fn lock_due(transaction: &Transaction<'_>, only: Option<Uuid>) -> Result<Option<DuePurge>, DatabaseError> {
-    statement!(
-        LOCK_DUE_PURGE = "
-        SELECT job_id, owner IS NOT NULL AS is_of_owner, items_needed, phase, after_key, after_seq, after_at,
-               coalesce(endpoint_id, owner_endpoint_ids[endpoints_done + 1]) AS endpoint_id
-          FROM outbox_purges
-         WHERE state = 'running' AND ($1::uuid IS NULL OR job_id = $1) AND next_at <= clock_timestamp()
-         ORDER BY next_at LIMIT 1 FOR UPDATE SKIP LOCKED"
-    );
-    let Some(row) = transaction.fetch_optional(&LOCK_DUE_PURGE, &[&only]).await? else { return Ok(None) };
-    let phase: &str = row.try_get("phase")?;
-    let phase = phase.parse().map_err(|_| DatabaseError::Unsuitable(format!("unknown phase of a purge: {phase}")))?;
-    let cursor = read_row!(row => Cursor { after_key, after_seq, after_at });
-    Ok(Some(read_row!(row => DuePurge { job_id, is_of_owner, endpoint_id, items_needed; phase, cursor })))
-}
-
-async fn work(transaction: &Transaction<'_>, purge: &DuePurge, worked_by: &str) -> Result<PurgeStep, DatabaseError> {
-    let job_id = &purge.job_id;
+/// Erases the next page of a purge whose row is locked, and records that. If something is in its way, it waits instead.
+pub(in crate::store::jobs) async fn work(
+    transaction: &Transaction<'_>,
+    job_id: Uuid,
+    worked_by: &str,
+) -> Result<Progress, DatabaseError> {
+    let purge = &read(transaction, job_id).await?;
+    let job_id = &job_id;
     disable_jit(transaction).await?;
+
     if let Some(obstacle) = obstacle(transaction, purge).await? {
         // Polls at a twentieth of the job's age, within bounds.
         statement!(
@@ -124,11 +79,13 @@ async fn work(transaction: &Transaction<'_>, purge: &DuePurge, worked_by: &str) 
              WHERE job_id = $1"
         );
         transaction.run(&WAIT_FOR_OBSTACLE, &[job_id, &obstacle, &worked_by]).await?;
-        return Ok(PurgeStep::Idle);
+        return Ok(Progress { waits: true, removed_endpoint_id: purge.endpoint_id, ..Progress::default() });
     }
+
     // Retention takes this lock to copy a partition, and backfills and redeliveries before they refer to an old event.
     transaction.run(&LOCK_RETENTION, &[]).await?;
     let page = erase_page(transaction, purge).await?;
+
     let next_phase = purge.next_phase(&page);
     let phase: Option<&str> = next_phase.map(Into::into);
     let Cursor { after_key, after_seq, after_at } = page.next.unwrap_or_default();
@@ -140,6 +97,7 @@ async fn work(transaction: &Transaction<'_>, purge: &DuePurge, worked_by: &str) 
             &[job_id, &phase, &after_key, &after_seq, &after_at, &erased, &shared, &needed, &worked_by, &awaited_by],
         )
         .await?;
+
     if purge.phase == Phase::Renderings && next_phase == Some(Phase::Responses) {
         statement!(
             START_NEXT_ENDPOINT = "UPDATE outbox_purges SET endpoints_done = endpoints_done + 1 WHERE job_id = $1"
@@ -158,7 +116,21 @@ async fn work(transaction: &Transaction<'_>, purge: &DuePurge, worked_by: &str) 
         );
         transaction.run(&WAIT_FOR_ENDPOINT, &[job_id]).await?;
     }
-    Ok(PurgeStep::Advanced)
+    Ok(Progress { ends: next_phase.is_none().then_some(JobState::Done), ..Progress::default() })
+}
+
+async fn read(transaction: &Transaction<'_>, job_id: Uuid) -> Result<DuePurge, DatabaseError> {
+    statement!(
+        READ_PURGE = "
+        SELECT owner IS NOT NULL AS is_of_owner, items_needed, phase, after_key, after_seq, after_at,
+               coalesce(endpoint_id, owner_endpoint_ids[endpoints_done + 1]) AS endpoint_id
+          FROM outbox_purges WHERE job_id = $1"
+    );
+    let row = transaction.fetch_one(&READ_PURGE, &[&job_id]).await?;
+    let phase: &str = row.try_get("phase")?;
+    let phase = phase.parse().map_err(|_| DatabaseError::Unsuitable(format!("unknown phase of a purge: {phase}")))?;
+    let cursor = read_row!(row => Cursor { after_key, after_seq, after_at });
+    Ok(read_row!(row => DuePurge { is_of_owner, endpoint_id, items_needed; job_id, phase, cursor }))
 }
 
 async fn erase_page(transaction: &Transaction<'_>, purge: &DuePurge) -> Result<ErasedPage, DatabaseError> {
@@ -210,19 +182,4 @@ async fn has_staged_events(transaction: &Transaction<'_>, job_id: Uuid) -> Resul
         STAGED_EVENTS
     );
     Ok(transaction.fetch_one(&HAS_STAGED_EVENTS, &[&job_id]).await?.try_get(0)?)
-}
-
-async fn record_failure(session: &Session, job_id: Uuid, error: &str) -> Result<(), DatabaseError> {
-    tracing::warn!(%job_id, error, "a step of a purge failed");
-    // Retries after 1, 2, 4, … seconds.
-    statement!(
-        RECORD_FAILURE = "
-        UPDATE outbox_purges
-           SET failures = failures + 1, last_error = $2, waiting_for = NULL, updated_at = clock_timestamp(),
-               next_at = clock_timestamp() + 2 ^ failures * interval '1 second',
-               state = CASE WHEN failures + 1 >= $3 THEN 'failed' ELSE state END,
-               ended_at = CASE WHEN failures + 1 >= $3 THEN clock_timestamp() END
-         WHERE job_id = $1 AND state = 'running'"
-    );
-    session.run(&RECORD_FAILURE, &[&job_id, &error, &FAILURES_MAX]).await.map(drop)
 }

@@ -5,7 +5,7 @@ use std::io::IsTerminal;
 use clap::Subcommand;
 use indicatif::{ProgressBar, ProgressStyle};
 use jiff::{SignedDuration, Timestamp};
-use surehook_app::jobs::{JobQuery, JobState, JobView, JobViewKind, StartedJob};
+use surehook_app::jobs::{JobKind, JobQuery, JobState, JobView, StartedJob};
 use uuid::Uuid;
 
 use crate::cli::arguments::values::{Since, parse_id, parse_since};
@@ -137,9 +137,9 @@ fn progress_bar(job: &JobView, out: Out) -> ProgressBar {
         return ProgressBar::hidden();
     }
     let unit = match job.kind {
-        JobViewKind::Replay => "dead letters",
-        JobViewKind::Backfill => "deliveries",
-        JobViewKind::Purge => "payloads",
+        JobKind::Replay => "dead letters",
+        JobKind::Backfill => "deliveries",
+        JobKind::Purge => "payloads",
     };
     let style = ProgressStyle::with_template("{bar:30} {pos}/{len} {msg}, {per_sec}, {eta} left");
     let bar = ProgressBar::new(u64::try_from(job.items_total).unwrap_or(0))
@@ -181,10 +181,10 @@ fn detail_text(job: &JobView, now: Timestamp) -> String {
     rows.extend(
         job.skipped.iter().map(|(reason, items)| ("skipped", format!("{items} ({})", reason.replace('_', " ")))),
     );
-    if job.kind == JobViewKind::Backfill {
+    if job.kind == JobKind::Backfill {
         rows.push(("new events", format!("{} queued behind the backfill", job.items_taken_up)));
     }
-    if job.kind != JobViewKind::Purge {
+    if job.kind != JobKind::Purge {
         rows.push(("rate limit", format!("{} per second", job.rate)));
     }
     if let Some(obstacle) = &job.waiting_for {

@@ -5,7 +5,7 @@
 -- {IS_OF_OWNER}     Whether `e` belongs to the owner of purge `j`, and is not erased yet (conditions.rs).
 -- {STAGED_EVENTS}   The events of `j` up to `j.published_until` that await fan-out (conditions.rs).
 -- {HAS_EARLIER_ID}  Whether the time in the id of `e` is before `j.published_until` (scoped_events.rs).
--- {COLUMNS}         The columns of a Purge.
+-- {PURGE_COLUMNS}   The columns of a Job.
 --
 -- Returns the purge.
 WITH boundary AS MATERIALIZED (
@@ -24,4 +24,4 @@ UPDATE outbox_purges AS j
            SELECT j.published_until, ARRAY(SELECT e.event_id FROM ({STAGED_EVENTS}) AS e WHERE NOT {HAS_EARLIER_ID})
              FROM boundary AS j)
  WHERE j.job_id = $1
-RETURNING {COLUMNS}
+RETURNING {PURGE_COLUMNS}
