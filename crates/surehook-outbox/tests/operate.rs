@@ -1,11 +1,12 @@
 //! Endpoints and what an operator does, against a real PostgreSQL.
 
+use surehook_app::diagnosis::sql::states::{LaneStatus, explain};
 use surehook_outbox::model::endpoint::{EndpointState, OnDead, Scope};
 use surehook_outbox::store::endpoints::{self, NewEndpoint};
 use surehook_outbox::store::operate::{
     DeadLetterFilter, DeadLetterReason, DeadLetterState, DeliveryFilter, DeliveryStatus, Dismissed, EventFilter,
-    HeadOutcome, LaneStatus, ReplaySettings, Replayed, attempts, dismiss, dismiss_many, explain, list_dead_letters,
-    list_deliveries, list_events, replay, retry_now, show_dead_letter, show_delivery, show_event, skip,
+    HeadOutcome, ReplaySettings, Replayed, attempts, dismiss, dismiss_many, list_dead_letters, list_deliveries,
+    list_events, replay, retry_now, show_dead_letter, show_delivery, show_event, skip,
 };
 use surehook_outbox::{Database, Session};
 use surehook_testkit::postgres::{Pgbouncer, TestDatabase};

@@ -1,11 +1,10 @@
 //! Which payloads a purge erases, what it waits for, and how it continues.
 
+use surehook_app::alerts::sql::jobs::job_problems;
 use surehook_outbox::Database;
 use surehook_outbox::store::endpoints;
 use surehook_outbox::store::installation::encryption::{IfUnreadable, Rekey};
-use surehook_outbox::store::jobs::problems::job_problems;
-use surehook_outbox::store::jobs::purges;
-use surehook_outbox::store::jobs::{self, Job, JobOutcome, JobState, Stepped};
+use surehook_outbox::store::jobs::{purges, self, Job, JobOutcome, JobState, Stepped};
 use surehook_outbox::store::operate::{ReplaySettings, Replayed, redeliver};
 use surehook_runtime::{ConnectionSettings, MasterKeys};
 use surehook_testkit::eventually;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use surehook_app::health::sql::monitor;
 use surehook_outbox::model::endpoint::Scope;
 use surehook_outbox::model::scope::Selector;
 use surehook_outbox::model::settings::SettingsChange;
 use surehook_outbox::store::endpoints::endpoint_rows;
-use surehook_outbox::store::monitoring::monitor;
 
 use crate::common::Outbox;
 use crate::common::explain::{buffer_accesses, warm_plan};

@@ -61,3 +61,23 @@ statement!(
         OR EXISTS (SELECT FROM unbuilt_heads WHERE state = 'missing' AND may_alert)
         OR EXISTS (SELECT FROM alerts WHERE kind = 'build_missing' AND resolved_at IS NULL)"
 );
+
+statement!(
+    /// There is a job in any state.
+    pub HAS_JOBS = "SELECT EXISTS (SELECT FROM outbox_jobs) OR EXISTS (SELECT FROM outbox_purges)"
+);
+
+statement!(
+    /// An endpoint has a build deadline.
+    pub HAS_BUILD_DEADLINES = "
+    SELECT EXISTS (SELECT FROM endpoints WHERE expect_status IS NOT NULL AND state <> 'removed')"
+);
+
+statement!(
+    /// There is a backlog to sample, or the current minute has no sample yet. Attempts can wait for that, because
+    /// readers count those that are not rolled up.
+    pub NEEDS_STATISTICS = "
+    SELECT EXISTS (SELECT FROM outbox_lanes WHERE ready_at IS NOT NULL)
+        OR NOT EXISTS (SELECT FROM outbox_statistics_progress
+                        WHERE counted_until >= date_bin('1 minute', now(), 'epoch'))"
+);

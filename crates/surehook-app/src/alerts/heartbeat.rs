@@ -12,13 +12,13 @@ use surehook_outbox::http::Sender;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::model::random::generate_secret;
 use surehook_outbox::model::target::NATIVE;
-use surehook_outbox::store::monitoring::alert_endpoints::are_all_alert_endpoints_failing;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnFailure, PeriodicTask, TaskSpec};
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::loops::LoopHealth;
+use super::sql::pagers::are_all_alert_endpoints_failing;
 
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// A statement can wait for a lock or a stalled commit, and the other conditions would be outdated by its end.

@@ -6,12 +6,12 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use surehook_core::model::alerts::problem::{Cause, EVENT_TYPE_PREFIX, Kind, Listing, Member, Problem};
-use surehook_outbox::store::monitoring::failures::{self, FailureGroup, Undelivered};
 use surehook_runtime::{DatabaseError, Sql};
 use surehook_store::alerts::changes;
 use uuid::Uuid;
 
 use super::delivery_text::{NAME_CHARS_MAX, describe};
+use super::sql::failures::{self, FailureGroup, Undelivered};
 
 /// A delivery gets a fresh attempt after a minute. This leaves time for its result.
 pub(super) const FAILING_MAX_S: f64 = 65.0;

@@ -11,7 +11,6 @@ use surehook_core::model::alerts::{ALERT_EVENT, FOLLOW_UP_EVENT, UPDATE_EVENT};
 use surehook_outbox::model::subject::subject_of;
 use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::endpoints::{EndpointError, endpoint_rows};
-use surehook_outbox::store::monitoring::monitor::{self, Progress};
 use surehook_outbox::store::publishing::batch::enqueue_routed;
 use surehook_outbox::{NewEvent, Rendering};
 use surehook_runtime::{Database, DatabaseError, Transaction};
@@ -22,6 +21,7 @@ use super::pages::{self, DueMessages};
 use super::planner::HISTORY;
 use super::sql::outages::{self, Continuity};
 use super::{members, stale_pages};
+use crate::health::sql::monitor::{self, Progress};
 
 /// The kinds that [`check`] opens and resolves. The others are opened where they are detected.
 const WATCHED: [Kind; 6] = [
@@ -81,7 +81,7 @@ pub async fn check(
     surehook_outbox::store::operate::outdated::marking::mark_outdated_letters(&transaction, subject_of).await?;
     let [pending_max, lost_max] =
         [settings.oldest_pending_s, settings.worker_stuck_s].map(u64::from).map(Duration::from_secs);
-    let found = alerts::outbox_problems(&transaction, pending_max, lost_max).await?.into_iter();
+    let found = monitor::outbox_problems(&transaction, pending_max, lost_max).await?.into_iter();
     let mut problems = Vec::from_iter(found.filter_map(|found| {
         let problem = Problem::new(Kind::parse(&found.kind)?, found.subject, found.name, found.details);
         Some(Problem { is_tentative: found.is_recovering, ..problem })

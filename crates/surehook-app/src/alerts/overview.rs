@@ -9,13 +9,13 @@ use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns};
 use surehook_outbox::store::jobs;
 use surehook_outbox::store::lanes::workers;
-use surehook_outbox::store::monitoring::monitor::{self, Backlog};
 use surehook_runtime::{DatabaseError, admission};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use crate::builds::unbuilt_heads::{self, UnbuiltHeadView};
 use crate::health::alerts::AlertView;
+use crate::health::sql::monitor::{self, Backlog};
 use crate::health::{Assessment, EndpointProblems, HealthProblem, HealthState};
 use crate::views::mask::Mask;
 use crate::{App, AppError, Page, PageRequest, alerts, time};

@@ -10,11 +10,11 @@ use surehook_core::model::alerts::problem::scopes::is_outbound_fault;
 use surehook_core::model::alerts::problem::{Kind, OpenProblem};
 use surehook_core::model::alerts::{FOLLOW_UP_EVENT, UPDATE_EVENT};
 use surehook_outbox::store::installation::clock;
-use surehook_outbox::store::monitoring::alert_endpoints::{dead_alerts, replay_alert};
 use surehook_runtime::{DatabaseError, Transaction};
 use surehook_store::alerts::{self, changes};
 
 use super::planner::{self, FLAPPING_QUIET, Facts, HISTORY};
+use super::sql::pagers::{dead_alerts, replay_alert};
 use super::sql::{pages, scopes};
 use super::{follow_ups, members};
 

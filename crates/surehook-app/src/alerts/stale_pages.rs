@@ -12,13 +12,13 @@ use surehook_core::model::alerts::ALERT_EVENT;
 use surehook_core::model::alerts::problem::page::Page;
 use surehook_core::model::alerts::problem::{Kind, subject_id};
 use surehook_outbox::model::target::PAGERDUTY;
-use surehook_outbox::store::monitoring::alert_endpoints::dead_alerts;
-use surehook_outbox::store::monitoring::pending_alerts::{self, PendingAlert};
 use surehook_runtime::{DatabaseError, Transaction};
 use surehook_store::alerts;
 use uuid::Uuid;
 
+use super::sql::pagers::dead_alerts;
 use super::sql::pages;
+use super::sql::pending_alerts::{self, PendingAlert};
 
 /// The fields of an alert's payload that decide whether it is stale.
 #[derive(Default, Deserialize)]

@@ -15,8 +15,6 @@ use std::time::{Duration, Instant};
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::{BuildTarget, Policy, QueueEntry};
 use surehook_outbox::store::monitoring::endpoint_checks::{self, BuildDeadline};
-use surehook_outbox::store::operate::history::feed::feed_cursor_at;
-use surehook_outbox::store::operate::history::{self, FeedPage, RecordedAttempt};
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -29,6 +27,7 @@ use super::rescue::Rescues;
 use super::sql::deadline_checks::{self, BuildCheck};
 use super::sql::expected::{self, Delivered, ExpectedBuild};
 use super::sql::{events, excuses, records, rescues, status_reads};
+use crate::deliveries::sql::feed::{self, FeedPage, RecordedAttempt, feed_cursor_at};
 use crate::diagnosis::attempts::{has_delivered, has_withheld};
 
 /// A row can commit this long after its timestamp and still be noticed before the deadline.
@@ -143,7 +142,7 @@ impl Checker {
         while started.elapsed() < READ_TIME_MAX {
             let cursor = serde_json::from_str(&check.feed_cursor).unwrap_or_else(|_| feed_cursor_at(check.checked_at));
             let FeedPage { mut attempts, cursor, has_more, .. } =
-                history::feed(&self.database, None, None, Some(cursor), ATTEMPTS_PER_PAGE).await?;
+                feed::feed(&self.database, None, None, Some(cursor), ATTEMPTS_PER_PAGE).await?;
 
             // Read after the attempts, so that an endpoint that has just got a deadline misses none.
             let deadlines = self.deadlines().await?;

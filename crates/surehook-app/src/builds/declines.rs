@@ -2,11 +2,11 @@
 
 use surehook_core::model::builds::{SkipRequest, Update, UpdateKind};
 use surehook_outbox::store::operate;
-use surehook_outbox::store::operate::event_webhooks;
-use surehook_outbox::store::operate::history::RecordedAttempt;
 use surehook_runtime::{Database, DatabaseError};
 
 use super::sql::demands;
+use crate::deliveries::sql::feed::RecordedAttempt;
+use crate::deliveries::sql::webhooks;
 
 /// Woodpecker's response if a pipeline's conditions, a skip marker or a missing pipeline file leave nothing to build.
 const WOODPECKER_HEADER: &str = "pipeline-filtered: true";
@@ -25,7 +25,7 @@ pub(super) async fn is_declined(
     }
 
     // Woodpecker declines a tag in its response to `create`.
-    let webhooks = event_webhooks::list(database, attempt.endpoint_id, attempt.event_id).await?;
+    let webhooks = webhooks::list(database, attempt.endpoint_id, attempt.event_id).await?;
     let mut headers = webhooks.iter().flat_map(|webhook| webhook.response_headers.lines());
     if headers.any(|line| line.eq_ignore_ascii_case(WOODPECKER_HEADER)) {
         return Ok(true);

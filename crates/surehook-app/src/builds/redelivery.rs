@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::sql::expected::{self, ExpectedBuild};
 use crate::AppError;
+use crate::deliveries::sql::webhooks;
 use crate::endpoints::sending::lacks_url;
 
 /// Returns the deliveries to queue for an operator who asks for `id`, in order. The withheld webhooks of an event go
@@ -28,7 +29,7 @@ pub(crate) async fn prepare_redelivery(database: &Database, id: Uuid) -> Result<
     if build.expectation.state == ExpectationState::Missing || !build.is_sent {
         use_current_name(database, &build).await?;
     }
-    let mut webhooks = event_webhooks::list(database, delivery.endpoint_id, delivery.event_id).await?;
+    let mut webhooks = webhooks::list(database, delivery.endpoint_id, delivery.event_id).await?;
     webhooks.retain(|webhook| webhook.is_withheld);
     let withheld = Vec::from_iter(webhooks.iter().map(|webhook| webhook.delivery_id));
     Ok(if withheld.contains(&id) { withheld } else { vec![id] })

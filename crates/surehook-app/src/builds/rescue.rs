@@ -5,9 +5,9 @@ use surehook_core::model::builds::rescue::RescueObstacle;
 use surehook_core::model::builds::verdict::{RescueFacts, RescueProof, WebhookState};
 use surehook_core::model::builds::{ExpectationState, Policy};
 use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
-use surehook_outbox::store::operate::event_webhooks::{self, EventWebhook};
+use surehook_outbox::store::operate::event_webhooks;
 use surehook_outbox::store::operate::outdated::{rule, tags};
-use surehook_outbox::store::operate::{self, DeliveryStatus, LaneStatus, ReplaySettings, Replayed, redeliver};
+use surehook_outbox::store::operate::{DeliveryStatus, ReplaySettings, Replayed, redeliver};
 use surehook_runtime::{Database, DatabaseError, Sql};
 use surehook_store::forges::remotes::polls;
 
@@ -17,6 +17,8 @@ use super::sql::deadline_checks::BuildCheck;
 use super::sql::expected::{self, ExpectedBuild};
 use super::sql::facts;
 use super::sql::rescues::{self, RescueState};
+use crate::deliveries::sql::webhooks::{self, EventWebhook};
+use crate::diagnosis::sql::states::{self, LaneStatus};
 
 /// A rescue starts only within this time after a poll and a read of the forge's statuses.
 const EVIDENCE_AGE_MAX: SignedDuration = SignedDuration::from_secs(30);
@@ -51,7 +53,7 @@ impl Rescues<'_> {
         deadline: &BuildDeadline,
         due_at: Option<Timestamp>,
     ) -> Result<RescueFacts, DatabaseError> {
-        let webhooks = event_webhooks::list(self.database, build.endpoint_id, build.push.event_id).await?;
+        let webhooks = webhooks::list(self.database, build.endpoint_id, build.push.event_id).await?;
         let webhooks = state_of(&webhooks, self.check.checked_at);
         if let Some(proof) = self.outdated(build).await? {
             return Ok(RescueFacts { webhooks, proof });
@@ -79,7 +81,7 @@ impl Rescues<'_> {
         build: &ExpectedBuild,
         deadline: Option<&BuildDeadline>,
     ) -> Result<(), DatabaseError> {
-        let webhooks = event_webhooks::list(self.database, build.endpoint_id, build.push.event_id).await?;
+        let webhooks = webhooks::list(self.database, build.endpoint_id, build.push.event_id).await?;
 
         // The rescue is needed for as long as its build is expected and nothing speaks against it.
         let mut is_needed = false;
@@ -112,7 +114,7 @@ impl Rescues<'_> {
         build: &ExpectedBuild,
         deadline: &BuildDeadline,
     ) -> Result<WebhookState, DatabaseError> {
-        let webhooks = event_webhooks::list(self.database, build.endpoint_id, build.push.event_id).await?;
+        let webhooks = webhooks::list(self.database, build.endpoint_id, build.push.event_id).await?;
         // An operator may have just redelivered them.
         if state_of(&webhooks, self.check.checked_at) != WebhookState::Withheld {
             return Ok(WebhookState::Unsettled);
@@ -159,7 +161,7 @@ impl Rescues<'_> {
         let is_awaited = match expected::find(self.database, endpoint_id, newer).await? {
             Some(newer) => newer.expectation.state == ExpectationState::Expected,
             None => {
-                let webhooks = event_webhooks::list(self.database, endpoint_id, newer).await?;
+                let webhooks = webhooks::list(self.database, endpoint_id, newer).await?;
                 state_of(&webhooks, self.check.checked_at) == WebhookState::Unsettled
             }
         };
@@ -216,7 +218,7 @@ impl Rescues<'_> {
     /// Renews the evidence before the next attempt. While the CI server refuses a rescue, a person can run the build by
     /// hand or roll back.
     async fn refresh_before_retry(&self, build: &ExpectedBuild, state: &RescueState) -> Result<(), DatabaseError> {
-        let Some(explanation) = operate::explain(self.database, build.delivery_id).await? else { return Ok(()) };
+        let Some(explanation) = states::explain(self.database, build.delivery_id).await? else { return Ok(()) };
         let age_max = match explanation.lane {
             LaneStatus::Idle => return Ok(()),
             LaneStatus::BackingOff { until } if until.duration_since(explanation.as_of) > RETRY_LEAD => return Ok(()),

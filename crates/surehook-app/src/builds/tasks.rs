@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use surehook_outbox::store::monitoring::work::HAS_BUILD_DEADLINES;
 use surehook_runtime::postgres::conditions::Condition;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec};
 use surehook_runtime::{Database, DatabaseError};
+use surehook_store::conditions::HAS_BUILD_DEADLINES;
 use uuid::Uuid;
 
 use super::checker::Checker;

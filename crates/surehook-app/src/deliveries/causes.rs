@@ -2,12 +2,13 @@
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
-use surehook_outbox::store::operate::{self, CauseCount, DeadLetterState};
+use surehook_outbox::store::operate::DeadLetterState;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::dead_letters::DeadLetterQuery;
 use crate::diagnosis::cause::message_and_fix;
+use crate::diagnosis::sql::causes::{self, CauseCount};
 use crate::time::TimeSpec;
 use crate::{App, AppError};
 
@@ -33,7 +34,7 @@ pub struct CauseGroup {
 
 /// Lists all groups, largest first.
 pub async fn list(app: &App) -> Result<Vec<CauseGroup>, AppError> {
-    Ok(operate::count_by_cause(&app.database).await?.into_iter().map(group).collect())
+    Ok(causes::count_by_cause(&app.database).await?.into_iter().map(group).collect())
 }
 
 fn group(count: CauseCount) -> CauseGroup {

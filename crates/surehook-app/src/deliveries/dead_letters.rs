@@ -15,6 +15,7 @@ use uuid::Uuid;
 use super::AttemptView;
 use super::next_steps::{self, Diagnosis, dead_letter};
 use crate::diagnosis::cause::CauseKind;
+use crate::diagnosis::sql::states;
 use crate::lookup::filters;
 use crate::pushes::labels::{PushSummary, Pushes};
 use crate::time::{self, TimeSpec};
@@ -162,7 +163,7 @@ pub async fn list(app: &App, query: DeadLetterQuery, page: PageRequest) -> Resul
 
 pub async fn show(app: &App, id: Uuid) -> Result<DeadLetterDetail, AppError> {
     let letter = dead_letter(app, id).await?.ok_or_else(|| not_found(id))?;
-    let facts = operate::explain(&app.database, id).await?;
+    let facts = states::explain(&app.database, id).await?;
     let diagnosis = next_steps::of_dead_letter(app, &letter, facts.as_ref()).await?;
     let pushes = Pushes::load(app, vec![letter.event_id]).await?;
     let attempt_list = AttemptView::load(app, id, facts.map(|facts| facts.attempts).unwrap_or_default()).await?;

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::state::StateWord as _;
 use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::store::operate::{self, Blocker, Delivery, DeliveryStatus, LaneStatus};
+use surehook_outbox::store::operate::{self, Blocker, Delivery, DeliveryStatus};
 use surehook_runtime::admission;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::next_steps::{self, Diagnosis};
 use super::{AttemptView, DeliveryQuery, DeliveryView, list, view};
 use crate::diagnosis::Action;
+use crate::diagnosis::sql::states::{self, LaneStatus};
 use crate::lookup::ids::delivery_not_found;
 use crate::pushes::progress::{self, EndpointProgress, ProgressState};
 use crate::views::paging;
@@ -157,7 +158,7 @@ pub async fn explain_many(
 }
 
 pub async fn explain(app: &App, id: Uuid) -> Result<DeliveryExplanation, AppError> {
-    let facts = operate::explain(&app.database, id).await?.ok_or_else(|| delivery_not_found(id))?;
+    let facts = states::explain(&app.database, id).await?.ok_or_else(|| delivery_not_found(id))?;
     let blocker = match facts.delivery.status {
         DeliveryStatus::Pending => operate::lane_blocker(&app.database, facts.delivery.lane_id).await?,
         _ => None,

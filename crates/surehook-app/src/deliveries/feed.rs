@@ -2,11 +2,11 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_outbox::store::operate::history::{self, RecordedAttempt};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::AttemptView;
+use super::sql::feed::{self, RecordedAttempt};
 use crate::lookup::filters;
 use crate::pushes::labels::{PushSummary, Pushes};
 use crate::views::paging;
@@ -60,7 +60,7 @@ pub async fn attempts(app: &App, query: FeedQuery, page: PageRequest) -> Result<
     let endpoint_id = filters::endpoint_id(app, query.endpoint).await?;
     let aggregate_ids = filters::aggregate_ids(app, query.repository, None).await?;
     let feed =
-        history::feed(&app.database, endpoint_id, aggregate_ids.as_deref(), page.after()?, page.limit.into()).await?;
+        feed::feed(&app.database, endpoint_id, aggregate_ids.as_deref(), page.after()?, page.limit.into()).await?;
     let pushes = Pushes::load(app, feed.attempts.iter().map(|recorded| recorded.event_id).collect()).await?;
     Ok(Feed {
         items: feed.attempts.into_iter().map(|recorded| FeedItem::new(recorded, &pushes)).collect(),

@@ -17,6 +17,7 @@ pub mod next_steps;
 pub mod publish;
 pub mod replay;
 mod request;
+pub mod sql;
 pub mod statistics;
 mod views;
 
@@ -24,7 +25,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_core::model::state::StateWord as _;
 pub use surehook_outbox::store::operate::DeliveryStatus;
-use surehook_outbox::store::operate::event_webhooks::withheld_among;
 use surehook_outbox::store::operate::history::deliveries::deliveries_except;
 use surehook_outbox::store::operate::history::{DeliverySelection, EventSelection};
 use surehook_outbox::store::operate::{self, Delivery, HeadOutcome};
@@ -32,6 +32,7 @@ use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use self::sql::webhooks::withheld_among;
 use super::time::{self, TimeSpec};
 use super::wording::count;
 use super::{App, AppError, Page, PageRequest};

@@ -1,14 +1,14 @@
 //! Diagnoses a delivery or dead letter: why it waits, why it failed, and which steps apply in its current state.
 
 use serde::{Deserialize, Serialize};
+use surehook_core::model::alerts::STALE_ALERT;
 use surehook_core::model::alerts::problem::advice::unhandled_event_steps;
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::model::subject::subject_of;
 use surehook_outbox::store::lanes::workers;
-use surehook_outbox::store::monitoring::pending_alerts::STALE_ALERT;
 use surehook_outbox::store::operate::dead_letters::find_dead_letter;
 use surehook_outbox::store::operate::{
-    self, Blocker, DeadLetter, DeadLetterReason, DeadLetterState, DeliveryStatus, Explanation, LaneStatus, Replayed,
+    self, Blocker, DeadLetter, DeadLetterReason, DeadLetterState, DeliveryStatus, Replayed,
 };
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -16,6 +16,7 @@ use uuid::Uuid;
 use crate::diagnosis::Action;
 use crate::diagnosis::attempts::has_withheld;
 use crate::diagnosis::cause::{Cause, CauseKind, SIGNATURE_FIX, may_reject_signature};
+use crate::diagnosis::sql::states::{Explanation, LaneStatus};
 use crate::diagnosis::waiting::Waiting;
 use crate::wording::{count, when};
 use crate::{App, AppError, endpoints};
@@ -205,7 +206,7 @@ fn reason_label(reason: DeadLetterReason) -> &'static str {
 }
 
 async fn last_failure(app: &App, delivery_id: uuid::Uuid) -> Result<Option<Cause>, AppError> {
-    let mut failures = surehook_outbox::store::operate::causes::last_failures(&app.database, &[delivery_id]).await?;
+    let mut failures = crate::diagnosis::sql::causes::last_failures(&app.database, &[delivery_id]).await?;
     Ok(failures.remove(&delivery_id).map(Cause::new))
 }
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
-use surehook_outbox::store::operate::history::statistics::{self, Series};
 use utoipa::ToSchema;
 
+use super::sql::statistics::{self, Series};
 use crate::builds::sql::counts;
 pub use crate::builds::sql::counts::{BuildCounts, RepositoryBuilds};
 use crate::builds::sql::start_times::{self, BuildStarts};

@@ -3,14 +3,14 @@
 use std::collections::HashMap;
 
 use surehook_outbox::store::lanes::workers;
-use surehook_outbox::store::operate::causes::last_failures;
-use surehook_outbox::store::operate::event_webhooks::withheld_among;
-use surehook_outbox::store::operate::explain::{Summary, summaries};
-use surehook_outbox::store::operate::{self, DeliveryStatus, Explanation};
+use surehook_outbox::store::operate::{self, DeliveryStatus};
 use uuid::Uuid;
 
 use super::cause::Cause;
+use super::sql::causes::last_failures;
+use super::sql::states::{Explanation, Summary, summaries};
 use super::waiting::{WaitKind, Waiting};
+use crate::deliveries::sql::webhooks::withheld_among;
 use crate::{App, AppError};
 
 /// Why a delivery waits or has failed.

@@ -3,11 +3,11 @@
 use serde::{Deserialize, Serialize};
 use surehook_core::model::alerts::problem::Cause as Code;
 use surehook_core::model::alerts::problem::advice::PROXY_FIX;
-use surehook_outbox::store::operate::causes::Failure;
 use url::Url;
 use utoipa::ToSchema;
 
 use super::Action;
+use super::sql::causes::Failure;
 use crate::views::mask::{HIDDEN, Mask};
 
 /// The fix for a signature that the receiver rejects.

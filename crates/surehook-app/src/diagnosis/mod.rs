@@ -4,6 +4,7 @@ mod action;
 pub mod attempts;
 pub(crate) mod brief;
 pub(crate) mod cause;
+pub mod sql;
 pub(crate) mod waiting;
 
 pub use action::Action;

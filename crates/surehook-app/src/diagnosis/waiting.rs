@@ -4,10 +4,11 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_outbox::model::delivery::DATABASE_IS_SLOW;
 use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::store::operate::{Blocker, Explanation, LaneStatus};
+use surehook_outbox::store::operate::Blocker;
 use utoipa::ToSchema;
 
 use super::Action;
+use super::sql::states::{Explanation, LaneStatus};
 use crate::wording::when;
 
 /// The reason why the lane of a pending delivery is not advancing.

@@ -10,7 +10,7 @@ use surehook_outbox::model::scope::Selector;
 use surehook_outbox::model::send_mode::SendMode;
 pub use surehook_outbox::model::settings::APPLICATION_TYPES;
 use surehook_outbox::model::settings::StoredEndpoint;
-use surehook_outbox::store::monitoring::selections;
+use surehook_outbox::store::endpoints::event_kinds;
 use surehook_runtime::{DatabaseError, Sql};
 use surehook_store::endpoints::routes;
 
@@ -59,7 +59,7 @@ pub(crate) fn is_undecided(endpoint: &StoredEndpoint) -> bool {
 
 /// Whether the installation has repositories and an application's events.
 pub(crate) async fn has_both(client: &impl Sql) -> Result<bool, DatabaseError> {
-    Ok(routes::has_repositories(client).await? && selections::event_kinds(client).await?.has_application_events)
+    Ok(routes::has_repositories(client).await? && event_kinds::event_kinds(client).await?.has_application_events)
 }
 
 /// Fails if an endpoint that is new, or has just become undecided, would receive both kinds.

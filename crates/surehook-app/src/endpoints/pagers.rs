@@ -5,8 +5,8 @@ use surehook_capture::routing::configure::is_for_alerts;
 use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::endpoints::endpoint_rows;
-use surehook_outbox::store::monitoring::alert_endpoints::alert_endpoints;
 
+use crate::alerts::sql::pagers::alert_endpoints;
 use crate::alerts::sql::pages;
 use crate::wording::count;
 use crate::{App, AppError};

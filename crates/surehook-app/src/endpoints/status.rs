@@ -3,10 +3,10 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_outbox::store::lanes::concurrency::StoredConcurrency;
-use surehook_outbox::store::monitoring::monitor::Backlog;
 use utoipa::ToSchema;
 
 use crate::health::alerts::AlertView;
+use crate::health::sql::monitor::Backlog;
 
 /// An endpoint's undelivered work.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

@@ -9,11 +9,11 @@ use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::store::monitoring::endpoint_checks::build_deadlines;
-use surehook_outbox::store::monitoring::monitor::Backlog;
 use surehook_store::endpoints::scopes::{self, UnmatchedEndpoint};
 use uuid::Uuid;
 
 use super::sql;
+use super::sql::monitor::Backlog;
 use super::{Assessment, HealthState, Undelivered, alert_problem, builds_problem, contexts, missing_builds, rescues};
 use crate::{App, AppError, time};
 

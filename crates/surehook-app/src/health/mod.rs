@@ -8,7 +8,7 @@ pub(crate) mod contexts;
 mod endpoints;
 mod repositories;
 pub(crate) mod rescues;
-mod sql;
+pub mod sql;
 #[cfg(test)]
 mod tests;
 

@@ -6,10 +6,10 @@ use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::problem::{Kind, Problem, subject_id};
 use surehook_core::model::forges::remote::RemoteProblem;
 use surehook_core::model::forges::schedule::Work;
-use surehook_outbox::store::monitoring::aggregate_backlogs::aggregate_backlogs;
 use surehook_store::repositories::{Repository, RepositoryState};
 use uuid::Uuid;
 
+use super::sql::aggregate_backlogs::aggregate_backlogs;
 use super::sql::{self, RepositorySource};
 use super::{Assessment, HealthState, Undelivered, alert_problem, builds_problem, missing_builds};
 use crate::{App, AppError, time};

@@ -5,12 +5,12 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use surehook_outbox::store::lanes::worker_records::{has_worker_records, workers_before};
-use surehook_outbox::store::monitoring::diagnostics;
+use surehook_outbox::store::installation::access;
 use surehook_receiver::store::INBOX;
 use surehook_runtime::migrate::{self, Component, Migrated};
 use surehook_runtime::{Database, DatabaseError, Schema};
 use surehook_store as store;
+use surehook_store::installation::workers::{has_worker_records, workers_before};
 use surehook_store::postgres::Role;
 use utoipa::ToSchema;
 
@@ -131,7 +131,7 @@ pub async fn access_warnings(database: &Database, role: Role) -> Vec<String> {
     if role == Role::Receive {
         return Vec::new();
     }
-    match diagnostics::access_notices(database).await {
+    match access::access_notices(database).await {
         Ok(notices) => notices.iter().map(ToString::to_string).collect(),
         Err(error) => vec![format!("cannot check the privileges of other roles: {error}")],
     }

@@ -21,10 +21,10 @@ use surehook_capture::repository::hosted::{
     HostingError, STORAGE_DIRECTORY, Storage, forget_database, is_of_another_database,
 };
 use surehook_core::manual;
-use surehook_outbox::store::lanes::worker_records::has_own_workers;
 use surehook_outbox::store::lanes::workers;
 use surehook_runtime::Database;
 use surehook_runtime::pause::{self, PauseState};
+use surehook_store::installation::workers::has_own_workers;
 use surehook_store::installation::{self, rewinds};
 use uuid::Uuid;
 

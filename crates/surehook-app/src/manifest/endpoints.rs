@@ -12,7 +12,6 @@ use surehook_outbox::model::scope::Selector;
 use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::model::settings::{self, Settings, StoredEndpoint, endpoint_options};
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns};
-use surehook_outbox::store::monitoring::monitor::endpoint_backlog;
 use surehook_runtime::admission;
 use surehook_store::endpoints::scopes;
 use uuid::Uuid;
@@ -23,6 +22,7 @@ use super::values::{HEADER_PREFIX, Values, at_key, members, missing, request, ta
 use super::{Action, Kind, ResourceChange, renames, warning_text};
 use crate::endpoints::mismatches::{glob_aggregates, missing_branches};
 use crate::endpoints::{self, CreateEndpoint, EndpointPatch, context_glob, kinds};
+use crate::health::sql::monitor::endpoint_backlog;
 use crate::wording::count;
 use crate::{App, AppError};
 

@@ -8,7 +8,6 @@ use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::builds::{Ending, ExpectationState, QueuePlace};
 use surehook_outbox::store::monitoring::endpoint_checks::{BuildDeadline, build_deadlines};
 use surehook_outbox::store::operate::history::EventSelection;
-use surehook_outbox::store::retention::kept;
 use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -20,6 +19,7 @@ use crate::builds::sql::expected::{self, ExpectedBuild};
 use crate::builds::sql::list::{self, BuildSelection, BuildSubset};
 use crate::builds::sql::{keys, pull_request_changes};
 use crate::builds::{offers_remembering, queues};
+use crate::deliveries::sql::webhooks;
 use crate::lookup::filters;
 use crate::time::{self, TimeSpec};
 use crate::{App, AppError, OpenEnum, Page, PageRequest};
@@ -299,7 +299,7 @@ async fn views(
     let similar = similar_updates(app, deadlines, &builds).await?;
     // A missing build outlives its delivery.
     let delivery_ids = Vec::from_iter(builds.iter().map(|build| build.delivery_id));
-    let stored = kept::stored_deliveries(&app.database, &delivery_ids).await?;
+    let stored = webhooks::stored_deliveries(&app.database, &delivery_ids).await?;
 
     let view = |build: ExpectedBuild| {
         let endpoint = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id);

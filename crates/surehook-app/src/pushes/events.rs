@@ -10,7 +10,8 @@ use surehook_core::model::json::Document;
 use surehook_outbox::store::operate::bodies::load_payload;
 use surehook_outbox::store::operate::events::find_event;
 use surehook_outbox::store::operate::history::{self, EventKey, EventSelection};
-use surehook_outbox::store::operate::{DeliveryStatus, Event, audience, event_webhooks};
+use surehook_outbox::store::operate::{DeliveryStatus, Event};
+use surehook_store::pushes::audience;
 use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -20,6 +21,7 @@ use super::event_not_found;
 use super::labels::{PushSummary, parse_commit};
 use super::progress::{self, OUTCOMES_MAX, PushOutcome};
 use crate::builds::sql::expected;
+use crate::deliveries::sql::webhooks;
 use crate::lookup::{filters, links};
 use crate::time::{self, TimeSpec};
 use crate::{App, AppError, Page, PageRequest};
@@ -270,7 +272,7 @@ async fn outcomes(app: &App, event: &Event) -> Result<Vec<EventOutcome>, AppErro
         let reason = absences.remove(&endpoint.endpoint_id).map(explain::Absence::into_reason);
         let mut withheld = Vec::new();
         if endpoint.deliveries.iter().any(|delivery| delivery.status == "skipped") {
-            let webhooks = event_webhooks::list(&app.database, endpoint.endpoint_id, event.event_id).await?;
+            let webhooks = webhooks::list(&app.database, endpoint.endpoint_id, event.event_id).await?;
             withheld.extend(webhooks.iter().filter(|webhook| webhook.is_withheld).map(|webhook| webhook.delivery_id));
         }
         let deliveries =

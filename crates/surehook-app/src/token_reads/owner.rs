@@ -7,13 +7,13 @@ use jiff::Timestamp;
 use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::store::endpoints::EndpointError;
 use surehook_outbox::store::endpoints::endpoint_rows::find_by_id;
-use surehook_outbox::store::operate::causes::{attempt_causes, last_failures};
 use surehook_store::access::TokenKey;
 use uuid::Uuid;
 
 use super::owner_views;
 use crate::access::{self, Actor, Caller, find_token, into_caller};
 use crate::deliveries::{self, DeliveryDetail, DeliveryQuery, DeliveryView};
+use crate::diagnosis::sql::causes::{attempt_causes, last_failures};
 use crate::endpoints::probe::TestRequest;
 use crate::endpoints::{self, EndpointDetail, EndpointQuery, EndpointView, owners};
 use crate::lookup::ids;

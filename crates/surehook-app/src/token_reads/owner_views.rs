@@ -9,11 +9,11 @@ use std::collections::HashMap;
 
 use jiff::Timestamp;
 use surehook_outbox::model::scope::MULTIPLE;
-use surehook_outbox::store::operate::causes::Failure;
 use uuid::Uuid;
 
 use crate::deliveries::{AttemptView, DeliveryView};
 use crate::diagnosis::cause::message_and_fix;
+use crate::diagnosis::sql::causes::Failure;
 use crate::endpoints::{BacklogView, EndpointDetail, EndpointRecord, EndpointView, OptionsView, TemplateView};
 use crate::views::mask::{HIDDEN, Mask};
 

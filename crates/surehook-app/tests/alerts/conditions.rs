@@ -1,11 +1,13 @@
 //! The conditions that idle tasks and health checks wait for become true when their feature is used.
 
 use serde_json::json;
-use surehook_outbox::store::monitoring::work::{HAS_BUILD_DEADLINES, HAS_JOBS, NEEDS_STATISTICS};
-use surehook_outbox::store::operate::history::statistics::roll_up;
+use surehook_app::deliveries::sql::statistics::roll_up;
 use surehook_runtime::Statement;
 use surehook_runtime::postgres::conditions::evaluate;
-use surehook_store::conditions::{HAS_FORGES, HAS_IMPORTS, HAS_MISSING_BUILDS, HAS_REMOTES, HAS_STOPPED_WORKFLOWS};
+use surehook_store::conditions::{
+    HAS_BUILD_DEADLINES, HAS_FORGES, HAS_IMPORTS, HAS_JOBS, HAS_MISSING_BUILDS, HAS_REMOTES, HAS_STOPPED_WORKFLOWS,
+    NEEDS_STATISTICS,
+};
 use surehook_test_app::{ForgeSite, TestApp};
 use surehook_testkit::forge::Dialect;
 use surehook_testkit::receiver::Receiver;

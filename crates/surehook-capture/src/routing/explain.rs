@@ -4,10 +4,10 @@ use std::collections::HashMap;
 
 use surehook_outbox::model::routing::{self, Decision};
 use surehook_outbox::store::operate::Event;
-use surehook_outbox::store::operate::audience::EndpointMatch;
 use surehook_outbox::store::operate::bodies::load_payload;
 use surehook_outbox::store::publishing::routing::subscriptions;
 use surehook_runtime::{Database, DatabaseError, admission};
+use surehook_store::pushes::audience::EndpointMatch;
 use uuid::Uuid;
 
 use super::rule::Rule;

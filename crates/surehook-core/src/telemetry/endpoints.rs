@@ -1,7 +1,6 @@
 //! The gauges of individual endpoints.
 
 use prometheus::{Encoder as _, IntGaugeVec, Opts, Registry, TextEncoder};
-use surehook_outbox::store::monitoring::endpoint_gauges::EndpointGauges;
 
 use super::family::append_gauges;
 
@@ -29,4 +28,22 @@ pub fn append_to(
     })?;
     TextEncoder::new().encode(&registry.gather(), &mut page)?;
     append_gauges(page, &[("surehook_endpoints_omitted", "Endpoints without their own metrics.", omitted)])
+}
+
+/// The current state of one endpoint.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct EndpointGauges {
+    /// The endpoint's name.
+    pub name: String,
+    /// Whether it is paused.
+    pub is_paused: bool,
+    /// Pending deliveries, without published events that await fan-out.
+    pub pending: i64,
+    /// The age of the oldest, among the 100 lanes due first and the 100 due last; 0 if there is none.
+    pub oldest_pending_age_s: i64,
+    /// Dead letters awaiting replay or dismissal.
+    pub dead_letters: i64,
+    /// The Unix time of the last successful delivery; 0 if there was none.
+    pub last_success_s: i64,
 }

@@ -11,7 +11,6 @@ use prometheus::{
     Encoder, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder,
 };
 use surehook_outbox::store::jobs::JobKind;
-use surehook_outbox::store::monitoring::gauges::{Bloat, Gauges};
 use surehook_outbox::worker::ObservedAttempt;
 use surehook_outbox::worker::notifications::ListenerState;
 use surehook_runtime::supervision::liveness::Liveness;
@@ -275,4 +274,42 @@ impl Metrics {
         register(now, dropped)?.inc_by(log_queue::dropped_lines());
         Ok(())
     }
+}
+
+/// A snapshot of the outbox's gauges. The ages, dead letters and blocked lanes, which alert rules use, leave out the
+/// endpoints with an owner.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Gauges {
+    /// Deliveries that have not ended, plus published events that await fan-out.
+    pub pending: i64,
+    /// Lanes that have work.
+    pub lanes_with_work: i64,
+    /// The age of the oldest pending delivery in seconds, or 0. Samples each endpoint's first and last 100 lanes by due
+    /// time.
+    pub oldest_pending_age_s: f64,
+    /// Dead letters in state `dead`.
+    pub dead_letters: i64,
+    /// Endpoints that are paused.
+    pub endpoints_paused: i64,
+    /// Workers with a heartbeat in the last 10 s.
+    pub workers_alive: i64,
+    /// Lanes of active endpoints that are due and unclaimed.
+    pub lanes_due: i64,
+    /// How long the most overdue of those lanes has been due in seconds, or 0.
+    pub oldest_due_age_s: f64,
+    /// Lanes that are blocked by a dead letter.
+    pub lanes_blocked: i64,
+    /// Workers that have a stalled loop, or were lost within the last day and not replaced.
+    pub workers_stuck: i64,
+    /// Jobs that are running.
+    pub jobs_running: i64,
+}
+
+/// Indicators of whether vacuum is keeping up.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Bloat {
+    /// The age of the oldest open transaction in this database in seconds, or 0.
+    pub oldest_transaction_s: f64,
+    /// The number of dead row versions per table.
+    pub dead_rows: Vec<(String, i64)>,
 }

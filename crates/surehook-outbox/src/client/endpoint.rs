@@ -11,8 +11,8 @@ use crate::model::scope::Selector;
 use crate::model::settings::{APPLICATION_TYPES, SettingsChange, StoredEndpoint};
 use crate::model::target::NATIVE;
 use crate::store::endpoints::endpoint_rows::{self, EndpointError};
+use crate::store::endpoints::event_kinds::event_kinds;
 use crate::store::endpoints::overlaps::has_overlap;
-use crate::store::monitoring::selections::event_kinds;
 
 /// An endpoint's settings, created by [`Outbox::endpoint`](crate::Outbox::endpoint) or
 /// [`Outbox::subscriber`](crate::Outbox::subscriber). `store::endpoints::set` offers the less common ones.

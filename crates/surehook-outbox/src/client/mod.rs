@@ -6,6 +6,7 @@ mod error;
 mod event;
 pub(crate) mod worker;
 
+use surehook_app::health::sql::gauges;
 use surehook_runtime::{Database, migrate};
 use uuid::Uuid;
 
@@ -15,8 +16,8 @@ pub use self::error::Error;
 pub use self::event::{Event, TransactionRef, publish};
 pub use self::worker::{WorkerBuilder, WorkerHandle};
 use crate::model::endpoint::SUBSCRIBER_SCHEME;
+use crate::store::installation::access;
 use crate::store::installation::migrate::OUTBOX;
-use crate::store::monitoring::{diagnostics, gauges};
 
 /// An outbox in a PostgreSQL database. Clones share its connection pool.
 ///
@@ -42,7 +43,7 @@ impl Outbox {
     /// Creates or upgrades the outbox's tables in one transaction. Every process may call it at every start.
     pub async fn migrate(&self) -> Result<(), Error> {
         if migrate::migrate(&self.database, "outbox", OUTBOX).await? != migrate::Migrated::UpToDate {
-            for notice in diagnostics::access_notices(&self.database).await? {
+            for notice in access::access_notices(&self.database).await? {
                 tracing::warn!("{notice}");
             }
         }

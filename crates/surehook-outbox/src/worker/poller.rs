@@ -16,8 +16,8 @@ use super::Shared;
 use super::large_settings::{LargeEndpoint, LargeSettings};
 use super::workload::{PolledEndpoint, Workload};
 use crate::model::target::Target;
+use crate::store::lanes::HAS_PENDING_LANES;
 use crate::store::lanes::claim::{self, ActiveEndpoint, Polled};
-use crate::store::monitoring::work::HAS_PENDING_LANES;
 
 /// An endpoint stays in the workload for this long after its last delivery.
 const REMEMBER: Duration = Duration::from_secs(60);

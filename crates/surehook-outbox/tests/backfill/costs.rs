@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use surehook_app::health::sql::monitor;
 use surehook_outbox::Database;
 use surehook_outbox::store::jobs::{Backfill, Job, Stepped, release_lane, step};
-use surehook_outbox::store::monitoring::monitor;
 use surehook_outbox::store::{endpoints, operate};
 use surehook_testkit::eventually;
 use uuid::Uuid;

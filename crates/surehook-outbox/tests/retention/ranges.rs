@@ -1,8 +1,8 @@
 //! Partitions are found by their ranges, whatever their names are.
 
+use surehook_app::alerts::sql::diagnostics::health;
 use surehook_outbox::maintenance::sweep::sweep;
 use surehook_outbox::store::installation::migrate::OUTBOX;
-use surehook_outbox::store::monitoring::diagnostics::health;
 use surehook_runtime::migrate::{Migrated, migrate};
 
 use super::fixture::DeliveryState;

@@ -1,6 +1,6 @@
 //! Retention summarizes only what kept rows need, and frees space even if that keeps failing.
 
-use surehook_outbox::store::monitoring::failures::{self, Undelivered};
+use surehook_app::alerts::sql::failures::{self, Undelivered};
 use surehook_outbox::store::operate::outdated::rule::outdating_event;
 use surehook_outbox::store::operate::{ReplaySettings, Replayed, redeliver, replay};
 use uuid::Uuid;

@@ -1,7 +1,9 @@
 //! Finds what keeps pushes and deliveries waiting in the database. It reads a table only if none is locked.
 
-use surehook_outbox::store::lanes::contention::LONG_LOCKED_LANES;
-use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
+use surehook_runtime::{Database, DatabaseError, Fragment, RunStatement as _, fragment, statement};
+
+/// A query for the lanes that have been locked for 10 s: `ordering_key`, and the holder's `pid` and `application_name`.
+pub const LONG_LOCKED_LANES: Fragment = fragment!(include_str!("sql/blockers_long_locked_lanes.sql"));
 
 /// A reason for which statements wait.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -3,11 +3,10 @@
 use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::message::title;
 use surehook_core::model::alerts::problem::{Cause, Kind, Listing, OpenProblem, Problem, subject_id};
-use surehook_outbox::store::monitoring::receivers;
 use surehook_runtime::postgres::session::Params;
 use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Sql, Statement, fragment, statement};
 
-use super::{ALERT_COLUMNS, members_json, partial_marker, read_alert};
+use super::{ALERT_COLUMNS, members_json, partial_marker, read_alert, receivers};
 
 /// Sources with this prefix are processes, which renew their alerts for as long as they run.
 pub const PROCESS_SOURCE: &str = "process:";

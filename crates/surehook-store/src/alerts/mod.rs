@@ -7,14 +7,12 @@ pub mod blockers;
 pub mod capacity;
 pub mod changes;
 pub mod public_urls;
-
-use std::time::Duration;
+pub mod receivers;
 
 use jiff::Timestamp;
 use surehook_core::model::alerts::message::title;
 use surehook_core::model::alerts::problem::{AdviceFacts, Cause, Kind, Listing, MEMBERS_MAX, Member, Problem};
 pub use surehook_core::model::alerts::{Alert, kind_names};
-use surehook_outbox::store::monitoring::monitor;
 use surehook_runtime::postgres::session::Params;
 use surehook_runtime::{
     Database, DatabaseError, Fragment, RunStatement as _, Sql, Transaction, fragment, read_row, statement,
@@ -236,21 +234,6 @@ pub async fn page(
     let (opened_at, kind, subject) = after.map(|(at, kind, subject)| (Some(at), kind, subject)).unwrap_or_default();
     let rows = client.fetch_all(statement, &[&opened_at, &kind, &subject, &limit, &since, &until]).await?;
     rows.iter().map(read_stored).collect()
-}
-
-/// Like [`monitor::problems`], but planned once per connection. PostgreSQL would plan the first six calls, which takes
-/// far longer than running them, although the parameters do not affect the plan.
-pub async fn outbox_problems(
-    transaction: &Transaction<'_>,
-    pending_max: Duration,
-    lost_max: Duration,
-) -> Result<Vec<monitor::Problem>, DatabaseError> {
-    statement!(FORCE_GENERIC_PLAN = "SET LOCAL plan_cache_mode = force_generic_plan");
-    transaction.run_batch(&FORCE_GENERIC_PLAN).await?;
-    let problems = monitor::problems(transaction, pending_max, lost_max).await?;
-    statement!(RESET_PLAN_CACHE_MODE = "SET LOCAL plan_cache_mode TO DEFAULT");
-    transaction.run_batch(&RESET_PLAN_CACHE_MODE).await?;
-    Ok(problems)
 }
 
 /// Tries to take the installation's monitor lock for this transaction. Its key must not change, because the previous

@@ -9,6 +9,7 @@ pub mod leases;
 pub mod rewinds;
 pub mod self_checks;
 pub mod storages;
+pub mod workers;
 
 use std::collections::{HashMap, HashSet};
 
@@ -94,4 +95,10 @@ pub async fn unserved_storages(database: &Database) -> Result<Vec<UnservedStorag
 pub async fn has_fsync(database: &Database) -> Result<bool, DatabaseError> {
     statement!(CHECK_FSYNC = "SELECT current_setting('fsync')::boolean");
     Ok(database.session().await?.fetch_one(&CHECK_FSYNC, &[]).await?.try_get(0)?)
+}
+
+/// Makes earlier asynchronous commits durable, by committing a write that changes no value.
+pub async fn flush_commits(database: &Database) -> Result<(), DatabaseError> {
+    statement!(FLUSH_COMMITS = "UPDATE surehook_migrations SET applied_at = applied_at");
+    database.session().await?.run_batch(&FLUSH_COMMITS).await
 }

@@ -1,6 +1,5 @@
 //! Read-only lookups: repository names, storages and health.
 
-use jiff::Timestamp;
 use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 use uuid::Uuid;
 
@@ -126,49 +125,4 @@ pub async fn storages(database: &Database) -> Result<Vec<Storage>, DatabaseError
     );
     let rows = session.fetch_all(&LIST_STORAGES, &[]).await?;
     rows.iter().map(|row| Ok(read_row!(row => Storage { storage_id, node, root, repositories }))).collect()
-}
-
-/// The state of the database, as `doctor` checks it.
-#[derive(Clone, Debug)]
-pub struct Health {
-    /// Version of the server.
-    pub server_version: String,
-    /// The newest applied migration.
-    pub schema_version: Option<String>,
-    /// Names of paused endpoints.
-    pub endpoints_paused: Vec<String>,
-    /// Dead letters that wait for an operator.
-    pub dead_letters: i64,
-    /// Deliveries that have not ended, plus published events that await fan-out.
-    pub pending: i64,
-    /// When the oldest of them was enqueued (of the heads of 10,000 lanes).
-    pub oldest_pending_at: Option<Timestamp>,
-    /// Lanes blocked by a dead letter.
-    pub lanes_blocked: i64,
-    /// The number of future weeks that have partitions.
-    pub weeks_ahead: i32,
-    /// Workers with a heartbeat in the last 15 s.
-    pub workers: i64,
-    /// The age of the oldest open transaction in the database, in seconds.
-    pub oldest_transaction_s: f64,
-    /// Now, by the database's clock.
-    pub now: Timestamp,
-}
-
-/// Reads a consistent snapshot.
-pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
-    let health = surehook_outbox::store::monitoring::diagnostics::health(database).await?;
-    Ok(Health {
-        server_version: health.server_version,
-        schema_version: health.schema_version,
-        endpoints_paused: health.endpoints_paused,
-        dead_letters: health.dead_letters,
-        pending: health.pending,
-        oldest_pending_at: health.oldest_pending_at,
-        lanes_blocked: health.lanes_blocked,
-        weeks_ahead: health.weeks_ahead,
-        workers: health.workers,
-        oldest_transaction_s: health.oldest_transaction_s,
-        now: health.now,
-    })
 }

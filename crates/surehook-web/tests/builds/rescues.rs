@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 use surehook_app::deliveries;
 use surehook_app::deliveries::replay::{self, ReplayOptions};
+use surehook_app::deliveries::sql::statistics::{self, Series};
 use surehook_app::pushes::events;
 use surehook_app::pushes::progress::ProgressResult::{Failure, NotSent, Pending, Success};
 use surehook_app::{AppError, endpoints, repositories};
-use surehook_outbox::store::operate::history::statistics::{self, Series};
 use surehook_test_app::{TestApp, request, view};
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 use uuid::Uuid;

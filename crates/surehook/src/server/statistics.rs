@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use surehook_outbox::store::monitoring::work::NEEDS_STATISTICS;
-use surehook_outbox::store::operate::history::statistics::roll_up;
+use surehook_app::deliveries::sql::statistics::roll_up;
 use surehook_runtime::postgres::conditions::Condition;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, PeriodicTask, TaskSpec};
 use surehook_runtime::{Database, DatabaseError};
+use surehook_store::conditions::NEEDS_STATISTICS;
 
 use super::context::{ProcessContext, RETRY_AFTER};
 

@@ -8,8 +8,8 @@ mod statements;
 
 use std::collections::BTreeSet;
 
-use surehook_outbox::store::lanes::contention::LONG_LOCKED_LANES;
 use surehook_outbox::store::retention::kept::{HEADS_AWAITING_BUILDS, LETTERS_AWAITING_BUILDS, STORED_EVENTS};
+use surehook_store::alerts::blockers::LONG_LOCKED_LANES;
 
 use source::{Reference, Source, crate_directory, files, is_word};
 

@@ -1,17 +1,18 @@
 //! Checks for database conditions that block delivery or weaken its guarantees.
 
 use surehook_core::model::alerts::problem::{DATABASE_SUBJECT, Kind, Member, Problem};
-use surehook_outbox::store::monitoring::diagnostics;
+use surehook_outbox::store::installation::access;
 use surehook_runtime::Database;
 use surehook_runtime::migrate::ownership;
 use surehook_store::access::database_roles;
 use surehook_store::alerts::capacity;
 use surehook_store::installation;
 use surehook_store::postgres;
-use surehook_store::repositories::lookup::Health;
 
 use super::{Finding, Level, Purpose, duplicate_ids, on_disk};
 use crate::AppError;
+use crate::alerts::sql::diagnostics;
+use crate::alerts::sql::diagnostics::Health;
 
 const TRANSACTION_AGE_MAX_S: f64 = 300.0;
 
@@ -25,7 +26,7 @@ pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose
     if let Some(cause) = capacity::probe(database).await? {
         findings.push(Finding::problem(Problem::database_unwritable(cause)).with_check("database"));
     } else if purpose == Purpose::Report
-        && let Err(error) = diagnostics::probe_writes(database).await
+        && let Err(error) = access::probe_writes(database).await
     {
         // A running process finds this with its self-check.
         let error = AppError::of_database(error, database.settings()).after("cannot claim or record deliveries: ");
@@ -92,11 +93,11 @@ async fn check_owning_login(database: &Database) -> Result<Option<Finding>, AppE
 
 /// A role is usually locked out on purpose, and a worker soon applies row security, so this opens no alert.
 async fn check_access(database: &Database) -> Result<Vec<Finding>, AppError> {
-    let finding = |notice: diagnostics::AccessNotice| {
+    let finding = |notice: access::AccessNotice| {
         let level = if notice.is_exposure { Level::Warn } else { Level::Ok };
         Finding::new("database", level, notice.problem, Some(notice.remedy))
     };
-    Ok(diagnostics::access_notices(database).await?.into_iter().map(finding).collect())
+    Ok(access::access_notices(database).await?.into_iter().map(finding).collect())
 }
 
 async fn check_privileges(database: &Database) -> Result<Option<Finding>, AppError> {

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use surehook_core::model::alerts::problem::{Kind, Problem};
-use surehook_outbox::store::lanes::worker_records::workers_before;
-use surehook_outbox::store::monitoring::diagnostics;
 use surehook_outbox::store::retention::partition_roles;
 use surehook_runtime::Database;
-use surehook_store::repositories::lookup::Health;
+use surehook_store::installation::workers::workers_before;
 
 use super::{Finding, Purpose};
 use crate::AppError;
+use crate::alerts::sql::diagnostics;
+use crate::alerts::sql::diagnostics::Health;
 use crate::wording::{count, span_words};
 
 const PENDING_AGE_MAX_S: i64 = 600;

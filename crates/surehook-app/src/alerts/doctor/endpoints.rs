@@ -12,18 +12,20 @@ use surehook_core::model::pushes::payload::PushEvent;
 use surehook_outbox::model::client_identity::CertificateSummary;
 use surehook_outbox::model::settings::{APPLICATION_TYPES, StoredEndpoint};
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns};
-use surehook_outbox::store::monitoring::endpoint_checks::{self, FailingEndpoint};
+use surehook_outbox::store::monitoring::endpoint_checks;
 use surehook_outbox::store::operate::bodies::inspect_payloads;
 use surehook_outbox::store::operate::{DeliveryFilter, list_deliveries};
 use surehook_runtime::{Database, DatabaseError, admission};
 use surehook_store::endpoints::scopes::{self, FormerName, UnmatchedEndpoint};
 use surehook_store::repositories::departures::{self, Departure};
-use surehook_store::repositories::lookup::Health;
 use uuid::Uuid;
 
 use super::{Finding, owners};
 use crate::AppError;
 use crate::alerts::members::{self, FAILING_MAX_S};
+use crate::alerts::sql::diagnostics::Health;
+use crate::alerts::sql::failures::{self, FailingEndpoint};
+use crate::alerts::sql::pagers;
 use crate::endpoints::mismatches::{Mismatch, glob_aggregates, missing_branches};
 use crate::wording::count;
 
@@ -71,7 +73,7 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
 
     let session = database.session().await?;
     let (owned, unowned): (Vec<_>, Vec<_>) =
-        endpoint_checks::failing(&session).await?.into_iter().partition(|endpoint| endpoint.has_owner);
+        failures::failing(&session).await?.into_iter().partition(|endpoint| endpoint.has_owner);
     let mut problems = Vec::from_iter(unowned.iter().map(failing));
     members::add(&session, &mut problems, Duration::MAX).await?;
     // These become notices, which need no members.
@@ -80,7 +82,7 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     for name in &health.endpoints_paused {
         findings.push(paused(name, survey.disabled_at.get(name)));
     }
-    if !endpoint_checks::has_alert_endpoint(&session).await? {
+    if !pagers::has_alert_endpoint(&session).await? {
         problems.push(Problem::new(Kind::NoAlertEndpoint, "alerts", "", "no endpoint receives alerts"));
     }
     findings.extend(problems.into_iter().map(Finding::problem));

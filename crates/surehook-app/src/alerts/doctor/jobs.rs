@@ -1,11 +1,11 @@
 //! Checks for replays, backfills and purges that have failed or stalled.
 
 use surehook_core::model::alerts::problem::{Kind, Problem};
-use surehook_outbox::store::jobs::problems::job_problems;
 use surehook_runtime::Database;
 
 use super::Finding;
 use crate::AppError;
+use crate::alerts::sql::jobs::job_problems;
 
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
     let found = job_problems(&database.session().await?).await?.into_iter();

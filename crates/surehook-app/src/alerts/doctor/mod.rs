@@ -44,18 +44,17 @@ use strum::IntoEnumIterator as _;
 use surehook_core::blocking;
 use surehook_core::config::timings::Timings;
 use surehook_git::command::{Git, GitSettings};
-use surehook_outbox::store::monitoring::work::{HAS_BUILD_DEADLINES, HAS_JOBS};
 use surehook_runtime::Statement;
 use surehook_runtime::error::error_chain;
 use surehook_store::conditions::{
-    HAS_EXPIRING_TOKENS, HAS_FORGES, HAS_MISSING_BUILDS, HAS_PUBLIC_URLS, HAS_REMOTES, HAS_STOPPED_WORKFLOWS,
-    HAS_WATCHES,
+    HAS_BUILD_DEADLINES, HAS_EXPIRING_TOKENS, HAS_FORGES, HAS_JOBS, HAS_MISSING_BUILDS, HAS_PUBLIC_URLS, HAS_REMOTES,
+    HAS_STOPPED_WORKFLOWS, HAS_WATCHES,
 };
-use surehook_store::repositories::lookup::{self, Health};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 pub use self::finding::{DoctorReport, Finding, Level};
+use super::sql::diagnostics::{self, Health};
 use crate::{App, AppError};
 
 /// A command has three connections, and a check can need two.
@@ -243,7 +242,7 @@ async fn read_health(app: &App) -> Result<Health, Vec<Finding>> {
     if blockers.is_empty() {
         let unusable =
             |error| vec![Finding::of_error("database", AppError::of_database(error, app.database.settings()))];
-        return lookup::health(&app.database).await.map_err(unusable);
+        return diagnostics::health(&app.database).await.map_err(unusable);
     }
     let mut findings = Vec::new();
     if let Ok(Ok(found)) = tokio::time::timeout(alerts_timeout(), self_check::check(&app.database)).await {

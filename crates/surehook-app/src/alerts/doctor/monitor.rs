@@ -9,10 +9,10 @@ use surehook_runtime::DatabaseError;
 use surehook_runtime::postgres::conditions;
 use surehook_store::alerts::capacity;
 use surehook_store::alerts::changes::{self, PROCESS_SOURCE, Scope};
-use surehook_store::repositories::lookup::{self, Health};
 use uuid::Uuid;
 
 use super::{Check, Purpose};
+use crate::alerts::sql::diagnostics::{self, Health};
 use crate::alerts::sql::outages::{self, Continuity};
 use crate::{App, AppError};
 
@@ -113,7 +113,7 @@ impl Monitor {
 
 impl Round {
     async fn read(app: &App, storage_id: Option<Uuid>) -> Result<Self, DatabaseError> {
-        let health = lookup::health(&app.database).await?;
+        let health = diagnostics::health(&app.database).await?;
         let mut session = app.database.session().await?;
         let open_sources = changes::open_sources(&session).await?;
         let (optional, preconditions): (Vec<Check>, Vec<_>) =

@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::Finding;
 use crate::AppError;
+use crate::alerts::sql::failures;
 
 /// The subject of a failure that many owners share.
 const OWNERS_SUBJECT: &str = "owners";
@@ -22,8 +23,7 @@ pub(super) async fn demote(database: &Database, findings: Vec<Finding>) -> Resul
     if subjects.is_empty() {
         return Ok(findings);
     }
-    let owned: HashSet<Uuid> =
-        endpoint_failures::with_owner(&database.session().await?, &subjects).await?.into_iter().collect();
+    let owned: HashSet<Uuid> = failures::with_owner(&database.session().await?, &subjects).await?.into_iter().collect();
     let demoted = |finding: Finding| {
         let is_owned = subject(&finding).is_some_and(|id| owned.contains(&id));
         if is_owned { finding.into_notice() } else { finding }

@@ -3,12 +3,12 @@
 
 use surehook_capture::routing::Routing;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
-use surehook_outbox::store::monitoring::selections;
 use surehook_runtime::{Database, admission};
 use surehook_store::endpoints::routes;
 
 use super::Finding;
 use crate::AppError;
+use crate::alerts::sql::diagnostics;
 use crate::endpoints::kinds;
 
 /// The most endpoints that one finding names.
@@ -39,7 +39,7 @@ async fn mixed_kinds(database: &Database) -> Result<Option<Finding>, AppError> {
 
 async fn lost_review_refs(database: &Database) -> Result<Option<Finding>, AppError> {
     let session = database.session().await?;
-    let candidates = selections::with_former_review_refs(&session).await?;
+    let candidates = diagnostics::with_former_review_refs(&session).await?;
     if candidates.is_empty() {
         return Ok(None);
     }

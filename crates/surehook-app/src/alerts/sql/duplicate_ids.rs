@@ -1,7 +1,6 @@
 //! Finds the ids that a lagging sequence has assigned twice, before the database enforced their uniqueness.
 
-use surehook_outbox::store::lanes::shared_lanes::endpoints_with_shared_lanes;
-use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, statement};
 
 /// The names of the affected objects, in order.
 pub struct DuplicateIds {
@@ -22,4 +21,16 @@ pub async fn find(database: &Database) -> Result<DuplicateIds, DatabaseError> {
     let session = database.session().await?;
     let repositories = session.fetch_one(&LIST_DUPLICATE_REPOSITORIES, &[]).await?.try_get(0)?;
     Ok(DuplicateIds { endpoints: endpoints_with_shared_lanes(&session).await?, repositories })
+}
+
+/// The names of their endpoints, in order.
+pub async fn endpoints_with_shared_lanes(client: &impl Sql) -> Result<Vec<String>, DatabaseError> {
+    statement!(
+        LIST_AFFECTED_ENDPOINTS = "
+        SELECT ARRAY(SELECT DISTINCT (SELECT p.name FROM endpoints AS p WHERE p.endpoint_id = k.endpoint_id)
+                       FROM outbox_lane_keys AS k
+                      WHERE k.lane_id = ANY (ARRAY(SELECT lane_id FROM outbox_lane_keys WHERE duplicate_rank > 0))
+                      ORDER BY 1)"
+    );
+    Ok(client.fetch_one(&LIST_AFFECTED_ENDPOINTS, &[]).await?.try_get(0)?)
 }

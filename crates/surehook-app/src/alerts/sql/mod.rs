@@ -3,8 +3,13 @@
 //! The planner reads the open alerts with their `scopes`, and stores what it has sent in `pages`. `outages` records
 //! when each release checks for alerts. The checks read it, `duplicate_ids` and `process_starts`.
 
+pub mod diagnostics;
 pub mod duplicate_ids;
+pub mod failures;
+pub mod jobs;
 pub mod outages;
+pub mod pagers;
 pub mod pages;
 pub(super) mod process_starts;
 pub(super) mod scopes;
+pub mod pending_alerts;

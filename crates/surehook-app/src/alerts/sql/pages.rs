@@ -4,12 +4,13 @@ use jiff::SignedDuration;
 use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::problem::page::{Page, PageMessage, PageNumbers};
 use surehook_core::model::alerts::problem::{Cause, Kind};
-use surehook_outbox::store::monitoring::alert_endpoints::alert_endpoint_ids;
 use surehook_runtime::postgres::session::Params;
 use surehook_runtime::{DatabaseError, RunStatement as _, Sql, Transaction, statement};
 use surehook_store::alerts::read_alert;
 use tokio_postgres::Row;
 use uuid::Uuid;
+
+use super::pagers::alert_endpoint_ids;
 
 const PRUNED_MAX: i64 = 1_000;
 

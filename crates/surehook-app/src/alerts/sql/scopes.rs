@@ -2,8 +2,8 @@
 
 use surehook_core::model::alerts::problem::scopes::{Dependencies, Scopes};
 use surehook_core::model::alerts::problem::{Kind, Problem, subject_id};
-use surehook_outbox::store::monitoring::receivers;
 use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
+use surehook_store::alerts::receivers;
 use uuid::Uuid;
 
 /// The dependencies of these subjects.

@@ -13,10 +13,10 @@ use surehook_outbox::model::clock::DatabaseClock;
 use surehook_outbox::model::delivery::Delivery;
 use surehook_outbox::model::retry::AttemptResponse;
 use surehook_outbox::model::target::PAGERDUTY;
-use surehook_outbox::store::monitoring::alert_endpoints::AlertEndpoint;
 
 use super::Counts;
 use super::transmission::{SendOutcome, Transmission};
+use crate::alerts::sql::pagers::AlertEndpoint;
 
 /// The ways to reach one receiver: as the configured destination, as an alert endpoint, or both.
 #[derive(Default)]

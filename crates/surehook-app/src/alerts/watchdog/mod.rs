@@ -29,7 +29,6 @@ use surehook_outbox::http::Sender;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::model::clock::DatabaseClock;
 use surehook_outbox::store::installation::encryption::require_key;
-use surehook_outbox::store::monitoring::alert_endpoints::{AlertEndpoint, alert_endpoints};
 use surehook_runtime::{Database, DatabaseError, pause};
 use surehook_store::alerts::changes;
 use tokio_util::sync::CancellationToken;
@@ -45,6 +44,7 @@ use super::loops::LoopHealth;
 use super::members::in_parentheses;
 use super::monitor::{self, Vitals};
 use super::planner::HISTORY;
+use super::sql::pagers::{AlertEndpoint, alert_endpoints};
 use crate::alerts::sql::outages::{self, Continuity};
 use crate::alerts::sql::{pages, scopes};
 

@@ -8,10 +8,11 @@ use surehook_capture::repository::backup::copy_storage;
 use surehook_capture::repository::hosted::STORAGE_DIRECTORY;
 use surehook_core::model::message::Warning;
 use surehook_git::owner::hand_over;
+use surehook_outbox::store::installation::access;
 use surehook_outbox::store::installation::migrate::OUTBOX;
-use surehook_outbox::store::monitoring::diagnostics;
 use surehook_runtime::migrate;
 use surehook_runtime::{Database, Schema, pause};
+use surehook_store::installation;
 use surehook_store::postgres::{data_directory, dump};
 
 use super::{BackupManifest, BackupRequest, DUMP, REPOSITORIES, file_error, program_error, require_direct_connection};
@@ -63,7 +64,7 @@ impl Restore {
         std::fs::rename(&staged, &self.storage_root).map_err(|error| file_error(&self.storage_root, &error))?;
         migrate::secure_restored(database, OUTBOX).await?;
         // pg_restore commits asynchronously if that is the default.
-        diagnostics::flush_commits(database).await?;
+        installation::flush_commits(database).await?;
         surehook_store::prepare(database).await?;
         pause::mark_as_copy(database).await?;
         surehook_store::repositories::recapture::begin(database).await?;
@@ -81,7 +82,7 @@ impl Restore {
             )
             .hint("Stop the servers and workers of this database."));
         }
-        let notices = diagnostics::access_notices(database).await?;
+        let notices = access::access_notices(database).await?;
         self.manifest.warnings.extend(notices.iter().map(|notice| Warning::from(notice.to_string())));
         if let Err(error) = encryption::require_key(database).await {
             self.manifest.warnings.push(error.with_hint().into());

@@ -7,14 +7,15 @@ use surehook_core::model::builds::status::{CommitStatus, StatusState};
 use surehook_core::model::builds::{BuildState, Ending, Lack, Rule};
 use surehook_core::model::pushes::result::{ProgressResult, PushResult};
 use surehook_core::model::state::{StateWord, UNCONFIRMED};
-use surehook_outbox::store::operate::audience::EndpointMatch;
-use surehook_outbox::store::operate::{DeliveryStatus, Explanation, LaneStatus};
+use surehook_outbox::store::operate::DeliveryStatus;
+use surehook_store::pushes::audience::EndpointMatch;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use crate::builds::BuildView;
 use crate::diagnosis::brief::Brief;
 use crate::diagnosis::cause::{Cause, CauseKind};
+use crate::diagnosis::sql::states::{Explanation, LaneStatus};
 use crate::diagnosis::waiting::WaitKind;
 use crate::wording::{count, status_line, when};
 

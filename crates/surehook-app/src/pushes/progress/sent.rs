@@ -7,12 +7,13 @@ use surehook_capture::payload::formats::Format;
 use surehook_core::model::builds::status::StatusState;
 use surehook_outbox::store::monitoring::endpoint_checks;
 use surehook_outbox::store::operate::events::find_event;
-use surehook_outbox::store::operate::{audience, event_webhooks};
 use surehook_runtime::admission;
+use surehook_store::pushes::audience;
 use uuid::Uuid;
 
 use super::{EndpointProgress, ProgressResult};
 use crate::builds::{BuildView, Recipients, builds_of};
+use crate::deliveries::sql::webhooks;
 use crate::diagnosis::brief::{self, Brief};
 use crate::{App, AppError, time};
 
@@ -28,7 +29,7 @@ pub(crate) async fn inspect_lines(
     if event_ids.is_empty() {
         return Ok(());
     }
-    let all = admission::transient(event_webhooks::decisive_deliveries(&app.database, event_ids)).await?;
+    let all = admission::transient(webhooks::decisive_deliveries(&app.database, event_ids)).await?;
     let mut batches: Vec<Vec<Uuid>> = Vec::new();
     for of_event in all {
         match batches.last_mut() {

@@ -1,8 +1,7 @@
 //! The feed and the statistics see each attempt once, also if it commits late.
 
-use surehook_outbox::store::operate::history::feed::feed_cursor_at;
-use surehook_outbox::store::operate::history::statistics::{self, Series};
-use surehook_outbox::store::operate::history::{FeedCursor, feed};
+use surehook_app::deliveries::sql::feed::{self, FeedCursor, feed_cursor_at};
+use surehook_app::deliveries::sql::statistics::{self, Series};
 use surehook_runtime::Database;
 use surehook_testkit::postgres;
 

@@ -170,7 +170,7 @@ async fn a_cause_selects_exactly_its_group() {
         ["no answer within 10 s", "no response within 5 s", "cannot resolve ci", "invalid certificate", "os error 111"];
     let vary = "UPDATE outbox_dlq SET last_status_code = NULL, last_error = ($1::text[])[seq / 10] WHERE endpoint_name = 'rare' AND seq < 60";
     app.sql.execute(vary, &[&errors.as_slice()]).await.unwrap();
-    let groups = surehook_outbox::store::operate::count_by_cause(&app.database).await.unwrap();
+    let groups = surehook_app::diagnosis::sql::causes::count_by_cause(&app.database).await.unwrap();
     let of_rare = groups.iter().filter(|group| group.endpoint_name == "rare");
     assert_eq!(
         of_rare.map(|group| (group.cause.as_str(), group.letters)).collect::<Vec<_>>(),

@@ -96,14 +96,6 @@ pub(crate) async fn newest_untried_lane(
     Ok(client.fetch_one(&FIND_NEWEST_UNTRIED_LANE, &[&endpoint_id]).await?.try_get(0)?)
 }
 
-/// Those of these endpoints that have an owner.
-pub async fn with_owner(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<Uuid>, DatabaseError> {
-    statement!(
-        LIST_WITH_OWNER = "SELECT endpoint_id FROM endpoints WHERE endpoint_id = ANY ($1) AND owner IS NOT NULL"
-    );
-    client.fetch_all(&LIST_WITH_OWNER, &[&endpoint_ids]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
-}
-
 /// Whether a delivery to the endpoint's current URL has ever succeeded.
 pub(crate) async fn has_url_worked(
     session: &surehook_runtime::Session,

@@ -18,6 +18,7 @@ pub mod endpoint_failures;
 pub mod endpoint_lists;
 #[doc(hidden)]
 pub mod endpoint_rows;
+pub mod event_kinds;
 pub mod options;
 #[doc(hidden)]
 pub mod overlaps;

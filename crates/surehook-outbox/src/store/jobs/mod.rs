@@ -23,7 +23,6 @@ mod hold;
 pub mod late;
 mod older_transactions;
 pub mod outdated;
-pub mod problems;
 pub mod purges;
 mod record;
 mod replay_step;
@@ -183,3 +182,11 @@ pub async fn count_running(database: &Database) -> Result<i64, DatabaseError> {
     statement!(COUNT_RUNNING = "SELECT count(*) FROM outbox_jobs WHERE state = 'running'");
     Ok(session.fetch_one(&COUNT_RUNNING, &[]).await?.get(0))
 }
+
+statement!(
+    /// A job is running, or a lane waits for its release.
+    pub(crate) HAS_JOB_WORK = "
+    SELECT EXISTS (SELECT FROM outbox_jobs WHERE state = 'running')
+        OR EXISTS (SELECT FROM outbox_purges WHERE state = 'running')
+        OR EXISTS (SELECT FROM outbox_lanes WHERE held_since IS NOT NULL)"
+);

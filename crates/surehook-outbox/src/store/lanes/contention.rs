@@ -1,11 +1,8 @@
 //! Finding lanes that other transactions have locked, and waiting for such a lock.
 
 use surehook_runtime::postgres::worker_plans;
-use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Session, Transaction, fragment, statement};
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, Transaction, statement};
 use uuid::Uuid;
-
-/// A query for the lanes that have been locked for 10 s: `ordering_key`, and the holder's `pid` and `application_name`.
-pub const LONG_LOCKED_LANES: Fragment = fragment!(include_str!("sql/contention_long_locked_lanes.sql"));
 
 /// A lane that the caller's transaction has locked.
 #[derive(Clone, Copy, Debug)]

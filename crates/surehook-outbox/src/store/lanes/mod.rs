@@ -19,6 +19,8 @@
 //! A delivery stores its event's `ctid` in `event_place`, which saves a claim the lookup by id. That is only a hint: a
 //! restore moves the event, and the worker then reads it by id. Code that creates deliveries must set the column.
 
+use surehook_runtime::statement;
+
 pub(crate) mod body_keys;
 pub mod claim;
 pub(super) mod claim_statements;
@@ -31,3 +33,8 @@ pub mod shared_lanes;
 pub(super) mod unsent;
 pub mod worker_records;
 pub mod workers;
+
+statement!(
+    /// A lane has pending deliveries, whether or not they are due.
+    pub(crate) HAS_PENDING_LANES = "SELECT EXISTS (SELECT FROM outbox_lanes WHERE ready_at IS NOT NULL)"
+);

@@ -3,51 +3,7 @@
 use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
 
-use super::failures::WAITED_FOR_RETRIES;
 use crate::model::send_mode::SendMode;
-
-/// An endpoint whose latest requests failed.
-#[derive(Clone, Debug)]
-pub struct FailingEndpoint {
-    /// Its id.
-    pub endpoint_id: Uuid,
-    /// Its name.
-    pub name: String,
-    /// It belongs to a customer.
-    pub has_owner: bool,
-    /// It receives only alerts.
-    pub is_for_alerts: bool,
-    /// It is paused, which is a failure only for an alert endpoint.
-    pub is_paused: bool,
-    /// A worker has stopped sending it anything but probes.
-    pub is_circuit_open: bool,
-    /// How long a pending delivery has been failing, in seconds. `None` if there is no such delivery.
-    pub failing_s: Option<f64>,
-    /// Nothing has succeeded since its latest dead letter.
-    pub is_dead: bool,
-    /// The status of a failed request, if there was a response.
-    pub status: Option<i32>,
-}
-
-/// Lists the active endpoints that are failing, and the paused alert endpoints, by name.
-pub async fn failing(client: &impl Sql) -> Result<Vec<FailingEndpoint>, DatabaseError> {
-    let read = |row: &tokio_postgres::Row| {
-        Ok(read_row!(row => FailingEndpoint {
-            endpoint_id, name, has_owner, is_for_alerts, is_paused, is_circuit_open, failing_s, is_dead, status,
-        }))
-    };
-    statement!(LIST_FAILING = include_str!("sql/endpoint_checks_failing.sql"), WAITED_FOR_RETRIES);
-    client.fetch_all(&LIST_FAILING, &[]).await?.iter().map(read).collect()
-}
-
-/// Whether any endpoint receives alerts.
-pub async fn has_alert_endpoint(client: &impl Sql) -> Result<bool, DatabaseError> {
-    statement!(
-        HAS_ALERT_ENDPOINT =
-            "SELECT EXISTS (SELECT FROM endpoints WHERE state <> 'removed' AND 'surehook.alert' = ANY (event_types))"
-    );
-    Ok(client.fetch_one(&HAS_ALERT_ENDPOINT, &[]).await?.try_get(0)?)
-}
 
 /// The aggregate id of a recent delivery, for each of these endpoints that has had one.
 pub async fn recent_aggregates(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<(Uuid, String)>, DatabaseError> {

@@ -11,12 +11,9 @@
 //! Every list has a limit and a stable order. Locks are brief and lanes are locked one at a time or with `SKIP LOCKED`,
 //! so these functions cannot deadlock with workers or producers.
 
-pub mod audience;
 mod blocker;
 #[doc(hidden)]
 pub mod bodies;
-#[doc(hidden)]
-pub mod causes;
 #[doc(hidden)]
 pub mod dead_letters;
 #[doc(hidden)]
@@ -26,8 +23,6 @@ mod dismiss;
 pub mod event_webhooks;
 #[doc(hidden)]
 pub mod events;
-#[doc(hidden)]
-pub mod explain;
 #[doc(hidden)]
 pub mod head;
 pub mod history;
@@ -50,7 +45,6 @@ use surehook_runtime::{Database, DatabaseError};
 use super::installation::clock;
 pub(crate) use blocker::find_blocker;
 pub use blocker::{Blocker, lane_blocker};
-pub use causes::{CauseCount, count_by_cause};
 pub use dead_letters::{
     DeadLetter, DeadLetterCount, DeadLetterFilter, DeadLetterReason, DeadLetterSelection, DeadLetterState,
     count_dead_letters, count_selected, show_dead_letter,
@@ -58,7 +52,6 @@ pub use dead_letters::{
 pub use deliveries::{Attempt, Delivery, DeliveryFilter, DeliveryStatus, attempts, show_delivery};
 pub use dismiss::{Dismissed, dismiss, dismiss_many, dismiss_selected};
 pub use events::{Event, EventFilter, SCANNED_MAX, event_payloads, show_event};
-pub use explain::{Explanation, LaneStatus, explain};
 pub use head::{HeadOutcome, retry_now, skip};
 pub use ids::{IdKind, ids_between};
 pub use lists::{

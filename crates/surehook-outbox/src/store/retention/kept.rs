@@ -1,9 +1,5 @@
 //! Finds the rows that retention has kept, so that the product can keep its own facts about them.
 
-use surehook_runtime::postgres::reader_plans::fetch_planned;
-use surehook_runtime::{Database, DatabaseError, Plan, statement};
-use uuid::Uuid;
-
 /// A subquery with the stored events.
 pub const STORED_EVENTS: &str = "(SELECT event_id, created_at, payload FROM outbox_events)";
 
@@ -20,18 +16,3 @@ pub const HEADS_AWAITING_BUILDS: &str = "SELECT head.aggregate_id, head.event_cr
 pub const LETTERS_AWAITING_BUILDS: &str = "(SELECT q.aggregate_id, q.event_id, q.event_created_at
       FROM endpoints AS p JOIN outbox_dlq AS q ON q.endpoint_id = p.endpoint_id
      WHERE p.expect_status IS NOT NULL AND NOT q.is_outdated AND outbox_is_repository_event(q.event_type))";
-
-/// Those of the deliveries that are still stored with their events, and can therefore be sent again.
-pub async fn stored_deliveries(database: &Database, ids: &[Uuid]) -> Result<Vec<Uuid>, DatabaseError> {
-    // Each `LIMIT 1` keeps its subquery a lookup.
-    statement!(
-        LIST_STORED_DELIVERIES = "
-        SELECT b.delivery_id FROM unnest($1::uuid[]) AS b (delivery_id),
-               LATERAL (SELECT event_id, event_created_at FROM outbox_deliveries
-                         WHERE delivery_id = b.delivery_id LIMIT 1) AS d,
-               LATERAL (SELECT FROM outbox_events
-                         WHERE event_id = d.event_id AND created_at = d.event_created_at AND NOT is_erased LIMIT 1) AS e"
-    );
-    let rows = fetch_planned(Plan::Indexed, database, &LIST_STORED_DELIVERIES, &[&ids]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
-}

@@ -3,10 +3,10 @@
 
 use serde_json::Value;
 use surehook_core::model::alerts::message::slack;
-use surehook_outbox::store::monitoring::pending_alerts::PendingAlert;
 
 use super::world::{Push, World};
 use super::*;
+use crate::alerts::sql::pending_alerts::PendingAlert;
 use crate::alerts::stale_pages;
 
 const SNAPSHOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/alerts/planner/tests/stories.txt");

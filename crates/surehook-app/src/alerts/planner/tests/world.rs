@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use surehook_core::model::alerts::message::{self, Origin, RenderedAlert};
-use surehook_outbox::store::monitoring::failures::FailureGroup;
 
 use super::*;
 use crate::alerts::members::{self, FAILING_MAX_S};
+use crate::alerts::sql::failures::FailureGroup;
 
 /// A push that an endpoint has not accepted.
 #[derive(Clone, Debug)]

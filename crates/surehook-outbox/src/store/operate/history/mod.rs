@@ -9,16 +9,12 @@
 mod candidates;
 pub mod deliveries;
 mod events;
-pub mod feed;
-mod horizon;
-pub mod statistics;
 
 use surehook_runtime::{Fragment, fragment};
 
 pub use deliveries::{DeliveryKey, DeliverySelection, deliveries};
 pub(super) use events::filtered_keys;
 pub use events::{EventKey, EventSelection, count_statuses, event_keys, event_keys_by_id, events};
-pub use feed::{FeedCursor, FeedPage, RecordedAttempt, feed};
 
 /// A query for the newest `$1` of the `{ROWS}` of several `{STREAMS}`. It also needs `{ROW_COLUMNS}` and
 /// `{STREAM_COLUMNS}`.

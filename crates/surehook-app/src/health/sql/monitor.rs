@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use surehook_runtime::postgres::reader_plans::fetch_planned;
-use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, Sql, read_row, statement};
+use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, Sql, Transaction, read_row, statement};
 use uuid::Uuid;
 
 /// A condition that needs an operator's attention.
@@ -82,19 +82,19 @@ pub async fn problems(
     pending_max: Duration,
     lost_max: Duration,
 ) -> Result<Vec<Problem>, DatabaseError> {
-    statement!(LIST_PROBLEMS = include_str!("sql/monitor_problems.sql"));
+    statement!(LIST_PROBLEMS = include_str!("monitor_problems.sql"));
     let rows = client.fetch_all(&LIST_PROBLEMS, &[&pending_max.as_secs_f64(), &lost_max.as_secs_f64()]).await?;
     rows.iter().map(|row| Ok(read_row!(row => Problem { kind, subject, name, details, is_recovering }))).collect()
 }
 
 /// Reads the overall progress in one statement.
 pub async fn progress(client: &impl Sql) -> Result<Progress, DatabaseError> {
-    statement!(READ_PROGRESS = include_str!("sql/monitor_progress.sql"));
+    statement!(READ_PROGRESS = include_str!("monitor_progress.sql"));
     let row = client.fetch_one(&READ_PROGRESS, &[]).await?;
     Ok(read_row!(row => Progress { now, pending, oldest_pending_age_s, is_work_without_workers }))
 }
 
-statement!(READ_BACKLOGS = include_str!("sql/monitor_backlogs.sql"));
+statement!(READ_BACKLOGS = include_str!("monitor_backlogs.sql"));
 
 /// Reads the backlog of an endpoint in one statement.
 pub async fn endpoint_backlog(client: &impl Sql, endpoint_id: Uuid) -> Result<Backlog, DatabaseError> {
@@ -112,4 +112,19 @@ fn backlog_from_row(row: &tokio_postgres::Row) -> Result<Backlog, DatabaseError>
         pending, oldest_pending_at, lanes_with_work, lanes_blocked, lanes_failing, lanes_held, last_error,
         last_error_at, next_try_at, dead_letters, last_dead_error, last_dead_at,
     }))
+}
+
+/// Like [`problems`], but planned once per connection. PostgreSQL would plan the first six calls, which takes
+/// far longer than running them, although the parameters do not affect the plan.
+pub async fn outbox_problems(
+    transaction: &Transaction<'_>,
+    pending_max: Duration,
+    lost_max: Duration,
+) -> Result<Vec<Problem>, DatabaseError> {
+    statement!(FORCE_GENERIC_PLAN = "SET LOCAL plan_cache_mode = force_generic_plan");
+    transaction.run_batch(&FORCE_GENERIC_PLAN).await?;
+    let problems = problems(transaction, pending_max, lost_max).await?;
+    statement!(RESET_PLAN_CACHE_MODE = "SET LOCAL plan_cache_mode TO DEFAULT");
+    transaction.run_batch(&RESET_PLAN_CACHE_MODE).await?;
+    Ok(problems)
 }

@@ -1,8 +1,9 @@
-//! Checks of the outbox as a whole, for diagnostic and restore tools.
+//! The facts about the database as a whole, for `doctor`.
 
 use jiff::Timestamp;
 use surehook_runtime::migrate::PARTITION_RANGES;
-use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, read_row, statement};
+use uuid::Uuid;
 
 /// A snapshot of the outbox and its database.
 #[derive(Clone, Debug)]
@@ -35,24 +36,12 @@ pub struct Health {
 /// Reads the snapshot in one statement.
 pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
     let session = database.session().await?;
-    statement!(READ_HEALTH = include_str!("sql/diagnostics_health.sql"), PARTITION_RANGES);
+    statement!(READ_HEALTH = include_str!("diagnostics_health.sql"), PARTITION_RANGES);
     let row = session.fetch_one(&READ_HEALTH, &[]).await?;
     Ok(read_row!(row => Health {
         server_version, schema_version, endpoints_paused, dead_letters, pending, oldest_pending_at, lanes_blocked,
         weeks_ahead, workers, oldest_transaction_s, now,
     }))
-}
-
-/// Fails if privileges or a publication prevent the writes that delivery needs. Changes no row.
-pub async fn probe_writes(database: &Database) -> Result<(), DatabaseError> {
-    statement!(
-        PROBE_WRITES = "
-        SET LOCAL lock_timeout = '10s';
-        UPDATE outbox_lanes SET epoch = epoch WHERE false;
-        UPDATE outbox_workers SET heartbeat = heartbeat WHERE false;
-        INSERT INTO outbox_attempts (lane_id) SELECT 0 WHERE false"
-    );
-    database.session().await?.run_batch(&PROBE_WRITES).await
 }
 
 /// The running workers that make no progress: the node, and the loop that hangs or fails.
@@ -64,36 +53,6 @@ pub async fn stalled_workers(database: &Database) -> Result<Vec<(String, String)
     );
     let rows = database.session().await?.fetch_all(&LIST_STALLED_WORKERS, &[]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
-}
-
-/// Makes earlier asynchronous commits durable, by committing a write that changes no value.
-pub async fn flush_commits(database: &Database) -> Result<(), DatabaseError> {
-    statement!(FLUSH_COMMITS = "UPDATE surehook_migrations SET applied_at = applied_at");
-    database.session().await?.run_batch(&FLUSH_COMMITS).await
-}
-
-/// Something that an administrator should know about the access of other roles.
-#[derive(Clone, Debug)]
-pub struct AccessNotice {
-    /// What was found.
-    pub problem: String,
-    /// What an administrator can do.
-    pub remedy: String,
-    /// Whether roles can read too much. Otherwise they lack access that they might expect.
-    pub is_exposure: bool,
-}
-
-impl std::fmt::Display for AccessNotice {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(formatter, "{}. {}", self.problem, self.remedy)
-    }
-}
-
-/// Names the roles that default privileges or row security lock out, and the objects that still lack row security.
-pub async fn access_notices(database: &Database) -> Result<Vec<AccessNotice>, DatabaseError> {
-    statement!(LIST_ACCESS_NOTICES = "SELECT problem, remedy, is_exposure FROM outbox_list_access_notices()");
-    let rows = database.session().await?.fetch_all(&LIST_ACCESS_NOTICES, &[]).await?;
-    rows.iter().map(|row| Ok(read_row!(row => AccessNotice { problem, remedy, is_exposure }))).collect()
 }
 
 /// REVOKE statements for the privileges that let every role act as the owner of the outbox.
@@ -110,4 +69,15 @@ pub async fn unsafe_public_grants(database: &Database) -> Result<Vec<String>, Da
     );
     let rows = database.session().await?.fetch_all(&LIST_UNSAFE_GRANTS, &[]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// The id and name of each endpoint that got the refs of reviews by default before an upgrade. Ordered by name.
+pub async fn with_former_review_refs(client: &impl Sql) -> Result<Vec<(Uuid, String)>, DatabaseError> {
+    statement!(
+        LIST_WITH_FORMER_REVIEW_REFS = "
+        SELECT endpoint_id, name FROM endpoints
+         WHERE had_review_refs AND format = 'native' AND send <> 'never' AND state <> 'removed' ORDER BY name"
+    );
+    let rows = client.fetch_all(&LIST_WITH_FORMER_REVIEW_REFS, &[]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }

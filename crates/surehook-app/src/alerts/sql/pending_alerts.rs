@@ -1,12 +1,9 @@
 //! Reads the alerts that wait for a chat or a pager, and skips those that are no longer needed.
 
+use surehook_core::model::alerts::STALE_ALERT;
+use surehook_outbox::store::lanes::unsent::{self, UnsentEnd};
 use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, read_row, statement};
 use uuid::Uuid;
-
-use crate::store::lanes::unsent::{self, UnsentEnd};
-
-/// The error that is recorded for a skipped alert.
-pub const STALE_ALERT: &str = "skipped because its alert was resolved before it could be delivered";
 
 /// A pending delivery of an alert, or of a further message about one.
 #[derive(Clone, Debug, Default)]
@@ -30,7 +27,7 @@ pub struct PendingAlert {
 /// The first pending alerts in each lane of an endpoint, by lane and position. Empty unless the endpoint has the format
 /// of Slack or PagerDuty. Omits the lanes that a worker holds.
 pub async fn list(transaction: &Transaction<'_>, endpoint_id: Uuid) -> Result<Vec<PendingAlert>, DatabaseError> {
-    statement!(LIST_PENDING_ALERTS = include_str!("sql/pending_alerts_list.sql"));
+    statement!(LIST_PENDING_ALERTS = include_str!("pending_alerts_list.sql"));
     let read = |row: &tokio_postgres::Row| {
         Ok(read_row!(row => PendingAlert { lane_id, epoch, seq, format, payload, is_failing, may_have_arrived }))
     };

@@ -1,5 +1,6 @@
 //! The measurements behind the health check and the metrics of the whole outbox.
 
+use surehook_core::telemetry::metrics::{Bloat, Gauges};
 use surehook_runtime::{DatabaseError, RunStatement as _, Session, read_row, statement};
 
 /// Checks that the database responds.
@@ -9,38 +10,9 @@ pub async fn ping(session: &Session) -> Result<(), DatabaseError> {
     Ok(())
 }
 
-/// A snapshot of the outbox's gauges. The ages, dead letters and blocked lanes, which alert rules use, leave out the
-/// endpoints with an owner.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Gauges {
-    /// Deliveries that have not ended, plus published events that await fan-out.
-    pub pending: i64,
-    /// Lanes that have work.
-    pub lanes_with_work: i64,
-    /// The age of the oldest pending delivery in seconds, or 0. Samples each endpoint's first and last 100 lanes by due
-    /// time.
-    pub oldest_pending_age_s: f64,
-    /// Dead letters in state `dead`.
-    pub dead_letters: i64,
-    /// Endpoints that are paused.
-    pub endpoints_paused: i64,
-    /// Workers with a heartbeat in the last 10 s.
-    pub workers_alive: i64,
-    /// Lanes of active endpoints that are due and unclaimed.
-    pub lanes_due: i64,
-    /// How long the most overdue of those lanes has been due in seconds, or 0.
-    pub oldest_due_age_s: f64,
-    /// Lanes that are blocked by a dead letter.
-    pub lanes_blocked: i64,
-    /// Workers that have a stalled loop, or were lost within the last day and not replaced.
-    pub workers_stuck: i64,
-    /// Jobs that are running.
-    pub jobs_running: i64,
-}
-
 /// Reads the gauges; its cost grows with the lanes that have work and the staged events, not with deliveries or history.
 pub async fn gauges(session: &Session) -> Result<Gauges, DatabaseError> {
-    statement!(READ_GAUGES = include_str!("sql/gauges.sql"));
+    statement!(READ_GAUGES = include_str!("gauges.sql"));
     let row = session.fetch_one(&READ_GAUGES, &[]).await?;
     Ok(read_row!(row => Gauges {
         pending, lanes_with_work, dead_letters, endpoints_paused, workers_alive, workers_stuck, lanes_due,
@@ -48,15 +20,6 @@ pub async fn gauges(session: &Session) -> Result<Gauges, DatabaseError> {
         oldest_pending_age_s: row.get::<_, f64>("oldest").max(row.get("oldest_staged")).max(0.0),
         oldest_due_age_s: row.get::<_, f64>("oldest_due").max(0.0),
     }))
-}
-
-/// Indicators of whether vacuum is keeping up.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Bloat {
-    /// The age of the oldest open transaction in this database in seconds, or 0.
-    pub oldest_transaction_s: f64,
-    /// The number of dead row versions per table.
-    pub dead_rows: Vec<(String, i64)>,
 }
 
 /// Reads the indicators for these tables of the current schema.

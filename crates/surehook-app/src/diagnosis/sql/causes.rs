@@ -3,12 +3,11 @@
 use std::collections::HashMap;
 
 use jiff::Timestamp;
+use surehook_outbox::model::redirect;
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::{Database, DatabaseError, Plan, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
-
-use crate::model::redirect;
 
 /// The dead letters of one endpoint that failed in the same way.
 #[derive(Clone, Debug)]
@@ -75,7 +74,7 @@ pub async fn last_failures(
     database: &Database,
     delivery_ids: &[Uuid],
 ) -> Result<HashMap<Uuid, Failure>, DatabaseError> {
-    statement!(READ_LAST_FAILURES = include_str!("sql/causes_last_failures.sql"));
+    statement!(READ_LAST_FAILURES = include_str!("causes_last_failures.sql"));
     let failure = |row: &Row| {
         let status_code = row.try_get("status_code")?;
         let error: String = row.try_get("error")?;

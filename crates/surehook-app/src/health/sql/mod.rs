@@ -78,3 +78,7 @@ pub(super) async fn repository_sources(
     };
     client.fetch_all(&READ_REPOSITORY_SOURCES, &[&ids]).await?.iter().map(read).collect()
 }
+pub mod aggregate_backlogs;
+pub mod endpoint_gauges;
+pub mod gauges;
+pub mod monitor;

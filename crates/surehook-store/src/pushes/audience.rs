@@ -1,10 +1,9 @@
 //! Finds the endpoints that receive an event, and the facts that explain why others do not.
 
 use serde::{Deserialize, Serialize};
+use surehook_outbox::store::operate::Event;
 use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
-
-use super::Event;
 
 /// How an endpoint relates to an event.
 #[derive(Debug, Deserialize)]

@@ -2,15 +2,14 @@
 
 use std::sync::Once;
 
+use surehook_outbox::model::routing::Subscription;
+use surehook_outbox::model::target::Target;
+use surehook_outbox::store::lanes::claim::target_of;
+use surehook_outbox::store::operate::{ReplaySettings, replay_in};
+use surehook_outbox::store::publishing::routing::subscription;
 use surehook_runtime::memory::{SMALL_SETTINGS_BYTES_MAX, settings_bytes_max};
-use surehook_runtime::{DatabaseError, RunStatement as _, Session, Transaction, read_row, statement};
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, Sql, Transaction, read_row, statement};
 use uuid::Uuid;
-
-use crate::model::routing::Subscription;
-use crate::model::target::Target;
-use crate::store::lanes::claim::target_of;
-use crate::store::operate::{ReplaySettings, replay_in};
-use crate::store::publishing::routing::subscription;
 
 /// Everything that is needed to send an alert to an endpoint.
 #[derive(Clone, Debug)]
@@ -37,7 +36,7 @@ pub struct DeadAlert {
 
 /// The newest dead alerts of each active alert endpoint, in the order in which their lanes must be locked.
 pub async fn dead_alerts(transaction: &Transaction<'_>) -> Result<Vec<DeadAlert>, DatabaseError> {
-    statement!(LIST_DEAD_ALERTS = include_str!("sql/alert_endpoints_dead_alerts.sql"));
+    statement!(LIST_DEAD_ALERTS = include_str!("pagers_dead_alerts.sql"));
     let rows = transaction.fetch_all(&LIST_DEAD_ALERTS, &[]).await?;
     rows.iter().map(|row| Ok(read_row!(row => DeadAlert { delivery_id, endpoint_id, payload, is_due }))).collect()
 }
@@ -50,7 +49,7 @@ pub async fn replay_alert(transaction: &Transaction<'_>, letter: &DeadAlert) -> 
 /// Lists the active HTTP endpoints that receive alerts, except those whose secrets this process cannot decrypt.
 /// Of those with large settings, it lists the oldest that fit in memory.
 pub async fn alert_endpoints(session: &Session) -> Result<Vec<AlertEndpoint>, DatabaseError> {
-    statement!(LIST_ACTIVE_ENDPOINTS = include_str!("sql/alert_endpoints_active.sql"));
+    statement!(LIST_ACTIVE_ENDPOINTS = include_str!("pagers_active.sql"));
     let mut endpoints = Vec::new();
     let mut room = settings_bytes_max();
     for row in session.fetch_all(&LIST_ACTIVE_ENDPOINTS, &[]).await? {
@@ -96,7 +95,7 @@ pub async fn are_all_alert_endpoints_failing(session: &Session) -> Result<bool, 
     if rows.is_empty() {
         return Ok(false);
     }
-    let failing = super::endpoint_checks::failing(session).await?;
+    let failing = surehook_app::alerts::sql::failures::failing(session).await?;
     for row in rows {
         let endpoint_id: Uuid = row.try_get(0)?;
         let is_paused: bool = row.try_get(1)?;
@@ -105,4 +104,13 @@ pub async fn are_all_alert_endpoints_failing(session: &Session) -> Result<bool, 
         }
     }
     Ok(true)
+}
+
+/// Whether any endpoint receives alerts.
+pub async fn has_alert_endpoint(client: &impl Sql) -> Result<bool, DatabaseError> {
+    statement!(
+        HAS_ALERT_ENDPOINT =
+            "SELECT EXISTS (SELECT FROM endpoints WHERE state <> 'removed' AND 'surehook.alert' = ANY (event_types))"
+    );
+    Ok(client.fetch_one(&HAS_ALERT_ENDPOINT, &[]).await?.try_get(0)?)
 }

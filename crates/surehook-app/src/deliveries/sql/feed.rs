@@ -2,6 +2,8 @@
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
+use surehook_outbox::store::operate::deliveries::{ATTEMPT_COLUMNS, attempt_from_row};
+use surehook_outbox::store::operate::{Attempt, database_time};
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::postgres::session::Params;
 use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
@@ -9,8 +11,6 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::horizon;
-use crate::store::operate::deliveries::{ATTEMPT_COLUMNS, attempt_from_row};
-use crate::store::operate::{Attempt, database_time};
 
 /// The attempts that one call examines, which bounds its cost if few of them match.
 const EXAMINED_MAX: i64 = 2_000;
@@ -97,7 +97,7 @@ pub async fn feed(
     }
     let until = horizon::step_end(database, from, horizon, EXAMINED_MAX).await?;
     let params: Params<'_> = &[&from, &lane_id, &seq, &attempt, &until, &endpoint_id, &aggregate_ids, &limit];
-    statement!(READ_FEED = include_str!("sql/feed.sql"), ATTEMPT_COLUMNS);
+    statement!(READ_FEED = include_str!("feed.sql"), ATTEMPT_COLUMNS);
     let rows = fetch_planned(Plan::Indexed, database, &READ_FEED, params).await?;
     let attempts = rows.iter().map(from_row).collect::<Result<Vec<_>, _>>()?;
     let (cursor, has_more) = match attempts.last() {

@@ -1,14 +1,13 @@
 //! Reads the state of a delivery together with that of its lane and endpoint.
 
 use jiff::Timestamp;
+use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::store::operate::blocker::IS_LOCKED;
+use surehook_outbox::store::operate::deliveries::{Attempt, COLUMNS, Delivery, VIEW_COLUMNS, attempts, from_row};
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
-
-use super::blocker::IS_LOCKED;
-use super::deliveries::{Attempt, COLUMNS, Delivery, VIEW_COLUMNS, attempts, from_row};
-use crate::model::endpoint::EndpointState;
 
 /// The state of a lane.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
@@ -97,7 +96,7 @@ pub async fn explain(database: &Database, delivery_id: Uuid) -> Result<Option<Ex
 
 /// Reads any number of deliveries with one query. Unknown and expired ids are left out.
 pub async fn summaries(database: &Database, delivery_ids: &[Uuid]) -> Result<Vec<Summary>, DatabaseError> {
-    statement!(READ_SUMMARIES = include_str!("sql/explain_summaries.sql"), COLUMNS, IS_LOCKED, VIEW_COLUMNS);
+    statement!(READ_SUMMARIES = include_str!("states_summaries.sql"), COLUMNS, IS_LOCKED, VIEW_COLUMNS);
     let summary = |row: &Row| Ok(read_row!(row => Summary { format, locker; facts: explanation(row)? }));
     fetch_planned(Plan::Indexed, database, &READ_SUMMARIES, &[&delivery_ids]).await?.iter().map(summary).collect()
 }

@@ -70,13 +70,13 @@ pub struct FailureGroup {
 }
 
 /// SQL for the time that the head of lane `l` has waited for the retries of the deliveries before it.
-pub(super) const WAITED_FOR_RETRIES: Fragment = fragment!(include_str!("sql/failures_waited_for_retries.sql"));
+pub(super) const WAITED_FOR_RETRIES: Fragment = fragment!(include_str!("failures_waited_for_retries.sql"));
 
 /// The heads of up to `$2` lanes of each of the endpoints `$1`.
-const PENDING: Fragment = fragment!(include_str!("sql/failures_pending.sql"), WAITED_FOR_RETRIES);
+const PENDING: Fragment = fragment!(include_str!("failures_pending.sql"), WAITED_FOR_RETRIES);
 
 /// The dead letters of the endpoints `$1`, up to `$2` for each endpoint and state.
-const DEAD_LETTERS: Fragment = fragment!(include_str!("sql/failures_dead_letters.sql"));
+const DEAD_LETTERS: Fragment = fragment!(include_str!("failures_dead_letters.sql"));
 
 /// Groups a sample of the deliveries of these endpoints, by endpoint and newest first.
 pub async fn groups(
@@ -87,8 +87,8 @@ pub async fn groups(
     if endpoint_ids.is_empty() {
         return Ok(Vec::new());
     }
-    statement!(GROUP_PENDING = include_str!("sql/failures_groups.sql"), SAMPLE = PENDING);
-    statement!(GROUP_DEAD_LETTERS = include_str!("sql/failures_groups.sql"), SAMPLE = DEAD_LETTERS);
+    statement!(GROUP_PENDING = include_str!("failures_groups.sql"), SAMPLE = PENDING);
+    statement!(GROUP_DEAD_LETTERS = include_str!("failures_groups.sql"), SAMPLE = DEAD_LETTERS);
     let statement = match which {
         Undelivered::Pending => &GROUP_PENDING,
         Undelivered::DeadLetters => &GROUP_DEAD_LETTERS,
@@ -111,4 +111,46 @@ pub async fn groups(
         .iter()
         .map(read)
         .collect()
+}
+
+/// An endpoint whose latest requests failed.
+#[derive(Clone, Debug)]
+pub struct FailingEndpoint {
+    /// Its id.
+    pub endpoint_id: Uuid,
+    /// Its name.
+    pub name: String,
+    /// It belongs to a customer.
+    pub has_owner: bool,
+    /// It receives only alerts.
+    pub is_for_alerts: bool,
+    /// It is paused, which is a failure only for an alert endpoint.
+    pub is_paused: bool,
+    /// A worker has stopped sending it anything but probes.
+    pub is_circuit_open: bool,
+    /// How long a pending delivery has been failing, in seconds. `None` if there is no such delivery.
+    pub failing_s: Option<f64>,
+    /// Nothing has succeeded since its latest dead letter.
+    pub is_dead: bool,
+    /// The status of a failed request, if there was a response.
+    pub status: Option<i32>,
+}
+
+/// Lists the active endpoints that are failing, and the paused alert endpoints, by name.
+pub async fn failing(client: &impl Sql) -> Result<Vec<FailingEndpoint>, DatabaseError> {
+    let read = |row: &tokio_postgres::Row| {
+        Ok(read_row!(row => FailingEndpoint {
+            endpoint_id, name, has_owner, is_for_alerts, is_paused, is_circuit_open, failing_s, is_dead, status,
+        }))
+    };
+    statement!(LIST_FAILING = include_str!("failures_failing.sql"), WAITED_FOR_RETRIES);
+    client.fetch_all(&LIST_FAILING, &[]).await?.iter().map(read).collect()
+}
+
+/// Those of these endpoints that have an owner.
+pub async fn with_owner(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<Uuid>, DatabaseError> {
+    statement!(
+        LIST_WITH_OWNER = "SELECT endpoint_id FROM endpoints WHERE endpoint_id = ANY ($1) AND owner IS NOT NULL"
+    );
+    client.fetch_all(&LIST_WITH_OWNER, &[&endpoint_ids]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }

@@ -2,7 +2,7 @@
 
 use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 
-use crate::store::monitoring::monitor::Problem;
+use crate::health::sql::monitor::Problem;
 
 /// Lists the failed jobs, the purges that wait for long, and the backfills whose lanes are neither filled nor released.
 /// `name` is the job's id.
@@ -10,6 +10,6 @@ pub async fn job_problems(client: &impl Sql) -> Result<Vec<Problem>, DatabaseErr
     let read = |row: &tokio_postgres::Row| {
         Ok(read_row!(row => Problem { subject, name, details; kind: "job_failed".to_owned(), is_recovering: false }))
     };
-    statement!(LIST_PROBLEMS = include_str!("sql/problems.sql"));
+    statement!(LIST_PROBLEMS = include_str!("jobs.sql"));
     client.fetch_all(&LIST_PROBLEMS, &[]).await?.iter().map(read).collect()
 }

@@ -34,6 +34,6 @@ pub async fn aggregate_backlogs(
             aggregate_id, endpoint, oldest_pending_at, is_retrying, is_blocked, dead_letters, ends_in_dead_letter,
         }))
     };
-    statement!(READ_BACKLOGS = include_str!("sql/aggregate_backlogs.sql"));
+    statement!(READ_BACKLOGS = include_str!("aggregate_backlogs.sql"));
     fetch_planned(Plan::Indexed, database, &READ_BACKLOGS, &[&aggregate_ids]).await?.iter().map(read).collect()
 }

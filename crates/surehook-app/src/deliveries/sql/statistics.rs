@@ -69,7 +69,7 @@ const EACH_SERIES: &str = "unnest($1::integer[], $2::integer[]) AS w (bucket_s, 
 const EXPIRY: &str = "now() - w.bucket_s * w.buckets * interval '1 second'";
 
 /// Selects `minute`, `endpoint_id`, `key` and `n` for the attempts from `{FROM}` until `{UNTIL}`.
-const ATTEMPT_COUNTS: Fragment = fragment!(include_str!("sql/statistics_attempt_counts.sql"));
+const ATTEMPT_COUNTS: Fragment = fragment!(include_str!("statistics_attempt_counts.sql"));
 
 /// Reads every bucket of a series, oldest first, for one endpoint or for all. The last bucket is still in progress.
 pub async fn read(
@@ -78,7 +78,7 @@ pub async fn read(
     endpoint_id: Option<Uuid>,
 ) -> Result<Vec<Bucket>, DatabaseError> {
     statement!(
-        READ_SERIES = include_str!("sql/statistics_read.sql"),
+        READ_SERIES = include_str!("statistics_read.sql"),
         ATTEMPT_COUNTS,
         FROM = "greatest({COUNTED_UNTIL}, {FIRST})",
         UNTIL = "statement_timestamp()",
@@ -140,7 +140,7 @@ pub async fn roll_up(database: &Database) -> Result<bool, DatabaseError> {
     let counts = Series::STORED.map(|series| series.buckets);
     let params: Params<'_> = &[&lengths.as_slice(), &counts.as_slice(), &from, &until];
     statement!(
-        ADD_ATTEMPTS = include_str!("sql/statistics_add_attempts.sql"),
+        ADD_ATTEMPTS = include_str!("statistics_add_attempts.sql"),
         ATTEMPT_COUNTS,
         FROM = "$3",
         UNTIL = "$4",
@@ -149,7 +149,7 @@ pub async fn roll_up(database: &Database) -> Result<bool, DatabaseError> {
         EXPIRY
     );
     transaction.run(&ADD_ATTEMPTS, params).await?;
-    statement!(SAMPLE_BACKLOG = include_str!("sql/statistics_sample_backlog.sql"), TOTAL, EACH_SERIES);
+    statement!(SAMPLE_BACKLOG = include_str!("statistics_sample_backlog.sql"), TOTAL, EACH_SERIES);
     transaction.run(&SAMPLE_BACKLOG, &params[..2]).await?;
     statement!(
         DELETE_EXPIRED = "
