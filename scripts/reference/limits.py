@@ -200,11 +200,11 @@ def published_events() -> Rows:
 
 
 def names_and_settings() -> Rows:
-    endpoint, options = "outbox/model/endpoint.rs", "outbox/model/settings.rs"
+    endpoint, url, policy = "outbox/model/endpoint.rs", "outbox/model/endpoint_url.rs", "core/model/builds/policy.rs"
     wildcards = count("outbox/model/owner.rs:WILDCARDS_MAX")
     counted = "in all its scopes and event types, counting each alternative in braces, but no final `*`"
     key = size("app/forges/credential.rs:KEY_BYTES_MAX")
-    deadline = constant("outbox/model/settings.rs:DEADLINE_MAX_S")
+    deadline = constant(f"{policy}:DEADLINE_MAX_S")
     return [
         ("Repository name", count("git/name.rs:NAME_BYTES_MAX", "characters")),
         ("Repository name segment", count("git/name.rs:SEGMENT_BYTES_MAX", "characters")),
@@ -212,24 +212,24 @@ def names_and_settings() -> Rows:
         ("Protected branch patterns", count("app/repositories/mod.rs:PROTECTED_PATTERNS_MAX")),
         ("Protected branch pattern", size("git/protection.rs:PATTERN_BYTES_MAX")),
         ("Token note", size("app/access/tokens.rs:NOTE_BYTES_MAX")),
-        ("Endpoint name", count(literal(endpoint, "name.len() <= "), "characters")),
+        ("Endpoint name", count(literal(url, "name.len() <= "), "characters")),
         ("Owner", count("outbox/model/owner.rs:OWNER_CHARS_MAX", "characters")),
         ("Event types of an owned endpoint", count("outbox/model/owner.rs:EVENT_TYPES_MAX")),
         ("Event type of an owned endpoint", size("outbox/model/owner.rs:EVENT_TYPE_BYTES_MAX")),
         ("Wildcards of an owned endpoint", f"{wildcards} {counted}"),
-        ("URL", size(literal(endpoint, "parsed.as_str().len() > "))),
+        ("URL", size(literal(url, "parsed.as_str().len() > "))),
         ("Signing secret", size("webhook/secret.rs:TEXT_BYTES_MAX")),
         ("Custom headers", count(f"{endpoint}:HEADERS_MAX")),
         ("Custom header name", size("webhook/envelope.rs:HEADER_NAME_BYTES_MAX")),
         ("Custom header value", size("webhook/envelope.rs:HEADER_VALUE_BYTES_MAX")),
         ("Allowed ranges", count("outbox/model/ranges.rs:RANGES_MAX")),
-        ("Endpoint CA certificates", size(f"{options}:CA_BYTES_MAX")),
+        ("Endpoint CA certificates", size(f"{endpoint}:CA_BYTES_MAX")),
         ("Client certificate chain or key", size("outbox/model/client_identity.rs:IDENTITY_BYTES_MAX")),
         ("Scopes per endpoint", count("outbox/model/scope.rs:SCOPES_MAX")),
         ("Scope glob", size("outbox/model/scope.rs:GLOB_BYTES_MAX")),
         ("Patterns per filter", count("app/endpoints/patch.rs:PATTERNS_MAX")),
         ("Filter pattern", size("core/model/endpoints/filter/pattern.rs:PATTERN_BYTES_MAX")),
-        ("Expected status glob", count(literal(options, "glob.chars().count() > "), "characters")),
+        ("Expected status glob", count(literal(policy, "glob.chars().count() > "), "characters")),
         ("Build deadline", f"{seconds(deadline)} ({deadline // 86_400} days)"),
         ("Remote token", size("app/forges/remotes/requests.rs:TOKEN_BYTES_MAX")),
         ("Remote key, known hosts or CA certificates", size("app/forges/remotes/requests.rs:FILE_BYTES_MAX")),

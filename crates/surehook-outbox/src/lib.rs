@@ -24,7 +24,10 @@ pub use client::{
 };
 #[doc(inline)]
 pub use {
-    model::endpoint::{Conflict, Endpoint, EndpointState, InvalidSetting, OnDead, Scope},
+    model::delivery_options::{Conflict, NotFound, OnDead},
+    model::endpoint::{Endpoint, EndpointState},
+    model::invalid_setting::InvalidSetting,
+    model::scope::Scope,
     surehook_runtime::{Database, DatabaseError, Pooler, Session, SessionError, Sql, Transaction},
     worker::subscriber::{HandlerError, HandlerFuture, Message, Subscriber},
 };

@@ -2,18 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use crate::common::Outbox;
-use surehook_outbox::model::endpoint::{EndpointChange, EndpointState, Scope};
-use surehook_outbox::store::endpoints::{self, EndpointError, NewEndpoint};
+use crate::common::{Outbox, endpoint_at};
+use surehook_outbox::model::endpoint::{EndpointChange, EndpointState};
+use surehook_outbox::model::scope::Scope;
+use surehook_outbox::store::endpoints::{self, EndpointError};
 
 #[tokio::test]
 async fn endpoints_are_added_changed_paused_and_removed() {
     let outbox = Outbox::new().await;
     let database = &outbox.database;
-    let mut new = NewEndpoint::new("ci", "https://CI.example.com:443/hook", Scope::Group("team".into()));
-    new.settings.headers = Some(BTreeMap::from([("x-team".to_owned(), "blue".to_owned())]));
-    new.settings.max_attempts = Some(7);
-    let added = endpoints::add(database, new.clone()).await.unwrap();
+    let mut new = endpoint_at("https://CI.example.com:443/hook");
+    new.scope = Some(Scope::Group("team".into()));
+    new.headers = Some(BTreeMap::from([("x-team".to_owned(), "blue".to_owned())]));
+    new.max_attempts = Some(7);
+    let added = endpoints::add(database, "ci", "native", new.clone()).await.unwrap();
     assert_eq!(added.url, "https://ci.example.com/hook");
     assert_eq!((added.aggregate_id.as_deref(), added.aggregate_group.as_deref()), (None, Some("team")));
     assert_eq!((added.max_attempts, added.timeout_ms, added.in_flight_max), (7, 60_000, 256));
@@ -22,7 +24,9 @@ async fn endpoints_are_added_changed_paused_and_removed() {
         assert!(added.secret.expose_secret().len() >= 43, "at least 256 bits");
     }
     assert!(!serde_json::to_string(&added).unwrap().contains("secret"));
-    assert!(matches!(endpoints::add(database, new).await, Err(EndpointError::NameTaken(name)) if name == "ci"));
+    assert!(
+        matches!(endpoints::add(database, "ci", "native", new).await, Err(EndpointError::NameTaken(name)) if name == "ci")
+    );
 
     let change = EndpointChange { scope: Some(Scope::All), timeout_ms: Some(500), ..EndpointChange::default() };
     let changed = endpoints::set(database, "ci", change).await.unwrap();
@@ -44,8 +48,8 @@ async fn endpoints_are_added_changed_paused_and_removed() {
     ));
     assert_eq!(endpoints::list(database, false).await.unwrap().len(), 0);
     assert_eq!(endpoints::list(database, true).await.unwrap().len(), 1);
-    let again = NewEndpoint::new("ci", "https://ci.example.com/hook", Scope::All);
-    endpoints::add(database, again).await.unwrap(); // the name is free again
+    let again = endpoint_at("https://ci.example.com/hook");
+    endpoints::add(database, "ci", "native", again).await.unwrap(); // the name is free again
 }
 
 #[tokio::test]
@@ -70,15 +74,16 @@ async fn addresses_that_are_not_public_are_refused_when_saved() {
     .into_iter()
     .enumerate()
     {
-        let mut new = NewEndpoint::new(format!("private-{nth}"), url, Scope::All);
-        match endpoints::add(&outbox.database, new.clone()).await {
+        let name = format!("private-{nth}");
+        let mut new = endpoint_at(url);
+        match endpoints::add(&outbox.database, &name, "native", new.clone()).await {
             Err(EndpointError::Invalid(invalid)) => {
                 assert!(invalid.problem.contains("not a public address"), "{url}: {invalid}");
             }
             other => panic!("{url}: {other:?}"),
         }
-        new.settings.allow_private = Some(true);
-        endpoints::add(&outbox.database, new).await.unwrap();
+        new.allow_private = Some(true);
+        endpoints::add(&outbox.database, &name, "native", new).await.unwrap();
     }
 }
 
@@ -86,7 +91,7 @@ async fn addresses_that_are_not_public_are_refused_when_saved() {
 async fn urls_lose_their_credentials_and_invalid_ones_are_refused() {
     let outbox = Outbox::new().await;
     for (name, url) in [("a", "https://user:pw@ci.example.com/"), ("b", "https://user@ci.example.com/")] {
-        let added = endpoints::add(&outbox.database, NewEndpoint::new(name, url, Scope::All)).await.unwrap();
+        let added = endpoints::add(&outbox.database, name, "native", endpoint_at(url)).await.unwrap();
         assert_eq!(added.url, "https://ci.example.com/");
     }
     for url in [
@@ -99,7 +104,7 @@ async fn urls_lose_their_credentials_and_invalid_ones_are_refused() {
         "https://ci.example.com:0/",
         "",
     ] {
-        let new = NewEndpoint::new("bad", url, Scope::All);
-        assert!(matches!(endpoints::add(&outbox.database, new).await, Err(EndpointError::Invalid(_))), "{url:?}");
+        let added = endpoints::add(&outbox.database, "bad", "native", endpoint_at(url)).await;
+        assert!(matches!(added, Err(EndpointError::Invalid(_))), "{url:?}");
     }
 }

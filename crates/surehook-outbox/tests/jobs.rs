@@ -6,8 +6,6 @@ use crate::common::backfills::add_with_backfill;
 use crate::common::{DEADLINE, Outbox};
 use jiff::Timestamp;
 use surehook_outbox::admin::jobs::{self, JobSettings};
-use surehook_outbox::model::endpoint::Scope;
-use surehook_outbox::store::endpoints::NewEndpoint;
 use surehook_outbox::store::jobs::{
     Backfill, Job, JobOutcome, JobState, NewReplay, Stepped, cancel, create_replay, find, list, resume, step,
 };
@@ -261,8 +259,13 @@ async fn backfill_waits_for_transactions_begun_during_its_creation() {
     holder.batch_execute("BEGIN; SELECT FROM outbox_retention FOR UPDATE").await.unwrap();
     let database = outbox.database.clone();
     let adding = tokio::spawn(async move {
-        let new = NewEndpoint::new("ci", "https://ci.example.com/", Scope::All);
-        add_with_backfill(&database, new, &Backfill { since: Timestamp::UNIX_EPOCH, rate: 100_000 }).await
+        add_with_backfill(
+            &database,
+            "ci",
+            "https://ci.example.com/",
+            &Backfill { since: Timestamp::UNIX_EPOCH, rate: 100_000 },
+        )
+        .await
     });
     let waits =
         "SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()";

@@ -1,6 +1,5 @@
 //! The worker stays within its memory, and works with the database connections that it gets.
 
-use surehook_outbox::store::monitoring::endpoint_checks::{build_filter_batches, build_filters};
 use surehook_outbox::{Database, Pooler, Worker};
 use surehook_runtime::Sessions;
 use surehook_testkit::postgres::{self, Pgbouncer};
@@ -76,22 +75,6 @@ async fn deliver_with_connections(outbox: &Outbox, receiver: &Receiver, url: &st
     worker.stop().await;
     assert_eq!(receiver.requests().len(), 20);
     database.close().await;
-}
-
-#[tokio::test]
-async fn large_build_filters_are_read_in_batches() {
-    let outbox = Outbox::new().await;
-    let settings = "expect_status = '*', routing = jsonb_build_object('filter', repeat('x', 600000))";
-    for number in 0..5 {
-        outbox.endpoint(&format!("ci-{number}"), "http://receiver.invalid/", settings).await;
-    }
-    let session = outbox.database.session().await.unwrap();
-    let mut sizes = Vec::new();
-    for batch in build_filter_batches(&session, "a", "a", &[]).await.unwrap() {
-        sizes.push(build_filters(&session, &batch).await.unwrap().len());
-    }
-    sizes.sort_unstable();
-    assert_eq!(sizes, [1, 2, 2]);
 }
 
 #[tokio::test]

@@ -1,8 +1,9 @@
 //! Endpoints and what an operator does, against a real PostgreSQL.
 
 use surehook_app::diagnosis::sql::states::{LaneStatus, explain};
-use surehook_outbox::model::endpoint::{EndpointState, OnDead, Scope};
-use surehook_outbox::store::endpoints::{self, NewEndpoint};
+use surehook_outbox::model::endpoint::{EndpointState, EndpointChange};
+use surehook_outbox::model::delivery_options::OnDead;
+use surehook_outbox::store::endpoints;
 use surehook_outbox::store::operate::{
     DeadLetterFilter, DeadLetterReason, DeadLetterState, DeliveryFilter, DeliveryStatus, Dismissed, EventFilter,
     HeadOutcome, ReplaySettings, Replayed, attempts, dismiss, dismiss_many, list_dead_letters, list_deliveries,
@@ -11,6 +12,8 @@ use surehook_outbox::store::operate::{
 use surehook_outbox::{Database, Session};
 use surehook_testkit::postgres::{Pgbouncer, TestDatabase};
 use uuid::Uuid;
+
+use crate::common::endpoint_at;
 
 struct World {
     database: Database,
@@ -29,8 +32,10 @@ async fn world() -> World {
 
 impl World {
     async fn endpoint(&self, name: &str) -> Uuid {
-        let new = NewEndpoint::new(name, "https://ci.example.com/hook", Scope::All);
-        endpoints::add(&self.database, new).await.unwrap().endpoint_id
+        endpoints::add(&self.database, name, "native", endpoint_at("https://ci.example.com/hook"))
+            .await
+            .unwrap()
+            .endpoint_id
     }
 
     async fn enqueue(&self, aggregate: &str, payload: &str) -> Uuid {
@@ -412,9 +417,8 @@ async fn concurrent_or_replayed_newer_event_outdates_a_dead_letter() {
 #[tokio::test]
 async fn dead_letters_can_be_dismissed_unless_they_block_a_lane() {
     let world = world().await;
-    let mut new = NewEndpoint::new("strict", "https://ci.example.com/", Scope::All);
-    new.settings.on_dead = Some(OnDead::Block);
-    endpoints::add(&world.database, new).await.unwrap();
+    let settings = EndpointChange { on_dead: Some(OnDead::Block), ..endpoint_at("https://ci.example.com/") };
+    endpoints::add(&world.database, "strict", "native", settings).await.unwrap();
     let mut dead = Vec::new();
     for (aggregate, blocks) in [("a", false), ("b", false), ("c", false), ("d", true)] {
         let delivery = world.sent(aggregate, "{}").await;
@@ -443,9 +447,8 @@ async fn dead_letters_can_be_dismissed_unless_they_block_a_lane() {
 #[tokio::test]
 async fn retry_replay_and_skip_each_unblock_a_lane() {
     let world = world().await;
-    let mut new = NewEndpoint::new("strict", "https://ci.example.com/", Scope::All);
-    new.settings.on_dead = Some(OnDead::Block);
-    endpoints::add(&world.database, new).await.unwrap();
+    let settings = EndpointChange { on_dead: Some(OnDead::Block), ..endpoint_at("https://ci.example.com/") };
+    endpoints::add(&world.database, "strict", "native", settings).await.unwrap();
     for act in ["retry", "replay", "skip"] {
         let main = r#"{"ref":"refs/heads/main"}"#;
         let (first, second) = (world.sent(act, main).await, world.sent(act, main).await);

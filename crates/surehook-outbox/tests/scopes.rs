@@ -3,17 +3,16 @@
 use std::time::Duration;
 
 use surehook_app::health::sql::monitor;
-use surehook_outbox::model::endpoint::Scope;
-use surehook_outbox::model::scope::Selector;
-use surehook_outbox::model::settings::SettingsChange;
+use surehook_outbox::model::scope::{Selector, Scope};
+use surehook_outbox::model::endpoint::EndpointChange;
 use surehook_outbox::store::endpoints::endpoint_rows;
 
 use crate::common::Outbox;
 use crate::common::explain::{buffer_accesses, warm_plan};
 
-fn globs(globs: &[&str]) -> SettingsChange {
+fn globs(globs: &[&str]) -> EndpointChange {
     let scopes = globs.iter().map(|glob| Selector::Pattern((*glob).into())).collect();
-    SettingsChange { url: Some("https://ci.example.com/".into()), scopes: Some(scopes), ..SettingsChange::default() }
+    EndpointChange { url: Some("https://ci.example.com/".into()), scopes: Some(scopes), ..EndpointChange::default() }
 }
 
 /// The endpoint's scope includes these of the names, each once. The id of an aggregate is `id:NAME`.
@@ -47,7 +46,7 @@ async fn globs_match_as_in_filters() {
     ];
     for (scopes, inside, outside) in cases {
         let saved = endpoint_rows::update(&session, "ci", globs(scopes)).await.unwrap();
-        assert_eq!(Some(saved.settings.scopes), globs(scopes).scopes);
+        assert_eq!(Some(saved.scopes), globs(scopes).scopes);
         assert_eq!(included(&outbox, &[inside, outside].concat()).await, inside, "{scopes:?}");
     }
     for invalid in [&[][..], &["a["], &["a[]"], &["[z-a]"], &["{a"], &["a}"], &["{a,{b}}"], &["a\\"]] {
@@ -60,10 +59,10 @@ async fn a_program_that_knows_one_scope_never_widens_a_list() {
     let outbox = Outbox::new().await;
     let session = outbox.database.session().await.unwrap();
     let scopes = vec![Selector::Aggregate("id:old".into()), Selector::Pattern("web/*".into())];
-    let change = SettingsChange { scopes: Some(scopes), ..globs(&[]) };
-    let added = endpoint_rows::add(&session, "ci", "native", change).await.unwrap().settings;
+    let change = EndpointChange { scopes: Some(scopes), ..globs(&[]) };
+    let added = endpoint_rows::add(&session, "ci", "native", change).await.unwrap();
     assert_eq!((added.aggregate_id, added.aggregate_group.as_deref()), (None, Some("(multiple)")));
-    let written_back = SettingsChange { scope: Some(Scope::Group("(multiple)".into())), ..SettingsChange::default() };
+    let written_back = EndpointChange { scope: Some(Scope::Group("(multiple)".into())), ..EndpointChange::default() };
     endpoint_rows::update(&session, "ci", written_back).await.unwrap();
     let names = ["old", "new", "web/a", "team/a"];
     assert_eq!(included(&outbox, &names).await, ["old", "web/a"]);
@@ -72,7 +71,7 @@ async fn a_program_that_knows_one_scope_never_widens_a_list() {
 
     outbox.sql.batch_execute("UPDATE endpoints SET aggregate_group = 'team'").await.unwrap();
     assert_eq!(included(&outbox, &names).await, ["team/a"]);
-    let stored = endpoint_rows::find(&session, "ci").await.unwrap().settings.scopes;
+    let stored = endpoint_rows::find(&session, "ci").await.unwrap().scopes;
     assert_eq!(stored, [Selector::from(Scope::Group("team".into()))]);
 
     endpoint_rows::update(&session, "ci", globs(&["t*"])).await.unwrap();

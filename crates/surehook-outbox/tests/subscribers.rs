@@ -3,9 +3,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use crate::common::{Outbox, settings};
-use surehook_outbox::model::endpoint::{EndpointChange, Scope};
-use surehook_outbox::store::endpoints::{self, EndpointError, NewEndpoint};
+use crate::common::{Outbox, endpoint_at, settings};
+use surehook_outbox::model::endpoint::EndpointChange;
+use surehook_outbox::model::scope::Scope;
+use surehook_outbox::store::endpoints::{self, EndpointError};
 use surehook_outbox::worker::subscriber::{Message, Subscriber};
 use surehook_outbox::{Subscribers, Worker, WorkerSettings};
 
@@ -151,11 +152,11 @@ async fn subscribe_is_idempotent_and_rejects_conflicting_names() {
     let add = |name: &'static str| endpoints::subscribe(&outbox.database, name, Scope::All, EndpointChange::default());
     let first = add("cache").await.unwrap();
     assert_eq!(add("cache").await.unwrap().endpoint_id, first.endpoint_id);
-    endpoints::add(&outbox.database, NewEndpoint::new("ci", "https://ci.example.com/", Scope::All)).await.unwrap();
+    endpoints::add(&outbox.database, "ci", "native", endpoint_at("https://ci.example.com/")).await.unwrap();
     assert!(matches!(add("ci").await, Err(EndpointError::NameTaken(_))));
     assert!(matches!(add("not a name").await, Err(EndpointError::Invalid(_))));
-    let rendered = NewEndpoint { format: "github".into(), ..NewEndpoint::new("x", "subscriber:x", Scope::All) };
-    assert!(matches!(endpoints::add(&outbox.database, rendered).await, Err(EndpointError::Invalid(_))));
+    let rendered = endpoints::add(&outbox.database, "x", "github", endpoint_at("subscriber:x")).await;
+    assert!(matches!(rendered, Err(EndpointError::Invalid(_))));
 }
 
 /// A handler that hangs is not called for a while. One that fails is there: it is called as before, and tries again in its time.

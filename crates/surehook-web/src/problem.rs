@@ -91,7 +91,7 @@ mod tests {
     use serde_json::json;
     use strum::VariantNames as _;
     use surehook_outbox::InvalidSetting;
-    use surehook_outbox::model::invalid_reason::InvalidReason;
+    use surehook_outbox::model::invalid_setting::InvalidReason;
 
     use super::*;
 

@@ -8,8 +8,8 @@ use surehook_core::model::alerts::message::{Origin, RenderedAlert, render_follow
 use surehook_core::model::alerts::problem::page::{PageMessage, PageUpdate, UpdateTopic};
 use surehook_core::model::alerts::problem::{Kind, Problem, subject_id};
 use surehook_core::model::alerts::{ALERT_EVENT, FOLLOW_UP_EVENT, UPDATE_EVENT};
+use surehook_outbox::model::endpoint::PAGERDUTY;
 use surehook_outbox::model::subject::subject_of;
-use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::endpoints::{EndpointError, endpoint_rows};
 use surehook_outbox::store::publishing::batch::enqueue_routed;
 use surehook_outbox::{NewEvent, Rendering};

@@ -4,8 +4,8 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing::{Routing, configure};
 use surehook_core::model::alerts::problem::Problem;
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::send_mode::SendMode;
-use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns};
 use surehook_outbox::store::jobs;
 use surehook_outbox::store::lanes::workers;
@@ -65,16 +65,16 @@ pub struct ProblemView {
 row_view! {
     /// The health of an endpoint.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-    pub struct EndpointSummary from (endpoint: StoredEndpoint, backlog: &Backlog, assessment: Assessment) {
+    pub struct EndpointSummary from (endpoint: Endpoint, backlog: &Backlog, assessment: Assessment) {
         /// Whether it receives alerts instead of events.
         #[serde(default)]
         pub is_for_alerts: bool = configure::is_for_alerts(&endpoint),
         /// Whether its `send` is `if-missing` or `never`.
         #[serde(default)]
-        pub withholds_webhooks: bool = endpoint.settings.send_mode() != SendMode::Always,
+        pub withholds_webhooks: bool = endpoint.send != SendMode::Always,
         /// Whether its `send` is `never`.
         #[serde(default)]
-        pub only_alerts: bool = endpoint.settings.send_mode() == SendMode::Never,
+        pub only_alerts: bool = endpoint.send == SendMode::Never,
         pub endpoint_id: Uuid,
         pub name: String,
         pub health: HealthState = assessment.health,

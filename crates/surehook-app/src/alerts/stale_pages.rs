@@ -11,7 +11,7 @@ use serde::Deserialize;
 use surehook_core::model::alerts::ALERT_EVENT;
 use surehook_core::model::alerts::problem::page::Page;
 use surehook_core::model::alerts::problem::{Kind, subject_id};
-use surehook_outbox::model::target::PAGERDUTY;
+use surehook_outbox::model::endpoint::PAGERDUTY;
 use surehook_runtime::{DatabaseError, Transaction};
 use surehook_store::alerts;
 use uuid::Uuid;

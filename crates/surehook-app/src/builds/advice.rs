@@ -1,10 +1,9 @@
 //! The advice for a missing build whose cause is not a lost webhook.
 
-use surehook_core::model::builds::Policy;
+use surehook_core::model::builds::{BuildPer, BuildPolicy};
 use surehook_outbox::model::scope::{SCOPES_MAX, Selector};
 use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
-use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
 use surehook_runtime::{Database, DatabaseError};
 use surehook_store::endpoints::scopes;
 
@@ -31,9 +30,8 @@ pub(super) async fn without_ci(database: &Database, build: &ExpectedBuild) -> Re
     let names = scopes::repository_names(&database.session().await?, std::slice::from_ref(endpoint)).await?;
     // The command would reject the name of a deleted repository.
     let existing = |id: &str| names.get(id).filter(|(_, exists)| *exists).map(|(name, _)| name.clone());
-    let arguments =
-        without(repository, endpoint.settings.scopes.iter().filter_map(|scope| scope.text(existing)).collect());
-    let remedy = remedy(&endpoint.name, endpoint.settings.send_mode(), &arguments);
+    let arguments = without(repository, endpoint.scopes.iter().filter_map(|scope| scope.text(existing)).collect());
+    let remedy = remedy(&endpoint.name, endpoint.send, &arguments);
     Ok(Some(format!("{repository} has never had a status. If it has no CI, {remedy}")))
 }
 
@@ -68,14 +66,14 @@ fn remedy(endpoint: &str, mode: SendMode, scopes: &[String]) -> String {
 /// `None` if the build would still be missing after that command.
 pub(super) async fn built_elsewhere(
     database: &Database,
-    deadline: &BuildDeadline,
+    policy: &BuildPolicy,
     build: &ExpectedBuild,
 ) -> Result<Option<String>, DatabaseError> {
-    if deadline.shares_builds || build.expectation.started_at.is_some() {
+    if policy.shares_builds() || build.expectation.started_at.is_some() {
         return Ok(None);
     }
 
-    let per_commit = Policy { shares_builds: true, ..Policy::of(deadline) };
+    let per_commit = BuildPolicy { expect_build_per: BuildPer::Commit, ..policy.clone() };
     let labeled = label(database, facts::read_own(database, &[&build.push]).await?, per_commit).await?;
     if labeled.coverage(&build.push).status.is_none() {
         return Ok(None);
@@ -84,7 +82,7 @@ pub(super) async fn built_elsewhere(
     Ok(Some(format!(
         "If the CI builds each commit only once, as with a merge queue, run \
          `surehook endpoint set {} --expect-build-per commit`",
-        deadline.name
+        policy.endpoint_name
     )))
 }
 

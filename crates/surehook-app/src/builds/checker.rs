@@ -13,9 +13,9 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::builds::{BuildTarget, Policy, QueueEntry};
-use surehook_outbox::store::monitoring::endpoint_checks::{self, BuildDeadline};
+use surehook_core::model::builds::{BuildTarget, QueueEntry, BuildPolicy};
 use surehook_runtime::{Database, DatabaseError};
+use surehook_store::endpoints::build_policies;
 use uuid::Uuid;
 
 use super::declines::is_declined;
@@ -86,26 +86,26 @@ impl Checker {
     async fn prune(&mut self) -> Result<(), DatabaseError> {
         let has_more = deadline_checks::prune(&self.database, self.retention_days.into()).await?;
         if !has_more {
-            let deadlines = self.deadlines().await?;
-            excuses::forget_others(&self.database, &endpoint_ids(&deadlines)).await?;
-            records::forget_others(&self.database, &endpoint_ids(&deadlines)).await?;
+            let policies = self.policies().await?;
+            excuses::forget_others(&self.database, &endpoint_ids(&policies)).await?;
+            records::forget_others(&self.database, &endpoint_ids(&policies)).await?;
             self.prune_at = Instant::now() + PRUNE_EVERY;
         }
         Ok(())
     }
 
     async fn check(&mut self) -> Result<(), DatabaseError> {
-        let deadlines = self.deadlines().await?;
+        let policies = self.policies().await?;
 
         // Drop the builds that no endpoint waits for any longer. An idle checker has dropped them already.
-        let stays_idle = self.is_idle && deadlines.is_empty();
+        let stays_idle = self.is_idle && policies.is_empty();
         if !stays_idle {
-            deadline_checks::forget_others(&self.database, self.storage_id, &endpoint_ids(&deadlines)).await?;
+            deadline_checks::forget_others(&self.database, self.storage_id, &endpoint_ids(&policies)).await?;
         }
-        self.is_idle = deadlines.is_empty();
+        self.is_idle = policies.is_empty();
 
         // Record the heartbeat. The installation's first one starts the feed where the oldest deadline was set.
-        let Some(enabled_at) = deadlines.iter().map(|deadline| deadline.updated_at).min() else { return Ok(()) };
+        let Some(enabled_at) = policies.iter().map(|policy| policy.updated_at).min() else { return Ok(()) };
         let first_cursor = serde_json::json!(feed_cursor_at(enabled_at)).to_string();
         let mut check =
             deadline_checks::beat(&self.database, self.storage_id, self.was_interrupted, &first_cursor).await?;
@@ -117,16 +117,16 @@ impl Checker {
         // Examine what has changed. The periods of two runs overlap, so that a row that commits late is still seen.
         let since = check.checked_at.checked_sub(COMMIT_DELAY_MAX).unwrap_or(Timestamp::UNIX_EPOCH);
         let period = (since, check.alive_at);
-        let builds = expected::to_examine(&self.database, self.storage_id, &deadlines, period).await?;
-        let overdue = self.examine_all(&builds, &deadlines, &check, None).await?;
+        let builds = expected::to_examine(&self.database, self.storage_id, &policies, period).await?;
+        let overdue = self.examine_all(&builds, &policies, &check, None).await?;
 
         // A status that has just been examined may have made a queued rescue unnecessary.
-        Box::pin(self.review_rescues(&deadlines, &check)).await?;
+        Box::pin(self.review_rescues(&policies, &check)).await?;
 
         // Decide the overdue builds. Only now are their queues up to date, with the progress of the builds ahead.
-        let queues = Queues::read(&self.database, &deadlines, &Vec::from_iter(&overdue), check.alive_at).await?;
+        let queues = Queues::read(&self.database, &policies, &Vec::from_iter(&overdue), check.alive_at).await?;
         self.requested_reads.clear();
-        self.examine_all(&overdue, &deadlines, &check, Some(&queues)).await?;
+        self.examine_all(&overdue, &policies, &check, Some(&queues)).await?;
 
         // Save the progress. `checked_at` claims that all earlier deliveries are known, so it waits for a backlog.
         if is_complete {
@@ -145,9 +145,9 @@ impl Checker {
                 feed::feed(&self.database, None, None, Some(cursor), ATTEMPTS_PER_PAGE).await?;
 
             // Read after the attempts, so that an endpoint that has just got a deadline misses none.
-            let deadlines = self.deadlines().await?;
-            attempts.retain(|attempt| is_awaited(attempt, &deadlines, &check.endpoint_ids));
-            self.expect(&attempts, &deadlines, check).await?;
+            let policies = self.policies().await?;
+            attempts.retain(|attempt| is_awaited(attempt, &policies, &check.endpoint_ids));
+            self.expect(&attempts, &policies, check).await?;
 
             // Advance in memory only. A crash before the end of the run repeats these attempts.
             let previous = std::mem::replace(&mut check.feed_cursor, serde_json::json!(cursor).to_string());
@@ -155,7 +155,7 @@ impl Checker {
                 // The feed does not advance while a transaction that records attempts stays open.
                 let has_advanced = previous != check.feed_cursor;
                 if has_advanced {
-                    check.endpoint_ids = endpoint_ids(&deadlines);
+                    check.endpoint_ids = endpoint_ids(&policies);
                 }
                 return Ok(has_advanced);
             }
@@ -168,7 +168,7 @@ impl Checker {
     async fn expect(
         &mut self,
         attempts: &[RecordedAttempt],
-        deadlines: &[BuildDeadline],
+        policies: &[BuildPolicy],
         check: &BuildCheck,
     ) -> Result<(), DatabaseError> {
         if attempts.is_empty() {
@@ -183,8 +183,8 @@ impl Checker {
             let Some(update) = updates.iter().find(|update| update.target.event_id == attempt.event_id) else {
                 continue;
             };
-            let deadline = deadlines.iter().find(|deadline| deadline.endpoint_id == attempt.endpoint_id);
-            if !deadline.is_some_and(|deadline| Policy::of(deadline).pull_requests.includes(update)) {
+            let policy = policies.iter().find(|policy| policy.endpoint_id == attempt.endpoint_id);
+            if !policy.is_some_and(|policy| policy.expect_pull_requests.includes(update)) {
                 continue;
             }
 
@@ -209,11 +209,11 @@ impl Checker {
     }
 
     /// Reviews the rescues that have not been delivered, and withdraws those that are no longer needed.
-    async fn review_rescues(&mut self, deadlines: &[BuildDeadline], check: &BuildCheck) -> Result<(), DatabaseError> {
+    async fn review_rescues(&mut self, policies: &[BuildPolicy], check: &BuildCheck) -> Result<(), DatabaseError> {
         for (endpoint_id, event_id) in rescues::unsent(&self.database, self.storage_id).await? {
             if let Some(build) = expected::find(&self.database, endpoint_id, event_id).await? {
-                let deadline = deadlines.iter().find(|deadline| deadline.endpoint_id == endpoint_id);
-                Rescues { database: &self.database, check }.review(&build, deadline).await?;
+                let policy = policies.iter().find(|policy| policy.endpoint_id == endpoint_id);
+                Rescues { database: &self.database, check }.review(&build, policy).await?;
             }
             self.keep_alive(check).await?;
         }
@@ -225,7 +225,7 @@ impl Checker {
     async fn examine_all(
         &mut self,
         builds: &[ExpectedBuild],
-        deadlines: &[BuildDeadline],
+        policies: &[BuildPolicy],
         check: &BuildCheck,
         queues: Option<&Queues<'_>>,
     ) -> Result<Vec<ExpectedBuild>, DatabaseError> {
@@ -234,8 +234,8 @@ impl Checker {
         // The builds are sorted by endpoint, repository and ref.
         let groups = Vec::from_iter(builds.chunk_by(|one, other| group_of(one) == group_of(other)));
         for group in groups {
-            if let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == group[0].endpoint_id) {
-                overdue.extend(self.examine(group, deadline, check, queues).await?);
+            if let Some(policy) = policies.iter().find(|policy| policy.endpoint_id == group[0].endpoint_id) {
+                overdue.extend(self.examine(group, policy, check, queues).await?);
             }
         }
         Ok(overdue)
@@ -245,21 +245,21 @@ impl Checker {
     async fn examine(
         &mut self,
         builds: &[ExpectedBuild],
-        deadline: &BuildDeadline,
+        policy: &BuildPolicy,
         check: &BuildCheck,
         queues: Option<&Queues<'_>>,
     ) -> Result<Vec<ExpectedBuild>, DatabaseError> {
         // Read the facts once for the whole ref, because the build of one push can cover another.
-        read_heads(&self.database, deadline, builds).await?;
+        read_heads(&self.database, policy, builds).await?;
         let pushes = Vec::from_iter(builds.iter().map(|build| &build.push));
-        let labeled = read_labeled(&self.database, &pushes, deadline).await?;
-        let queue = queues.and_then(|queues| queues.of(deadline));
+        let labeled = read_labeled(&self.database, &pushes, policy).await?;
+        let queue = queues.and_then(|queues| queues.of(policy));
 
         // Decide each build. The heartbeat borrows `self`, so the examination gets its own handle.
         let database = self.database.clone();
         let mut overdue = Vec::new();
         for build in builds {
-            let examination = Examination { database: &database, check, deadline, labeled: &labeled, build };
+            let examination = Examination { database: &database, check, policy, labeled: &labeled, build };
             match examination.run(queue).await? {
                 Examined::NeedsQueue => overdue.push(build.clone()),
                 Examined::Decided { unread } => self.request_reads(&unread).await?,
@@ -289,26 +289,26 @@ impl Checker {
         Ok(())
     }
 
-    async fn deadlines(&self) -> Result<Vec<BuildDeadline>, DatabaseError> {
-        endpoint_checks::build_deadlines(&self.database).await
+    async fn policies(&self) -> Result<Vec<BuildPolicy>, DatabaseError> {
+        build_policies::in_force(&self.database).await
     }
 }
 
 /// Whether the attempt delivered or withheld a webhook while its endpoint had a deadline. The endpoints in `known`
 /// already had one before the attempt.
-fn is_awaited(attempt: &RecordedAttempt, deadlines: &[BuildDeadline], known: &[Uuid]) -> bool {
+fn is_awaited(attempt: &RecordedAttempt, policies: &[BuildPolicy], known: &[Uuid]) -> bool {
     let is_delivered_or_withheld = has_delivered(&attempt.attempt) || has_withheld(&attempt.attempt);
-    let was_in_force = |deadline: &BuildDeadline| {
-        deadline.endpoint_id == attempt.endpoint_id
-            && (attempt.recorded_at >= deadline.updated_at || known.contains(&deadline.endpoint_id))
+    let was_in_force = |policy: &BuildPolicy| {
+        policy.endpoint_id == attempt.endpoint_id
+            && (attempt.recorded_at >= policy.updated_at || known.contains(&policy.endpoint_id))
     };
-    is_delivered_or_withheld && deadlines.iter().any(was_in_force)
+    is_delivered_or_withheld && policies.iter().any(was_in_force)
 }
 
 fn group_of(build: &ExpectedBuild) -> (Uuid, Uuid, &str) {
     (build.endpoint_id, build.push.repository_id, &build.push.ref_name)
 }
 
-fn endpoint_ids(deadlines: &[BuildDeadline]) -> Vec<Uuid> {
-    deadlines.iter().map(|deadline| deadline.endpoint_id).collect()
+fn endpoint_ids(policies: &[BuildPolicy]) -> Vec<Uuid> {
+    policies.iter().map(|policy| policy.endpoint_id).collect()
 }

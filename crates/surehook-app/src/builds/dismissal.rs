@@ -3,12 +3,12 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_core::model::alerts::problem::Kind;
-use surehook_core::model::builds::ExpectationState;
 use surehook_core::model::builds::keys::MissedUpdate;
 use surehook_core::model::builds::record::BuildRecord;
-use surehook_outbox::model::settings::StoredEndpoint;
-use surehook_outbox::store::monitoring::endpoint_checks::{BuildDeadline, build_deadlines};
+use surehook_core::model::builds::{BuildPolicy, ExpectationState};
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_store::alerts;
+use surehook_store::endpoints::build_policies;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -147,8 +147,8 @@ pub async fn forget(app: &App, request: ForgetExcuses) -> Result<ForgottenExcuse
 }
 
 /// Whether to suggest `remember` for a build whose keys are stored.
-pub(crate) fn offers_remembering(build: &ExpectedBuild, deadline: &BuildDeadline) -> bool {
-    deadline.expects_only_usual
+pub(crate) fn offers_remembering(build: &ExpectedBuild, policy: &BuildPolicy) -> bool {
+    policy.expects_only_usual()
         && build.expectation.state == ExpectationState::Missing
         && build.expectation.started_at.is_none()
 }
@@ -161,15 +161,15 @@ async fn selected_repository(app: &App, name: Option<&str>) -> Result<Option<Uui
 }
 
 /// The deadline of an endpoint, as a list that is empty if it has none.
-async fn deadlines_of(app: &App, endpoint_id: Uuid) -> Result<Vec<BuildDeadline>, AppError> {
-    let mut deadlines = build_deadlines(&app.database).await?;
-    deadlines.retain(|deadline| deadline.endpoint_id == endpoint_id);
-    Ok(deadlines)
+async fn policies_of(app: &App, endpoint_id: Uuid) -> Result<Vec<BuildPolicy>, AppError> {
+    let mut policies = build_policies::in_force(&app.database).await?;
+    policies.retain(|policy| policy.endpoint_id == endpoint_id);
+    Ok(policies)
 }
 
 async fn accept_stopped_workflows(
     app: &App,
-    endpoint: &StoredEndpoint,
+    endpoint: &Endpoint,
     request: &DismissBuilds,
 ) -> Result<DismissedBuilds, AppError> {
     if !request.stopped || request.remember || request.event_id.is_some() {
@@ -179,7 +179,7 @@ async fn accept_stopped_workflows(
     let endpoint_id = endpoint.endpoint_id;
     let repository_id = selected_repository(app, request.repository.as_deref()).await?;
 
-    let deadlines = deadlines_of(app, endpoint_id).await?;
+    let policies = policies_of(app, endpoint_id).await?;
     let found = records::with_stopped_workflows(&app.database.session().await?, &[endpoint_id]).await?;
     // In a repository that is named, a workflow may have left a build unconfirmed before it counts as stopped.
     let selected = match repository_id {
@@ -187,9 +187,9 @@ async fn accept_stopped_workflows(
         None => found.iter().map(|summary| summary.repository_id).collect(),
     };
     let mut accepted = 0;
-    if let Some(deadline) = deadlines.first() {
+    if let Some(policy) = policies.first() {
         for &id in &selected {
-            records::change(&app.database, (endpoint_id, id), &deadline.context, BuildRecord::retire).await?;
+            records::change(&app.database, (endpoint_id, id), policy.context(), BuildRecord::retire).await?;
             accepted += 1;
         }
     }
@@ -198,13 +198,13 @@ async fn accept_stopped_workflows(
     if found.iter().all(|summary| selected.contains(&summary.repository_id)) {
         alerts::clear(&session, Kind::WorkflowStopped, &endpoint_id.to_string()).await?;
     }
-    let remaining = missing::list(&session, &deadlines).await?.iter().map(|misses| misses.builds).sum();
+    let remaining = missing::list(&session, &policies).await?.iter().map(|misses| misses.builds).sum();
     Ok(DismissedBuilds { dismissed: 0, remaining, remembered: None, accepted_repositories: Some(accepted) })
 }
 
 /// Excuses the keys of a missed build, or accepts the contexts that have reported in place of the usual CI server.
 /// Returns the description of the updates that then open no alert.
-async fn remember(app: &App, endpoint: &StoredEndpoint, request: &DismissBuilds) -> Result<String, AppError> {
+async fn remember(app: &App, endpoint: &Endpoint, request: &DismissBuilds) -> Result<String, AppError> {
     let name = &endpoint.name;
     let list_builds = format!("List them with: surehook build list --state missing --endpoint {name}");
     let refusal = |reason: &str| {
@@ -223,7 +223,7 @@ async fn remember(app: &App, endpoint: &StoredEndpoint, request: &DismissBuilds)
             AppError::not_found(format!("Endpoint {name} expects no build of event {event_id}.")).hint(list_builds)
         );
     };
-    if endpoint.settings.expect_builds != "usual" {
+    if !build_policies::load(&app.database.session().await?, endpoint.endpoint_id).await?.expects_only_usual() {
         return Err(refusal(&format!("endpoint {name} expects all builds, and not only the usual ones")));
     }
     if build.expectation.started_at.is_some() {
@@ -249,14 +249,14 @@ async fn remember(app: &App, endpoint: &StoredEndpoint, request: &DismissBuilds)
 /// Accepts contexts as those of a CI server, which also ends the repository's other missing builds that have them.
 async fn accept_contexts(app: &App, build: &ExpectedBuild, contexts: &[String]) -> Result<(), AppError> {
     let database = &app.database;
-    let Some(deadline) = deadlines_of(app, build.endpoint_id).await?.pop() else { return Ok(()) };
+    let Some(policy) = policies_of(app, build.endpoint_id).await?.pop() else { return Ok(()) };
     let key = (build.endpoint_id, build.push.repository_id);
-    records::change(database, key, &deadline.context, |record, now| record.accept(contexts, now)).await?;
+    records::change(database, key, policy.context(), |record, now| record.accept(contexts, now)).await?;
 
     let now = time::now(app).await?;
     for other in expected::missing_in(database, build.endpoint_id, build.push.repository_id).await? {
         if other.push.event_id != build.push.event_id {
-            let labeled = read_labeled(database, &[&other.push], &deadline).await?;
+            let labeled = read_labeled(database, &[&other.push], &policy).await?;
             reconsider(database, &other, &labeled, now).await?;
         }
     }

@@ -55,7 +55,7 @@ impl<'a> DueReader<'a> {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
                 let record = records::find(&self.database.session().await?, endpoint_id, repository_id).await?;
-                entry.insert(record.for_glob(&labeled.policy.context))
+                entry.insert(record.for_glob(labeled.policy.context()))
             }
         };
         Box::pin(find_absent(self.database, record, labeled, update, Purpose::Provisional)).await

@@ -7,10 +7,9 @@ use surehook_core::model::builds::keys::UpdateKeys;
 use surehook_core::model::builds::status::StatusState;
 use surehook_core::model::builds::verdict::WebhookState;
 use surehook_core::model::builds::{
-    Coverage, Decision, ExpectationState, Judgment, LabeledFacts, Lesson, NeededFact, Queue, QueueEntry,
+    BuildPolicy, Coverage, Decision, ExpectationState, Judgment, LabeledFacts, Lesson, NeededFact, Queue, QueueEntry,
     RequestedFacts, Rule, Update, UsualBuilds, UsualFacts, judge, step, update_to_judge,
 };
-use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
 use surehook_runtime::{Database, DatabaseError};
 
 use super::due::DueReader;
@@ -24,7 +23,7 @@ use super::{read_usual, triggers};
 pub(super) struct Examination<'a> {
     pub(super) database: &'a Database,
     pub(super) check: &'a BuildCheck,
-    pub(super) deadline: &'a BuildDeadline,
+    pub(super) policy: &'a BuildPolicy,
     pub(super) labeled: &'a LabeledFacts,
     pub(super) build: &'a ExpectedBuild,
 }
@@ -42,7 +41,7 @@ impl<'a> Examination<'a> {
     /// Calls [`step`] until it decides, and reads each fact that it asks for. Without a `queue`, an overdue build stays
     /// undecided.
     pub(super) async fn run(&self, queue: Option<&'a Queue>) -> Result<Examined<'a>, DatabaseError> {
-        let Self { database, check, deadline, labeled, build } = *self;
+        let Self { database, check, policy, labeled, build } = *self;
         let rescues = Rescues { database, check };
 
         let mut requested = RequestedFacts { queue, ..RequestedFacts::default() };
@@ -55,7 +54,7 @@ impl<'a> Examination<'a> {
                 }
                 Err(NeededFact::Usual) => requested.usual = Some(Box::pin(self.usual_facts()).await?),
                 Err(NeededFact::Rescue { due_at }) => {
-                    requested.rescue = Some(Box::pin(rescues.facts(build, deadline, due_at)).await?);
+                    requested.rescue = Some(Box::pin(rescues.facts(build, policy, due_at)).await?);
                 }
                 Ok(decision) => {
                     Box::pin(self.store(&decision)).await?;
@@ -63,7 +62,7 @@ impl<'a> Examination<'a> {
                     // If the outbox refuses a rescue, the rules decide again, and know of the refusal.
                     match &mut requested.rescue {
                         Some(rescue) if decision.rule == Rule::Rescue => {
-                            rescue.webhooks = Box::pin(rescues.send(build, deadline)).await?;
+                            rescue.webhooks = Box::pin(rescues.send(build, policy)).await?;
                             if rescue.webhooks != WebhookState::Refused {
                                 return Ok(Examined::Decided { unread: Vec::new() });
                             }
@@ -93,7 +92,7 @@ impl<'a> Examination<'a> {
 
     /// The new state is saved last, so that a crash repeats the other writes.
     async fn store(&self, decision: &Decision<'_>) -> Result<(), DatabaseError> {
-        let Self { database, deadline, labeled, build, .. } = *self;
+        let Self { database, policy, labeled, build, .. } = *self;
 
         // Progress and lessons count even if the state stays the same.
         self.record_progress(decision.coverage).await?;
@@ -106,7 +105,7 @@ impl<'a> Examination<'a> {
         }
 
         if build.expectation.becomes_missing(decision.next) {
-            let endpoint = deadline.name.as_str();
+            let endpoint = policy.endpoint_name.as_str();
             let commit = build.push.commit_sha.as_str();
             tracing::warn!(endpoint, repository = build.repository.as_str(), commit, "a build is missing");
         }

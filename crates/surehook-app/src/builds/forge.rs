@@ -7,10 +7,10 @@ use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join_all, join3};
-use surehook_core::model::builds::{self, ExpectationState, LabeledFacts, Policy, StoredBuild};
+use surehook_core::model::builds::{self, BuildPolicy, ExpectationState, LabeledFacts, StoredBuild};
 use surehook_forge::{Client, ForkBuild};
-use surehook_outbox::store::monitoring::endpoint_checks::{self, BuildDeadline};
 use surehook_runtime::{Database, DatabaseError};
+use surehook_store::endpoints::build_policies;
 use surehook_store::{forges, installation};
 use uuid::Uuid;
 
@@ -31,22 +31,22 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Makes the reads and surveys that are due for a storage's repositories. Connections are read concurrently.
 pub async fn read_forges(database: &Database, storage_id: Uuid) -> Result<(), DatabaseError> {
-    let deadlines = endpoint_checks::build_deadlines(database).await?;
-    if deadlines.is_empty() {
+    let policies = build_policies::in_force(database).await?;
+    if policies.is_empty() {
         return Ok(());
     }
     let started = Instant::now();
     let mut by_connection: HashMap<Uuid, Vec<DueRead>> = HashMap::new();
-    for read in forge_statuses::due(database, storage_id, &deadlines).await? {
+    for read in forge_statuses::due(database, storage_id, &policies).await? {
         by_connection.entry(read.source.connection_id).or_default().push(read);
     }
-    let scheduled = by_connection.values().map(|reads| read_connection(database, reads, &deadlines, started));
+    let scheduled = by_connection.values().map(|reads| read_connection(database, reads, &policies, started));
     let scheduled = Vec::from_iter(scheduled);
     let requested = read_requested(database, storage_id, started);
-    let surveys = survey::run_due(database, storage_id, &deadlines, started);
+    let surveys = survey::run_due(database, storage_id, &policies, started);
     let (scheduled, requested, surveys) = join3(join_all(scheduled), requested, surveys).await;
     // The builds of new updates come first.
-    let heads = Box::pin(check::read_due_heads(database, storage_id, &deadlines, started)).await;
+    let heads = Box::pin(check::read_due_heads(database, storage_id, &policies, started)).await;
     scheduled.into_iter().chain([requested, surveys, heads]).collect()
 }
 
@@ -119,7 +119,7 @@ async fn usable_client(database: &Database, source: &ForgeSource) -> Result<Opti
 async fn read_connection(
     database: &Database,
     reads: &[DueRead],
-    deadlines: &[BuildDeadline],
+    policies: &[BuildPolicy],
     started: Instant,
 ) -> Result<(), DatabaseError> {
     let Some(first) = reads.first() else { return Ok(()) };
@@ -132,10 +132,10 @@ async fn read_connection(
 
     let mut failing = HashSet::new();
     for (index, read) in reads.iter().enumerate() {
-        let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == read.build.endpoint_id) else {
+        let Some(policy) = policies.iter().find(|policy| policy.endpoint_id == read.build.endpoint_id) else {
             continue;
         };
-        match read_build(database, &mut reader, read, deadline).await {
+        match read_build(database, &mut reader, read, policy).await {
             Ok(()) => failing.clear(),
             Err(ReadError::Database(error)) => return Err(error),
             Err(ReadError::Forge(error)) => {
@@ -163,10 +163,10 @@ async fn read_build(
     database: &Database,
     reader: &mut Reader<'_>,
     read: &DueRead,
-    deadline: &BuildDeadline,
+    policy: &BuildPolicy,
 ) -> Result<(), ReadError> {
-    let labeled = Box::pin(read_own_commits(database, reader, read, deadline)).await?;
-    match Box::pin(complete_read(database, reader, read, deadline, labeled)).await {
+    let labeled = Box::pin(read_own_commits(database, reader, read, policy)).await?;
+    match Box::pin(complete_read(database, reader, read, policy, labeled)).await {
         // The connection has just worked, so only this verdict waits for the next read.
         Err(ReadError::Forge(error)) => {
             Ok(forge_statuses::record_failure(database, std::slice::from_ref(read), &error).await?)
@@ -181,7 +181,7 @@ async fn complete_read(
     database: &Database,
     reader: &mut Reader<'_>,
     read: &DueRead,
-    deadline: &BuildDeadline,
+    policy: &BuildPolicy,
     mut labeled: LabeledFacts,
 ) -> Result<(), ReadError> {
     let push = &read.build.push;
@@ -191,13 +191,13 @@ async fn complete_read(
 
     let is_verdict_near = (read.is_deciding || read.is_evidence_requested) && is_missing(&labeled);
     if is_verdict_near && reader.read_latest_runs(&read.source).await? {
-        labeled = Box::pin(read_own_commits(database, reader, read, deadline)).await?;
+        labeled = Box::pin(read_own_commits(database, reader, read, policy)).await?;
     }
 
     let is_running = labeled.coverage(push).own.is_some_and(|own| !own.has_result());
     let is_overdue = is_missing(&labeled) && !Box::pin(reader.end_pull_request(read, &labeled)).await?;
     if read.is_deciding && is_overdue {
-        if labeled.policy.expects_only_usual && !is_running {
+        if labeled.policy.expects_only_usual() && !is_running {
             reader.read_release(read, &labeled).await?;
         }
         for sha in labeled.inner_heads_to_read(push) {
@@ -205,7 +205,7 @@ async fn complete_read(
         }
         for sha in forge_statuses::later_commits(database, push).await? {
             reader.read_commit(&read.source, &sha).await?;
-            if !is_missing(&read_labeled(database, &[push], deadline).await?) {
+            if !is_missing(&read_labeled(database, &[push], policy).await?) {
                 break;
             }
         }
@@ -217,7 +217,7 @@ async fn complete_read(
     {
         reader.read_commit(&read.source, newest).await?;
     }
-    let is_rescue_near = read.is_deciding && is_overdue && !is_running && may_be_rescued(&read.build, deadline);
+    let is_rescue_near = read.is_deciding && is_overdue && !is_running && may_be_rescued(&read.build, policy);
     if is_rescue_near || read.is_evidence_requested {
         let evidence = Box::pin(evidence::surroundings(database, &read.build)).await?;
         if let Some(evidence) = &evidence {
@@ -242,23 +242,23 @@ async fn read_own_commits(
     database: &Database,
     reader: &mut Reader<'_>,
     read: &DueRead,
-    deadline: &BuildDeadline,
+    policy: &BuildPolicy,
 ) -> Result<LabeledFacts, ReadError> {
     let push = &read.build.push;
     let updates = if push.is_pull_request() { events::updates(database, &[push.event_id]).await? } else { Vec::new() };
     let number = updates.first().and_then(fork_number);
     if let Some(in_fork) = reader.read_head(&read.source, &push.commit_sha, number).await? {
-        record_fork_build(database, read, deadline, &in_fork).await?;
+        record_fork_build(database, read, policy, &in_fork).await?;
     }
 
-    let mut labeled = read_labeled(database, &[push], deadline).await?;
+    let mut labeled = read_labeled(database, &[push], policy).await?;
     if let Some(earlier) = labeled.earlier_commit(push) {
         reader.read_commit(&read.source, earlier).await?;
-        labeled = read_labeled(database, &[push], deadline).await?;
+        labeled = read_labeled(database, &[push], policy).await?;
     }
     if let Some(previous) = labeled.head_to_compare(push) {
         reader.read_commit(&read.source, previous).await?;
-        labeled = read_labeled(database, &[push], deadline).await?;
+        labeled = read_labeled(database, &[push], policy).await?;
     }
     Ok(labeled)
 }
@@ -267,10 +267,10 @@ async fn read_own_commits(
 async fn record_fork_build(
     database: &Database,
     read: &DueRead,
-    deadline: &BuildDeadline,
+    policy: &BuildPolicy,
     in_fork: &ForkBuild,
 ) -> Result<(), DatabaseError> {
-    let is_matching = has_matching_run(in_fork, &Policy::of(deadline).glob());
+    let is_matching = has_matching_run(in_fork, &policy.glob());
     if read.build.is_built_in_fork || !is_matching {
         return Ok(());
     }

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use surehook_capture::repository::pull_request;
 use surehook_core::blocking;
-use surehook_core::model::builds::Policy;
+use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::endpoints::filter::has_skip_marker;
-use surehook_outbox::store::monitoring::endpoint_checks::{BuildDeadline, with_filters};
+use surehook_outbox::store::monitoring::endpoint_checks::with_filters;
 use surehook_runtime::{Database, DatabaseError};
 use surehook_store::installation::storages;
 use uuid::Uuid;
@@ -28,11 +28,11 @@ pub(super) async fn read_repository<T: Send + 'static>(
 /// build is next examined: the webhook can precede the poll, and the commits of a fork may never arrive.
 pub(super) async fn read_heads(
     database: &Database,
-    deadline: &BuildDeadline,
+    policy: &BuildPolicy,
     builds: &[ExpectedBuild],
 ) -> Result<(), DatabaseError> {
     let Some(first) = builds.first().filter(|build| build.push.is_pull_request()) else { return Ok(()) };
-    let honors_markers = Policy::of(deadline).honors_skip_markers();
+    let honors_markers = policy.honors_skip_markers();
     if !honors_markers && with_filters(&database.session().await?, &[first.endpoint_id]).await?.is_empty() {
         return Ok(());
     }

@@ -6,14 +6,15 @@ use surehook_core::model::alerts::builds::{
 };
 use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::builds::status::CommitStatus;
-use surehook_core::model::builds::{CiKind, ContextGlob, LabeledFacts, Policy, Report, UpdateClass, WORKFLOW_ACCOUNTS};
+use surehook_core::model::builds::{
+    BuildPolicy, CiKind, ContextGlob, LabeledFacts, Report, UpdateClass, WORKFLOW_ACCOUNTS,
+};
 use surehook_core::model::pushes::payload::PushEvent;
 use surehook_core::model::wording::truncate;
 use surehook_forge::Profile;
 use surehook_forge::hooks::PullRequestHeading;
+use surehook_outbox::model::endpoint::NATIVE;
 use surehook_outbox::model::send_mode::SendMode;
-use surehook_outbox::model::target::NATIVE;
-use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
 use surehook_outbox::store::operate;
 use surehook_outbox::store::operate::bodies::inspect_payloads;
 use surehook_runtime::Database;
@@ -38,7 +39,7 @@ const URL_CHARS_MAX: usize = 1_000;
 pub(crate) struct MissingBuild<'a> {
     pub(crate) alerted: AlertedBuild,
     build: &'a ExpectedBuild,
-    deadline: &'a BuildDeadline,
+    policy: &'a BuildPolicy,
     home_page: Option<Url>,
     /// That of the forge connection which follows the repository.
     profile: Option<&'static Profile>,
@@ -50,7 +51,7 @@ impl<'a> MissingBuild<'a> {
     /// Reads builds of one repository, in three queries.
     pub(crate) async fn read(
         database: &Database,
-        deadline: &'a BuildDeadline,
+        policy: &'a BuildPolicy,
         builds: &[&'a ExpectedBuild],
     ) -> Result<Vec<Self>, AppError> {
         let Some(first) = builds.first() else { return Ok(Vec::new()) };
@@ -58,8 +59,7 @@ impl<'a> MissingBuild<'a> {
         let home_page = links::home_pages_in(database, &[repository_id]).await?.remove(&repository_id);
         let forge = forges::of_repository(&database.session().await?, repository_id).await?;
         let profile = forge.map(|(forge, _)| Profile::of(forge.settings.kind));
-        let mut read =
-            Vec::from_iter(builds.iter().map(|build| Self::new(deadline, build, home_page.clone(), profile)));
+        let mut read = Vec::from_iter(builds.iter().map(|build| Self::new(policy, build, home_page.clone(), profile)));
 
         let event_ids = Vec::from_iter(builds.iter().map(|build| build.push.event_id));
         inspect_payloads(database, &event_ids, |event_id, event| {
@@ -76,7 +76,7 @@ impl<'a> MissingBuild<'a> {
     }
 
     fn new(
-        deadline: &'a BuildDeadline,
+        policy: &'a BuildPolicy,
         build: &'a ExpectedBuild,
         home_page: Option<Url>,
         profile: Option<&'static Profile>,
@@ -86,8 +86,8 @@ impl<'a> MissingBuild<'a> {
         let alerted = AlertedBuild {
             event_id: push.event_id,
             delivery_id: build.delivery_id,
-            endpoint_id: deadline.endpoint_id,
-            endpoint: deadline.name.clone(),
+            endpoint_id: policy.endpoint_id,
+            endpoint: policy.endpoint_name.clone(),
             repository_id: push.repository_id,
             repository: build.repository.clone(),
             ref_name: push.ref_name.clone(),
@@ -97,7 +97,7 @@ impl<'a> MissingBuild<'a> {
             result: if build.expectation.started_at.is_some() { BuildResult::Stuck } else { BuildResult::Missing },
             ..AlertedBuild::default()
         };
-        Self { alerted, build, deadline, home_page, profile, actor: None }
+        Self { alerted, build, policy, home_page, profile, actor: None }
     }
 
     /// Also adds the status that shows the cause. Only an administrator gets the body of the CI server's response,
@@ -107,8 +107,8 @@ impl<'a> MissingBuild<'a> {
         database: &Database,
         is_for_admin: bool,
     ) -> Result<MissDiagnosis, AppError> {
-        let Self { build, deadline, .. } = *self;
-        let labeled = read_labeled(database, &[&build.push], deadline).await?;
+        let Self { build, policy, .. } = *self;
+        let labeled = read_labeled(database, &[&build.push], policy).await?;
         let mut precedent = self.precedent(database, &labeled).await?;
         let ci = self.name_ci(database, &labeled, precedent.as_mut()).await?;
 
@@ -130,8 +130,8 @@ impl<'a> MissingBuild<'a> {
                 .await?
                 .first()
                 .is_some_and(|newest| *newest != build.push.commit_sha),
-            has_url: deadline.has_url,
-            can_be_remembered: offers_remembering(build, deadline),
+            has_url: policy.has_url,
+            can_be_remembered: offers_remembering(build, policy),
         })
     }
 
@@ -186,7 +186,7 @@ impl<'a> MissingBuild<'a> {
         labeled: &LabeledFacts,
         ci: Option<CiKind>,
     ) -> Result<MissCause, AppError> {
-        let Self { build, deadline, .. } = *self;
+        let Self { build, policy, .. } = *self;
         let push = &build.push;
         if build.expectation.started_at.is_some() {
             if let Some(status) = labeled.coverage(push).status {
@@ -227,7 +227,7 @@ impl<'a> MissingBuild<'a> {
             return Ok(MissCause::Bystander(report.status.context.clone()));
         }
         let has_build = labeled.all_counted().any(|report| report.status.sha == push.commit_sha);
-        Ok(cause_of_contexts(&deadline.context, expected::contexts(database, push).await?, has_build))
+        Ok(cause_of_contexts(policy.context(), expected::contexts(database, push).await?, has_build))
     }
 
     /// With `usual`, a build is missing only if it has a precedent, although its builds may have expired.
@@ -250,7 +250,7 @@ impl<'a> MissingBuild<'a> {
         labeled: &LabeledFacts,
         precedent: Option<&mut EarlierBuild>,
     ) -> Result<Option<CiKind>, AppError> {
-        let glob = Policy::of(self.deadline).glob();
+        let glob = self.policy.glob();
         let mut latest = facts::latest_statuses(database, self.build.push.repository_id).await?;
         latest.retain(|report| glob.matches(&report.status.context));
         let any_kind = latest.iter().find(|report| report.is_recognized()).map(Report::ci_kind);
@@ -276,7 +276,7 @@ impl<'a> MissingBuild<'a> {
     async fn webhook_outcome(&self, database: &Database, quotes_body: bool) -> Result<WebhookOutcome, AppError> {
         let build = self.build;
         if !build.is_sent {
-            return Ok(match self.deadline.send {
+            return Ok(match self.policy.send {
                 _ if build.rescue_obstacle.is_some() => WebhookOutcome::Withheld(build.rescue_obstacle),
                 _ if build.rescued_at.is_some() => WebhookOutcome::Undelivered,
                 SendMode::Never => WebhookOutcome::NeverSent,
@@ -294,10 +294,10 @@ impl<'a> MissingBuild<'a> {
     }
 
     async fn notes(&self, database: &Database, is_usual: bool, is_for_admin: bool) -> Result<Vec<String>, AppError> {
-        let Self { build, deadline, .. } = *self;
+        let Self { build, policy, .. } = *self;
         let mut notes = Vec::new();
-        if let Some(former) = former_name(database, build).await?.filter(|_| deadline.has_url) {
-            let advice = if build.push.is_pull_request() || deadline.format == NATIVE {
+        if let Some(former) = former_name(database, build).await?.filter(|_| policy.has_url) {
+            let advice = if build.push.is_pull_request() || policy.format == NATIVE {
                 "A redelivery keeps the old name, so push another commit or start the build in the CI server"
             } else {
                 "A redelivery has the new name"
@@ -314,7 +314,7 @@ impl<'a> MissingBuild<'a> {
             notes.extend(advice::without_ci(database, build).await?);
             // A tag's commit has usually been built before, so a CI server that builds tags builds commits twice.
             if !(is_usual && build.push.ref_name.starts_with("refs/tags/")) {
-                notes.extend(Box::pin(advice::built_elsewhere(database, deadline, build)).await?);
+                notes.extend(Box::pin(advice::built_elsewhere(database, policy, build)).await?);
             }
         }
         Ok(notes)

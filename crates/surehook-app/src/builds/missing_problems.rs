@@ -6,7 +6,7 @@ use jiff::SignedDuration;
 use surehook_core::model::alerts::builds::{AlertedBuild, BuildResult};
 use surehook_core::model::alerts::message::missing_builds::{self as words, MissedDeadline};
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
-use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_core::model::builds::BuildPolicy;
 use surehook_runtime::Database;
 use uuid::Uuid;
 
@@ -22,13 +22,13 @@ const LISTED_MAX: usize = 50;
 /// A diagnosis takes a dozen queries, so only this many of those builds get one.
 const DIAGNOSED_MAX: usize = 20;
 
-pub(crate) async fn find(database: &Database, deadlines: &[BuildDeadline]) -> Result<Vec<Problem>, AppError> {
-    let misses = missing::list(&database.session().await?, deadlines).await?;
+pub(crate) async fn find(database: &Database, policies: &[BuildPolicy]) -> Result<Vec<Problem>, AppError> {
+    let misses = missing::list(&database.session().await?, policies).await?;
     let by_endpoint = Vec::from_iter(misses.chunk_by(|one, other| one.endpoint_id == other.endpoint_id));
     let mut problems = Vec::new();
     for misses in &by_endpoint {
-        if let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == misses[0].endpoint_id) {
-            problems.push(Box::pin(problem(database, deadline, misses, by_endpoint.len())).await?);
+        if let Some(policy) = policies.iter().find(|policy| policy.endpoint_id == misses[0].endpoint_id) {
+            problems.push(Box::pin(problem(database, policy, misses, by_endpoint.len())).await?);
         }
     }
     Ok(problems)
@@ -37,7 +37,7 @@ pub(crate) async fn find(database: &Database, deadlines: &[BuildDeadline]) -> Re
 /// `misses` has the newest first. `share` divides the limits, which several endpoints share.
 async fn problem(
     database: &Database,
-    deadline: &BuildDeadline,
+    policy: &BuildPolicy,
     misses: &[Misses],
     share: usize,
 ) -> Result<Problem, AppError> {
@@ -48,7 +48,7 @@ async fn problem(
     let builds = expected::of_events(database, &ids).await?;
     let heads = unbuilt_heads::with_ids(database, &ids).await?;
     let find = |event_id: &Uuid| {
-        builds.iter().find(|build| build.endpoint_id == deadline.endpoint_id && build.push.event_id == *event_id)
+        builds.iter().find(|build| build.endpoint_id == policy.endpoint_id && build.push.event_id == *event_id)
     };
 
     let total = misses.iter().map(|group| group.builds.unsigned_abs()).sum::<u64>();
@@ -57,12 +57,12 @@ async fn problem(
     let mut members = Vec::new();
     let mut details = None;
     for (position, group) in misses.iter().enumerate() {
-        let mut member = member(deadline, group);
+        let mut member = member(policy, group);
         let builds = Vec::from_iter(group.event_ids.iter().filter_map(find));
-        for (index, mut missing) in MissingBuild::read(database, deadline, &builds).await?.into_iter().enumerate() {
+        for (index, mut missing) in MissingBuild::read(database, policy, &builds).await?.into_iter().enumerate() {
             if position < diagnosed_members && index < diagnosed_per_member {
                 let sentences = Box::pin(explain(database, &mut missing)).await?;
-                let describe = |builds: u64| describe(deadline, &missing.alerted, builds, &sentences);
+                let describe = |builds: u64| describe(policy, &missing.alerted, builds, &sentences);
                 details.get_or_insert_with(|| describe(total));
                 if index == 0 {
                     member.details = Some(describe(member.failures));
@@ -74,18 +74,18 @@ async fn problem(
 
         // Their pushes precede those that have events.
         for head in heads.iter().filter(|head| group.event_ids.contains(&head.head_id)) {
-            let (build, sentences) = alerted(database, deadline, head).await?;
-            details.get_or_insert_with(|| describe(deadline, &build, total, &sentences));
+            let (build, sentences) = alerted(database, policy, head).await?;
+            details.get_or_insert_with(|| describe(policy, &build, total, &sentences));
             if member.builds.is_empty() {
-                member.details = Some(describe(deadline, &build, member.failures, &sentences));
+                member.details = Some(describe(policy, &build, member.failures, &sentences));
             }
             member.builds.push(build);
         }
         members.push(member);
     }
 
-    let details = combined_details(deadline, &mut members, details);
-    Ok(Problem::new(Kind::BuildMissing, deadline.endpoint_id, &deadline.name, details).with_members(members))
+    let details = combined_details(policy, &mut members, details);
+    Ok(Problem::new(Kind::BuildMissing, policy.endpoint_id, &policy.endpoint_name, details).with_members(members))
 }
 
 /// Adds the short explanation to the build, and returns the sentences of the full one.
@@ -96,20 +96,20 @@ async fn explain(database: &Database, missing: &mut MissingBuild<'_>) -> Result<
 }
 
 /// The details of the newest of this many `builds`.
-fn describe(deadline: &BuildDeadline, newest: &AlertedBuild, builds: u64, sentences: &[String]) -> String {
+fn describe(policy: &BuildPolicy, newest: &AlertedBuild, builds: u64, sentences: &[String]) -> String {
     let is_stuck = newest.result == BuildResult::Stuck;
-    let for_result = deadline.result_within_s.filter(|limit_s| is_stuck || *limit_s < deadline.within_s);
+    let for_result = policy.expect_result_within_s.filter(|limit_s| is_stuck || *limit_s < policy.within_s());
     let missed = MissedDeadline {
         is_for_result: for_result.is_some(),
-        limit_s: for_result.unwrap_or(deadline.within_s),
-        context: &deadline.context,
+        limit_s: for_result.unwrap_or(policy.within_s()),
+        context: policy.context(),
     };
     words::details(newest, &missed, builds.saturating_sub(1), sentences)
 }
 
 /// The details of the whole problem. `newest` are those of its newest build, unless that has just been removed.
-fn combined_details(deadline: &BuildDeadline, members: &mut [Member], newest: Option<String>) -> String {
-    let newest = newest.unwrap_or_else(|| format!("a build is missing at endpoint {}", deadline.name));
+fn combined_details(policy: &BuildPolicy, members: &mut [Member], newest: Option<String>) -> String {
+    let newest = newest.unwrap_or_else(|| format!("a build is missing at endpoint {}", policy.endpoint_name));
     if let [only] = members {
         only.details = None;
     }
@@ -122,17 +122,17 @@ fn combined_details(deadline: &BuildDeadline, members: &mut [Member], newest: Op
     }
 }
 
-fn member(deadline: &BuildDeadline, group: &Misses) -> Member {
+fn member(policy: &BuildPolicy, group: &Misses) -> Member {
     let (cause, limit_s) = if group.has_started {
-        (Cause::NoResult, deadline.result_within_s.unwrap_or(deadline.within_s))
+        (Cause::NoResult, policy.expect_result_within_s.unwrap_or(policy.within_s()))
     } else {
-        (Cause::NoStatus, deadline.within_s)
+        (Cause::NoStatus, policy.within_s())
     };
     let deadline_at = group.newest_delivered_at + SignedDuration::from_secs(limit_s.into());
     let builds = count(group.builds, "missing build", "missing builds");
     Member {
         cause,
-        details: Some(format!("endpoint {} has {builds} in {}", deadline.name, group.repository)),
+        details: Some(format!("endpoint {} has {builds} in {}", policy.endpoint_name, group.repository)),
         refs: group.ref_class.as_deref().and_then(|class| class.parse().ok()),
         failures: group.builds.unsigned_abs(),
         failed_at: Some(deadline_at).max(group.first_started_at),

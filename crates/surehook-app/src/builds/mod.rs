@@ -47,8 +47,7 @@ mod view;
 pub use surehook_core::model::builds::ExpectationState;
 use surehook_core::model::builds::precedent::Precedents;
 use surehook_core::model::builds::record::BuildRecord;
-use surehook_core::model::builds::{BuildFacts, BuildTarget, LabeledFacts, Policy, UsualBuilds};
-use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_core::model::builds::{BuildFacts, BuildPolicy, BuildTarget, LabeledFacts, UsualBuilds};
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -68,14 +67,16 @@ pub(crate) use self::view::{BuildView, Recipients, builds_of, missing_build_note
 async fn read_labeled(
     database: &Database,
     pushes: &[&BuildTarget],
-    deadline: &BuildDeadline,
+    policy: &BuildPolicy,
 ) -> Result<LabeledFacts, DatabaseError> {
-    label(database, facts::read(database, pushes, None).await?, Policy::of(deadline)).await
+    label(database, facts::read(database, pushes, None).await?, policy.clone()).await
 }
 
-async fn label(database: &Database, facts: BuildFacts, policy: Policy) -> Result<LabeledFacts, DatabaseError> {
+async fn label(database: &Database, facts: BuildFacts, policy: BuildPolicy) -> Result<LabeledFacts, DatabaseError> {
     let usual = match facts.own.values().next() {
-        Some(update) if policy.expects_only_usual => read_usual(database, &policy, update.target.repository_id).await?,
+        Some(update) if policy.expects_only_usual() => {
+            read_usual(database, &policy, update.target.repository_id).await?
+        }
         // The record also shows whether a build has passed.
         Some(update) if !policy.endpoint_id.is_nil() => {
             let record = read_record(database, &policy, update.target.repository_id).await?;
@@ -87,11 +88,19 @@ async fn label(database: &Database, facts: BuildFacts, policy: Policy) -> Result
 }
 
 /// The precedents of a repository that count for an endpoint, and its usual CI server.
-async fn read_usual(database: &Database, policy: &Policy, repository_id: Uuid) -> Result<UsualBuilds, DatabaseError> {
+async fn read_usual(
+    database: &Database,
+    policy: &BuildPolicy,
+    repository_id: Uuid,
+) -> Result<UsualBuilds, DatabaseError> {
     let precedents = precedents::of_repository(database, repository_id).await?;
     Ok(UsualBuilds::new(policy, precedents, read_record(database, policy, repository_id).await?))
 }
 
-async fn read_record(database: &Database, policy: &Policy, repository_id: Uuid) -> Result<BuildRecord, DatabaseError> {
+async fn read_record(
+    database: &Database,
+    policy: &BuildPolicy,
+    repository_id: Uuid,
+) -> Result<BuildRecord, DatabaseError> {
     records::find_summary(&database.session().await?, policy.endpoint_id, repository_id).await
 }

@@ -3,8 +3,7 @@
 use std::collections::HashMap;
 
 use jiff::Timestamp;
-use surehook_core::model::builds::{ExpectationState, Policy, Queue, QueuePlace};
-use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_core::model::builds::{BuildPolicy, ExpectationState, Queue, QueuePlace};
 use surehook_outbox::store::operate::database_time;
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
@@ -21,38 +20,38 @@ impl<'a> Queues<'a> {
     /// Reads the queues in which these builds wait.
     pub(super) async fn read(
         database: &Database,
-        deadlines: &'a [BuildDeadline],
+        policies: &'a [BuildPolicy],
         builds: &[&ExpectedBuild],
         as_of: Timestamp,
     ) -> Result<Self, DatabaseError> {
         let mut periods: HashMap<&str, (Timestamp, Timestamp)> = HashMap::new();
         for build in builds {
-            let Some(deadline) = deadline_of(deadlines, build) else { continue };
+            let Some(policy) = policy_of(policies, build) else { continue };
             let at = build.delivered_at;
-            let (first, last) = periods.entry(&deadline.host).or_insert((at, at));
+            let (first, last) = periods.entry(&policy.host).or_insert((at, at));
             *first = at.min(*first);
             *last = at.max(*last);
         }
 
         let mut by_host = HashMap::new();
         for (host, period) in periods {
-            let on_host = deadlines.iter().filter(|deadline| deadline.host == host);
-            let endpoint_ids = Vec::from_iter(on_host.map(|deadline| deadline.endpoint_id));
+            let on_host = policies.iter().filter(|policy| policy.host == host);
+            let endpoint_ids = Vec::from_iter(on_host.map(|policy| policy.endpoint_id));
             by_host.insert(host, queues::read(database, &endpoint_ids, period, as_of).await?);
         }
         Ok(Self { by_host })
     }
 
     /// The queue of an endpoint that expects one of the builds that were read.
-    pub(super) fn of(&self, deadline: &BuildDeadline) -> Option<&Queue> {
-        self.by_host.get(deadline.host.as_str())
+    pub(super) fn of(&self, policy: &BuildPolicy) -> Option<&Queue> {
+        self.by_host.get(policy.host.as_str())
     }
 }
 
 /// The places of those builds that are expected or running, by event and endpoint.
 pub(crate) async fn places(
     database: &Database,
-    deadlines: &[BuildDeadline],
+    policies: &[BuildPolicy],
     builds: &[ExpectedBuild],
 ) -> Result<HashMap<(Uuid, Uuid), QueuePlace>, DatabaseError> {
     let is_open = |state| matches!(state, ExpectationState::Expected | ExpectationState::Running);
@@ -62,18 +61,18 @@ pub(crate) async fn places(
         return Ok(places);
     }
 
-    let queues = Queues::read(database, deadlines, &open, database_time(database).await?).await?;
+    let queues = Queues::read(database, policies, &open, database_time(database).await?).await?;
     for build in open {
-        if let Some(deadline) = deadline_of(deadlines, build)
-            && let Some(queue) = queues.of(deadline)
+        if let Some(policy) = policy_of(policies, build)
+            && let Some(queue) = queues.of(policy)
         {
-            let awaited = build.stored(queue.as_of).awaited(&Policy::of(deadline));
+            let awaited = build.stored(queue.as_of).awaited(policy);
             places.insert((build.push.event_id, build.endpoint_id), queue.place(awaited));
         }
     }
     Ok(places)
 }
 
-fn deadline_of<'a>(deadlines: &'a [BuildDeadline], build: &ExpectedBuild) -> Option<&'a BuildDeadline> {
-    deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id)
+fn policy_of<'a>(policies: &'a [BuildPolicy], build: &ExpectedBuild) -> Option<&'a BuildPolicy> {
+    policies.iter().find(|policy| policy.endpoint_id == build.endpoint_id)
 }

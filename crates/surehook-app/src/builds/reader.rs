@@ -283,7 +283,7 @@ impl<'a> Reader<'a> {
             return Ok(());
         }
         if pull.is_conflict_unknown() {
-            missing::await_merge(&self.database.session().await?, build, labeled.policy.limits.0).await?;
+            missing::await_merge(&self.database.session().await?, build, labeled.policy.within_s()).await?;
         }
 
         let update = labeled.facts.update(&build.push);

@@ -8,9 +8,8 @@ use surehook_capture::repository::heads;
 use surehook_core::model::builds::keys::UpdateKeys;
 use surehook_core::model::builds::record::BuildRecord;
 use surehook_core::model::builds::{
-    CiFile, Due, ExpectationState, LabeledFacts, RecordedUpdate, RequestedFacts, StoredBuild, Update, step,
+    BuildPolicy, CiFile, Due, ExpectationState, LabeledFacts, RecordedUpdate, RequestedFacts, StoredBuild, Update, step,
 };
-use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -31,7 +30,7 @@ const BACKLOG_AGE_MAX: SignedDuration = SignedDuration::from_hours(24);
 pub(super) struct Recorder<'a> {
     pub(super) database: &'a Database,
     pub(super) due: &'a DueSurvey,
-    pub(super) deadline: &'a BuildDeadline,
+    pub(super) policy: &'a BuildPolicy,
     pub(super) record: BuildRecord,
 }
 
@@ -39,10 +38,10 @@ impl<'a> Recorder<'a> {
     pub(super) async fn open(
         database: &'a Database,
         due: &'a DueSurvey,
-        deadline: &'a BuildDeadline,
+        policy: &'a BuildPolicy,
     ) -> Result<Self, DatabaseError> {
         let record = records::find(&database.session().await?, due.endpoint_id, due.repository_id).await?;
-        let mut recorder = Self { database, due, deadline, record: record.for_glob(&deadline.context) };
+        let mut recorder = Self { database, due, policy, record: record.for_glob(policy.context()) };
         if recorder.record.has_doubtful_seeds() {
             recorder.change(BuildRecord::drop_doubtful_seeds).await?;
         }
@@ -51,7 +50,7 @@ impl<'a> Recorder<'a> {
 
     pub(super) async fn change(&mut self, rule: impl FnOnce(&mut BuildRecord)) -> Result<(), DatabaseError> {
         let key = (self.due.endpoint_id, self.due.repository_id);
-        self.record = records::change(self.database, key, &self.deadline.context, |record, _| rule(record)).await?;
+        self.record = records::change(self.database, key, self.policy.context(), |record, _| rule(record)).await?;
         Ok(())
     }
 
@@ -59,7 +58,7 @@ impl<'a> Recorder<'a> {
     pub(super) async fn record_all(&mut self, updates: &[Update]) -> Result<Vec<Uuid>, ReadError> {
         let mut builds = expected::of_events(self.database, &self.due.event_ids).await?;
         builds.retain(|build| build.endpoint_id == self.due.endpoint_id && build.expectation.started_at.is_some());
-        if !self.deadline.expects_only_usual {
+        if !self.policy.expects_only_usual() {
             builds.retain(|build| self.due.as_of.duration_since(build.expectation.counted_from) < BACKLOG_AGE_MAX);
         }
 
@@ -81,7 +80,7 @@ impl<'a> Recorder<'a> {
     /// Returns false if a workflow that the build lacks may still report.
     async fn record_build(&mut self, build: &ExpectedBuild, update: &Update) -> Result<bool, ReadError> {
         let keys = keys::of_update(self.database, update, None).await?.head;
-        let labeled = read_labeled(self.database, &[&build.push], self.deadline).await?;
+        let labeled = read_labeled(self.database, &[&build.push], self.policy).await?;
         // The record may have been seeded since a bystander finished the build.
         if labeled.coverage(&build.push).bystander.is_some() {
             reconsider(self.database, build, &labeled, self.due.as_of).await?;
@@ -104,7 +103,7 @@ impl<'a> Recorder<'a> {
         if is_unusual {
             self.note_deleted_files(update).await?;
         }
-        let labeled = read_labeled(self.database, &[&build.push], self.deadline).await?;
+        let labeled = read_labeled(self.database, &[&build.push], self.policy).await?;
         let mut recorded = Box::pin(self.to_record(build, &labeled, &keys, &[])).await?;
         let absent = Box::pin(self.save_absent(build, &labeled, update, &[])).await?;
         let may_be_disabled = absent.has_workflows() && triggers::history_in(&self.record, &labeled, update).is_some();
@@ -200,11 +199,11 @@ impl<'a> Recorder<'a> {
     /// A finished build is not read again otherwise. Returns false before its deadline, or if the read fails.
     async fn read_after_deadline(&self, build: &ExpectedBuild, is_unusual: bool) -> Result<bool, ReadError> {
         let waited = self.due.as_of.duration_since(build.expectation.counted_from);
-        if waited < SignedDuration::from_secs(self.deadline.within_s.into()) {
+        if waited < SignedDuration::from_secs(self.policy.within_s().into()) {
             return Ok(false);
         }
         // Without a page that depends on the record, the stored statuses are enough to start it.
-        if !is_unusual && !self.deadline.expects_only_usual {
+        if !is_unusual && !self.policy.expects_only_usual() {
             return Ok(true);
         }
 

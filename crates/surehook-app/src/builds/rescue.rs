@@ -3,8 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::rescue::RescueObstacle;
 use surehook_core::model::builds::verdict::{RescueFacts, RescueProof, WebhookState};
-use surehook_core::model::builds::{ExpectationState, Policy};
-use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_core::model::builds::{ExpectationState, BuildPolicy};
 use surehook_outbox::store::operate::event_webhooks;
 use surehook_outbox::store::operate::outdated::{rule, tags};
 use surehook_outbox::store::operate::{DeliveryStatus, ReplaySettings, Replayed, redeliver};
@@ -27,8 +26,8 @@ const RETRY_LEAD: SignedDuration = SignedDuration::from_secs(10);
 /// They are repeated this often while the time of the next attempt is unknown.
 const UNSCHEDULED_INTERVAL: SignedDuration = SignedDuration::from_mins(2);
 
-pub(super) fn may_be_rescued(build: &ExpectedBuild, deadline: &BuildDeadline) -> bool {
-    Policy::of(deadline).may_rescue() && !build.is_sent
+pub(super) fn may_be_rescued(build: &ExpectedBuild, policy: &BuildPolicy) -> bool {
+    policy.may_rescue() && !build.is_sent
 }
 
 /// Whether the build is that of a tag which a higher version outdates.
@@ -50,7 +49,7 @@ impl Rescues<'_> {
     pub(super) async fn facts(
         &self,
         build: &ExpectedBuild,
-        deadline: &BuildDeadline,
+        policy: &BuildPolicy,
         due_at: Option<Timestamp>,
     ) -> Result<RescueFacts, DatabaseError> {
         let webhooks = webhooks::list(self.database, build.endpoint_id, build.push.event_id).await?;
@@ -60,7 +59,7 @@ impl Rescues<'_> {
         }
 
         // A rescue needs proof that nothing builds the update, from evidence that is newer than the missed deadline.
-        let state = rescues::state(self.database, build, deadline.within_s).await?;
+        let state = rescues::state(self.database, build, policy.within_s()).await?;
         let fresh_since = due_at.max(self.ago(EVIDENCE_AGE_MAX));
         let proof = if webhooks != WebhookState::Withheld {
             RescueProof::Refuted(RescueObstacle::MayBeBuilt)
@@ -70,7 +69,7 @@ impl Rescues<'_> {
         } else if let Some(lack) = self.refresh(build, &state, fresh_since).await? {
             RescueProof::Pending(lack)
         } else {
-            self.obstacle(build, deadline, &state).await?.map_or(RescueProof::Complete, RescueProof::Refuted)
+            self.obstacle(build, policy, &state).await?.map_or(RescueProof::Complete, RescueProof::Refuted)
         };
         Ok(RescueFacts { webhooks, proof })
     }
@@ -79,19 +78,19 @@ impl Rescues<'_> {
     pub(super) async fn review(
         &self,
         build: &ExpectedBuild,
-        deadline: Option<&BuildDeadline>,
+        policy: Option<&BuildPolicy>,
     ) -> Result<(), DatabaseError> {
         let webhooks = webhooks::list(self.database, build.endpoint_id, build.push.event_id).await?;
 
         // The rescue is needed for as long as its build is expected and nothing speaks against it.
         let mut is_needed = false;
-        if let Some(deadline) = deadline.filter(|deadline| may_be_rescued(build, deadline))
+        if let Some(policy) = policy.filter(|policy| may_be_rescued(build, policy))
             && build.expectation.state == ExpectationState::Expected
             && self.outdated(build).await?.is_none()
         {
-            let state = rescues::state(self.database, build, deadline.within_s).await?;
+            let state = rescues::state(self.database, build, policy.within_s()).await?;
             self.refresh_before_retry(build, &state).await?;
-            is_needed = self.obstacle(build, deadline, &state).await?.is_none();
+            is_needed = self.obstacle(build, policy, &state).await?.is_none();
         }
 
         // Withdraw the webhooks of an unneeded rescue. Its record is deleted only after they have settled.
@@ -112,7 +111,7 @@ impl Rescues<'_> {
     pub(super) async fn send(
         &self,
         build: &ExpectedBuild,
-        deadline: &BuildDeadline,
+        policy: &BuildPolicy,
     ) -> Result<WebhookState, DatabaseError> {
         let webhooks = webhooks::list(self.database, build.endpoint_id, build.push.event_id).await?;
         // An operator may have just redelivered them.
@@ -140,7 +139,7 @@ impl Rescues<'_> {
         drop(session);
 
         crate::wake_workers(self.database).await;
-        let endpoint = deadline.name.as_str();
+        let endpoint = policy.endpoint_name.as_str();
         let repository = build.repository.as_str();
         let commit = build.push.commit_sha.as_str();
         tracing::info!(endpoint, repository, commit, "a build has not started; sending its webhook");
@@ -173,7 +172,7 @@ impl Rescues<'_> {
     async fn obstacle(
         &self,
         build: &ExpectedBuild,
-        deadline: &BuildDeadline,
+        policy: &BuildPolicy,
         state: &RescueState,
     ) -> Result<Option<RescueObstacle>, DatabaseError> {
         let repository_id = build.push.repository_id;
@@ -190,7 +189,7 @@ impl Rescues<'_> {
         evidence.has_unread_source = state.has_unread_source;
         evidence.sibling_rescued_at = state.sibling_rescued_at;
 
-        Ok(evidence.obstacle(&deadline.context, &deadline.host))
+        Ok(evidence.obstacle(policy.context(), &policy.host))
     }
 
     /// Requests a poll, and a read of the statuses, unless they happened after `since`. Returns what is still lacking.

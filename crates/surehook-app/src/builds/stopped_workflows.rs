@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use surehook_core::model::alerts::problem::{Kind, Member, Problem};
+use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::builds::stops::StoppedWorkflow;
-use surehook_outbox::store::monitoring::endpoint_checks::{self, BuildDeadline};
 use surehook_runtime::Database;
+use surehook_store::endpoints::build_policies;
 
 use super::sql::records::{self, RecordSummary};
 use crate::AppError;
@@ -15,21 +16,21 @@ use crate::wording::list;
 const NAMED_MAX: usize = 5;
 
 pub(crate) async fn find(database: &Database) -> Result<Vec<Problem>, AppError> {
-    let mut deadlines = endpoint_checks::build_deadlines(database).await?;
-    deadlines.retain(|deadline| deadline.expects_only_usual);
-    if deadlines.is_empty() {
+    let mut policies = build_policies::in_force(database).await?;
+    policies.retain(|policy| policy.expects_only_usual());
+    if policies.is_empty() {
         return Ok(Vec::new());
     }
 
-    let endpoint_ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
+    let endpoint_ids = Vec::from_iter(policies.iter().map(|policy| policy.endpoint_id));
     let found = records::with_stopped_workflows(&database.session().await?, &endpoint_ids).await?;
-    Ok(deadlines.iter().filter_map(|deadline| problem(deadline, &found)).collect())
+    Ok(policies.iter().filter_map(|policy| problem(policy, &found)).collect())
 }
 
-fn problem(deadline: &BuildDeadline, found: &[RecordSummary]) -> Option<Problem> {
+fn problem(policy: &BuildPolicy, found: &[RecordSummary]) -> Option<Problem> {
     let mut members = Vec::new();
-    for summary in found.iter().filter(|summary| summary.endpoint_id == deadline.endpoint_id) {
-        let record = summary.record.clone().for_glob(&deadline.context);
+    for summary in found.iter().filter(|summary| summary.endpoint_id == policy.endpoint_id) {
+        let record = summary.record.clone().for_glob(policy.context());
         let mut ids = BTreeSet::new();
         for workflow in record.stopped() {
             let id = workflow.member_id(summary.repository_id);
@@ -49,7 +50,7 @@ fn problem(deadline: &BuildDeadline, found: &[RecordSummary]) -> Option<Problem>
     if let [only] = &mut members[..] {
         only.details = None;
     }
-    Some(Problem::new(Kind::WorkflowStopped, deadline.endpoint_id, &deadline.name, details).with_members(members))
+    Some(Problem::new(Kind::WorkflowStopped, policy.endpoint_id, &policy.endpoint_name, details).with_members(members))
 }
 
 /// `stopped` are all those of the repository.

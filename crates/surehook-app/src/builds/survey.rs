@@ -16,10 +16,9 @@ use surehook_core::model::builds::precedent::BuildCause;
 use surehook_core::model::builds::sample::LATEST_COMMITS_MAX;
 use surehook_core::model::builds::stops::REGULAR_RUNS;
 use surehook_core::model::builds::{
-    FormerHead, Policy, RecordedUpdate, Update, UpdateClass, is_only_documentation, short_ref_name,
+    BuildPolicy, FormerHead, RecordedUpdate, Update, UpdateClass, is_only_documentation, short_ref_name,
 };
 use surehook_forge::{LatestPulls, ListedPull};
-use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -35,7 +34,7 @@ use super::sql::{events, facts};
 struct Survey<'a> {
     database: &'a Database,
     due: &'a DueSurvey,
-    deadline: &'a BuildDeadline,
+    policy: &'a BuildPolicy,
     source: Option<ForgeSource>,
     refs: Vec<RefHeads>,
     listed: LatestPulls,
@@ -45,25 +44,25 @@ struct Survey<'a> {
 pub(super) async fn run_due(
     database: &Database,
     storage_id: Uuid,
-    deadlines: &[BuildDeadline],
+    policies: &[BuildPolicy],
     started: Instant,
 ) -> Result<(), DatabaseError> {
-    let endpoint_ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
+    let endpoint_ids = Vec::from_iter(policies.iter().map(|policy| policy.endpoint_id));
     if endpoint_ids.is_empty() {
         return Ok(());
     }
 
     for due in precedents::due(database, storage_id, &endpoint_ids).await? {
-        let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == due.endpoint_id) else {
+        let Some(policy) = policies.iter().find(|policy| policy.endpoint_id == due.endpoint_id) else {
             continue;
         };
-        let outcome = match Box::pin(survey(database, &due, deadline)).await {
+        let outcome = match Box::pin(survey(database, &due, policy)).await {
             Ok(outcome) => outcome,
             Err(ReadError::Database(error)) => return Err(error),
             // The reads of the builds themselves report a forge that fails.
             Err(ReadError::Forge(_)) => SurveyOutcome::Unread,
         };
-        precedents::finish(database, &due, &outcome, deadline.within_s).await?;
+        precedents::finish(database, &due, &outcome, policy.within_s()).await?;
         if started.elapsed() >= READ_TIME_MAX {
             break;
         }
@@ -71,21 +70,21 @@ pub(super) async fn run_due(
     Ok(())
 }
 
-async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) -> Result<SurveyOutcome, ReadError> {
+async fn survey(database: &Database, due: &DueSurvey, policy: &BuildPolicy) -> Result<SurveyOutcome, ReadError> {
     let mut updates = events::updates(database, &due.event_ids).await?;
     updates.sort_by_key(|update| update.target.order());
-    let mut recorder = Recorder::open(database, due, deadline).await?;
+    let mut recorder = Recorder::open(database, due, policy).await?;
     for Update { class, target, .. } in &updates {
         if recorder.record.is_renamed(class, target.pushed_at) {
             recorder.change(|record| record.follow_rename(class, target.pushed_at)).await?;
         }
     }
-    if !deadline.expects_only_usual {
+    if !policy.expects_only_usual() {
         return Ok(SurveyOutcome::Read { unrecorded: Box::pin(recorder.record_all(&updates)).await? });
     }
 
-    let precedents = read_usual(database, &Policy::of(deadline), due.repository_id).await?.precedents;
-    let are_provisional = precedents.are_provisional(&deadline.context);
+    let precedents = read_usual(database, policy, due.repository_id).await?.precedents;
+    let are_provisional = precedents.are_provisional(policy.context());
     let needs_history = |update: &&Update| {
         are_provisional || precedents.are_incomplete_for(update) || !recorder.record.is_seeded(&update.class)
     };
@@ -119,7 +118,7 @@ async fn read_history(recorder: &mut Recorder<'_>, updates: &[&Update]) -> Resul
 impl<'a> Survey<'a> {
     /// Lists the refs and the latest pull requests. `None` if the repository cannot be read.
     async fn start(recorder: &Recorder<'a>, updates: &[&Update]) -> Result<Option<Self>, ReadError> {
-        let Recorder { database, due, deadline, .. } = *recorder;
+        let Recorder { database, due, policy, .. } = *recorder;
         let Some(mut refs) = read_repository(database, due.repository_id, heads::list).await? else { return Ok(None) };
         for update in updates {
             assign_previous_head(&mut refs, update);
@@ -131,7 +130,7 @@ impl<'a> Survey<'a> {
             let client = client_of(database, source.connection_id).await?.keeping_reserve();
             listed = client.latest_pull_requests(source.upstream_id, &source.name).await?;
         }
-        Ok(Some(Self { database, due, deadline, source, refs, listed }))
+        Ok(Some(Self { database, due, policy, source, refs, listed }))
     }
 
     /// Up to `count` existing heads of an update's class.
@@ -254,7 +253,7 @@ impl<'a> Survey<'a> {
         }
 
         // The number of precedents is limited, so those that this endpoint needs come first.
-        let needed = learned.clone().matching(&self.deadline.context);
+        let needed = learned.clone().matching(self.policy.context());
         let mut new = Vec::from_iter(learned.0.difference(&known.0));
         new.sort_by_key(|precedent| !needed.0.contains(*precedent));
         for (class, context) in new {
@@ -287,7 +286,7 @@ impl<'a> Survey<'a> {
     fn causes(&self, commit: &str, updates: &[Update], is_documentation: bool) -> Vec<BuildCause> {
         let seen = Vec::from_iter(updates.iter().filter(|update| update.possible_heads().any(|head| head == commit)));
         let mut causes =
-            Vec::from_iter(seen.iter().map(|update| BuildCause::of_update(update, self.deadline.within_s)));
+            Vec::from_iter(seen.iter().map(|update| BuildCause::of_update(update, self.policy.within_s())));
 
         let first_seen_at = seen.iter().map(|update| update.earliest_at).min().unwrap_or(Timestamp::MAX);
         for heads in self.refs.iter().filter(|heads| heads.commits.iter().any(|head| head == commit)) {

@@ -45,7 +45,7 @@ pub(super) async fn read_history(
         return Ok(None);
     }
     let record = records::find(&database.session().await?, build.endpoint_id, build.push.repository_id).await?;
-    Ok(history_in(&record.for_glob(&labeled.policy.context), labeled, &labeled.facts.update(&build.push)))
+    Ok(history_in(&record.for_glob(labeled.policy.context()), labeled, &labeled.facts.update(&build.push)))
 }
 
 pub(super) fn history_in(record: &BuildRecord, labeled: &LabeledFacts, update: &Update) -> Option<ActionsHistory> {

@@ -6,10 +6,10 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::alerts::builds::{AlertedBuild, BuildLinks, BuildResult};
 use surehook_core::model::alerts::message::unbuilt_heads as words;
-use surehook_core::model::builds::{ExpectationState, short_ref_name};
+use surehook_core::model::builds::{BuildPolicy, ExpectationState, short_ref_name};
 use surehook_core::model::wording::truncate;
-use surehook_outbox::store::monitoring::endpoint_checks::{BuildDeadline, build_deadlines};
 use surehook_runtime::Database;
+use surehook_store::endpoints::build_policies;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -67,9 +67,9 @@ impl UnbuiltHeadView {
 
 /// Up to [`HEADS_LISTED_MAX`] heads: first those that can alert, and then the newest.
 pub async fn list(app: &App) -> Result<Vec<UnbuiltHeadView>, AppError> {
-    let deadlines = build_deadlines(&app.database).await?;
+    let policies = build_policies::in_force(&app.database).await?;
     let names: HashMap<Uuid, String> =
-        deadlines.into_iter().map(|deadline| (deadline.endpoint_id, deadline.name)).collect();
+        policies.into_iter().map(|policy| (policy.endpoint_id, policy.endpoint_name)).collect();
     let heads =
         unbuilt_heads::list(&app.database, &Vec::from_iter(names.keys().copied()), HEADS_LISTED_MAX as i64).await?;
 
@@ -93,7 +93,7 @@ pub async fn list(app: &App) -> Result<Vec<UnbuiltHeadView>, AppError> {
 /// A missing head as an alert reports it, with the sentences of its explanation.
 pub(crate) async fn alerted(
     database: &Database,
-    deadline: &BuildDeadline,
+    policy: &BuildPolicy,
     head: &KeptHead,
 ) -> Result<(AlertedBuild, Vec<String>), AppError> {
     let found = &head.found;
@@ -103,7 +103,7 @@ pub(crate) async fn alerted(
     let mut build = AlertedBuild {
         event_id: head.head_id,
         endpoint_id: found.endpoint_id,
-        endpoint: deadline.name.clone(),
+        endpoint: policy.endpoint_name.clone(),
         repository_id: found.repository_id,
         repository: head.repository.clone(),
         ref_name: found.ref_name.clone(),

@@ -7,11 +7,11 @@ use jiff::Timestamp;
 use surehook_core::model::alerts::message::missing_builds::{self, sentence};
 use surehook_core::model::builds::status::CommitStatus;
 use surehook_core::model::builds::{
-    BuildFacts, BuildState, BuildTarget, Due, Ending, ExpectationState, Judgment, LabeledFacts, Lack, Policy,
+    BuildFacts, BuildPolicy, BuildState, BuildTarget, Due, Ending, ExpectationState, Judgment, LabeledFacts, Lack,
     QueuePlace, Rule, Update, is_decided_by_own_commit, judge, show, update_to_judge,
 };
-use surehook_outbox::store::monitoring::endpoint_checks::{self, BuildDeadline};
 use surehook_runtime::admission;
+use surehook_store::endpoints::build_policies;
 use url::Url;
 use uuid::Uuid;
 
@@ -86,7 +86,7 @@ pub(crate) async fn builds_of(app: &App, recipients: &Recipients) -> Result<Hash
     let mut groups: HashMap<(Uuid, bool), Vec<Update>> = HashMap::new();
     for update in updates {
         let push = &update.target;
-        let has_deadline = stored.recipients(push).iter().any(|(id, _)| stored.deadlines.contains_key(id));
+        let has_deadline = stored.recipients(push).iter().any(|(id, _)| stored.policies.contains_key(id));
         if has_deadline || reporting.contains(&push.repository_id) {
             groups.entry((push.repository_id, push.is_pull_request())).or_default().push(update);
         }
@@ -101,15 +101,15 @@ pub(crate) async fn builds_of(app: &App, recipients: &Recipients) -> Result<Hash
 
 /// For each endpoint at which an event's build is missing, sentences about the response and the likely causes.
 pub(crate) async fn missing_build_notes(app: &App, event_id: Uuid) -> Result<HashMap<Uuid, Vec<String>>, AppError> {
-    let deadlines = endpoint_checks::build_deadlines(&app.database).await?;
+    let policies = build_policies::in_force(&app.database).await?;
     let mut notes = HashMap::new();
     for build in expected::of_event(&app.database, event_id).await? {
-        let deadline = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id);
-        let Some(deadline) = deadline.filter(|_| build.expectation.state == ExpectationState::Missing) else {
+        let policy = policies.iter().find(|policy| policy.endpoint_id == build.endpoint_id);
+        let Some(policy) = policy.filter(|_| build.expectation.state == ExpectationState::Missing) else {
             continue;
         };
 
-        for mut missing in MissingBuild::read(&app.database, deadline, &[&build]).await? {
+        for mut missing in MissingBuild::read(&app.database, policy, &[&build]).await? {
             let diagnosis = Box::pin(missing.diagnose(&app.database, app.actor.is_admin)).await?;
             let sentences = missing_builds::full_explanation(&missing.alerted, &diagnosis);
             notes.insert(build.endpoint_id, sentences.iter().map(|text| sentence(text)).collect());
@@ -122,7 +122,7 @@ pub(crate) async fn missing_build_notes(app: &App, event_id: Uuid) -> Result<Has
 struct StoredBuilds<'a> {
     app: &'a App,
     recipients: &'a Recipients,
-    deadlines: HashMap<Uuid, BuildDeadline>,
+    policies: HashMap<Uuid, BuildPolicy>,
     checked_at: Option<Timestamp>,
     now: Timestamp,
     builds: HashMap<BuildKey, ExpectedBuild>,
@@ -141,18 +141,18 @@ impl<'a> StoredBuilds<'a> {
         repository_ids: &[Uuid],
     ) -> Result<Self, AppError> {
         let database = &app.database;
-        let deadlines = endpoint_checks::build_deadlines(database).await?;
+        let policies = build_policies::in_force(database).await?;
         let checked_at = deadline_checks::checked_at(database).await?;
         let now = crate::time::now(app).await?;
         let builds = expected::of_events(database, event_ids).await?;
-        let places = queues::places(database, &deadlines, &builds).await?;
+        let places = queues::places(database, &policies, &builds).await?;
         let endings = expected::endings(database, event_ids).await?;
         let rescued = rescues::rescued(database, event_ids).await?;
         let missed = list::missed(database, event_ids).await?;
         let home_pages = links::home_pages(app, repository_ids).await?;
-        let deadlines = deadlines.into_iter().map(|deadline| (deadline.endpoint_id, deadline)).collect();
+        let policies = policies.into_iter().map(|policy| (policy.endpoint_id, policy)).collect();
         let builds = builds.into_iter().map(|build| ((build.push.event_id, build.endpoint_id), build)).collect();
-        Ok(Self { app, recipients, deadlines, checked_at, now, builds, places, endings, rescued, missed, home_pages })
+        Ok(Self { app, recipients, policies, checked_at, now, builds, places, endings, rescued, missed, home_pages })
     }
 
     fn recipients(&self, push: &BuildTarget) -> &[(Uuid, Option<Timestamp>)] {
@@ -174,9 +174,9 @@ impl<'a> StoredBuilds<'a> {
             let mut undecided = Vec::new();
             for &(endpoint_id, published_at) in self.recipients(push) {
                 let is_exempt = own.all.exemption(push.event_id, endpoint_id).is_some();
-                let deadline = self.deadlines.get(&endpoint_id).filter(|_| !is_exempt);
-                let recipient = Recipient { endpoint_id, published_at, deadline };
-                let labeled = own.labeled_for(self.app, deadline).await?;
+                let policy = self.policies.get(&endpoint_id).filter(|_| !is_exempt);
+                let recipient = Recipient { endpoint_id, published_at, policy };
+                let labeled = own.labeled_for(self.app, policy).await?;
                 if is_decided_by_own_commit(labeled, push) {
                     let due = recipient.due(dues, labeled, push).await?;
                     let Some((key, mut view)) = self.view(push, &recipient, labeled, labeled, &due) else { continue };
@@ -213,7 +213,7 @@ impl<'a> StoredBuilds<'a> {
 
         let mut views = Vec::new();
         for recipient in recipients {
-            let any = by_endpoint.labeled_for(self.app, recipient.deadline).await?;
+            let any = by_endpoint.labeled_for(self.app, recipient.policy).await?;
             let mut relevant = any.clone();
             relevant.facts.limit_to(&containing);
             let due = recipient.due(dues, &relevant, push).await?;
@@ -240,8 +240,8 @@ impl<'a> StoredBuilds<'a> {
         dues: &mut DueReader<'_>,
     ) -> Result<(), AppError> {
         let built = built.filter(|_| view.state == BuildState::Passed);
-        let Some((update, deadline)) = built.zip(self.deadlines.get(&endpoint_id)) else { return Ok(()) };
-        let labeled = facts.labeled_for(self.app, Some(deadline)).await?;
+        let Some((update, policy)) = built.zip(self.policies.get(&endpoint_id)) else { return Ok(()) };
+        let labeled = facts.labeled_for(self.app, Some(policy)).await?;
         let due = dues.read(labeled, &update).await?;
 
         let lack = match judge(labeled, &update, &due, self.now) {
@@ -267,9 +267,9 @@ impl<'a> StoredBuilds<'a> {
         containing: &LabeledFacts,
         due: &Due,
     ) -> Option<(BuildKey, BuildView)> {
-        let Recipient { endpoint_id, published_at, deadline } = *recipient;
+        let Recipient { endpoint_id, published_at, policy } = *recipient;
         let key = (push.event_id, endpoint_id);
-        let stored = self.builds.get(&key).filter(|_| deadline.is_some()).map(|build| build.expectation);
+        let stored = self.builds.get(&key).filter(|_| policy.is_some()).map(|build| build.expectation);
         let shown = show(push, all, containing, (stored, self.endings.get(&key).copied()), due, self.now);
 
         let place = self.places.get(&key).copied().unwrap_or_default();
@@ -278,7 +278,7 @@ impl<'a> StoredBuilds<'a> {
         let view = BuildView {
             state: shown.state,
             rule: if is_queued { Some(Rule::Queued) } else { shown.rule },
-            expected_context: deadline.map(|deadline| deadline.context.clone()),
+            expected_context: policy.map(|policy| policy.context().to_owned()),
             status: shown.status.cloned(),
             is_later_commit: shown.is_later_commit,
             covered_by: shown.covered_by.cloned(),
@@ -305,7 +305,7 @@ impl<'a> StoredBuilds<'a> {
             _ if view.status.is_some() => true,
             // The statuses of a finished build have expired.
             Some(state) => state != ExpectationState::Finished,
-            None => deadline.is_some() && !was_delivered_before(published_at, self.checked_at),
+            None => policy.is_some() && !was_delivered_before(published_at, self.checked_at),
         };
         is_shown.then_some((key, view))
     }
@@ -316,18 +316,18 @@ struct Recipient<'a> {
     endpoint_id: Uuid,
     published_at: Option<Timestamp>,
     /// `None` if it expects no build of this push.
-    deadline: Option<&'a BuildDeadline>,
+    policy: Option<&'a BuildPolicy>,
 }
 
 impl Recipient<'_> {
     /// The update whose green statuses stand for a push, unless the endpoint expects a build of that push.
     fn unexpected_build(&self, labeled: &LabeledFacts, push: &BuildTarget) -> Option<Update> {
-        if self.deadline.is_some() { None } else { update_to_judge(labeled, push) }
+        if self.policy.is_some() { None } else { update_to_judge(labeled, push) }
     }
 
     /// What is due for the build that stands for a push. That matters only if its statuses are green.
     async fn due(&self, dues: &mut DueReader<'_>, labeled: &LabeledFacts, push: &BuildTarget) -> Result<Due, AppError> {
-        match self.deadline.and_then(|_| update_to_judge(labeled, push)) {
+        match self.policy.and_then(|_| update_to_judge(labeled, push)) {
             Some(update) => Ok(dues.read(labeled, &update).await?),
             None => Ok(Due::default()),
         }
@@ -345,9 +345,9 @@ impl EndpointFacts {
         Self { all, by_endpoint: HashMap::new() }
     }
 
-    async fn labeled_for(&mut self, app: &App, deadline: Option<&BuildDeadline>) -> Result<&LabeledFacts, AppError> {
+    async fn labeled_for(&mut self, app: &App, policy: Option<&BuildPolicy>) -> Result<&LabeledFacts, AppError> {
         // An endpoint that expects no build shows any status, so its exemption must not end the build.
-        let policy = deadline.map(Policy::of).unwrap_or_default();
+        let policy = policy.cloned().unwrap_or_default();
         Ok(match self.by_endpoint.entry(policy.endpoint_id) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => entry.insert(label(&app.database, self.all.clone(), policy).await?),

@@ -37,7 +37,7 @@ pub async fn request(app: &App, delivery: &DeliveryView) -> Result<Option<TestRe
         return Ok(None);
     };
     for (name, value) in &mut headers {
-        if endpoint.settings.headers.keys().any(|custom| custom.eq_ignore_ascii_case(name)) {
+        if endpoint.headers.keys().any(|custom| custom.eq_ignore_ascii_case(name)) {
             *value = Mask::Hide.header(name, value).to_owned();
         } else if name.contains("signature") {
             // With the body, a signature would let a reader repeat the request.

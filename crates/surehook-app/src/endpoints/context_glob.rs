@@ -1,14 +1,14 @@
 //! Warns about an expected status that is a valid glob, but was probably meant as something else.
 
 use surehook_core::message;
+use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::message::{Setting, Warning};
-use surehook_outbox::model::settings::StoredEndpoint;
 
 const RESULTS: [&str; 8] = ["success", "failure", "error", "pending", "passed", "failed", "ok", "true"];
 
 /// A job can really have such a name, so this is no error.
-pub(crate) fn warning(endpoint: &StoredEndpoint) -> Option<Warning> {
-    let glob = endpoint.settings.expect_status.as_deref()?;
+pub(crate) fn warning(policy: &BuildPolicy) -> Option<Warning> {
+    let glob = policy.expect_status.as_deref()?;
 
     let mistake = if glob.split(',').all(is_result) {
         format!("{glob:?} looks like a result. To accept any build, use '*'.")

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 use surehook_capture::routing::Routing;
 use surehook_core::model::message::{Message, Warning};
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::owner::check_owner;
-use surehook_outbox::model::settings::StoredEndpoint;
 use url::Url;
 
 use super::EndpointPatch;
@@ -14,10 +14,9 @@ use crate::{App, AppError};
 
 impl EndpointPatch {
     /// Makes a URL or header value that is written back as it was displayed keep its stored value.
-    pub(super) async fn keep_displayed_values(&mut self, app: &App, stored: &StoredEndpoint) -> Result<(), AppError> {
+    pub(super) async fn keep_displayed_values(&mut self, app: &App, stored: &Endpoint) -> Result<(), AppError> {
         for (name, value) in self.headers.iter_mut().flatten().filter(|(_, value)| *value == HIDDEN) {
-            if let Some((_, real)) = stored.settings.headers.iter().find(|(known, _)| known.eq_ignore_ascii_case(name))
-            {
+            if let Some((_, real)) = stored.headers.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)) {
                 value.clone_from(real);
             }
         }
@@ -25,19 +24,18 @@ impl EndpointPatch {
             return Ok(());
         };
         let routing = Routing::load(&app.database.session().await?, stored.endpoint_id).await?;
-        let with_template =
-            routing.template.path.map(|path| format!("{}{path}", stored.settings.url.trim_end_matches('/')));
-        if with_template.iter().chain([&stored.settings.url]).any(|real| url == real || *url == Mask::Hide.url(real)) {
+        let with_template = routing.template.path.map(|path| format!("{}{path}", stored.url.trim_end_matches('/')));
+        if with_template.iter().chain([&stored.url]).any(|real| url == real || *url == Mask::Hide.url(real)) {
             self.url = None;
         }
         Ok(())
     }
 
     /// Warns about each stored header that the new ones replace. An empty list removes them on purpose.
-    pub(super) fn dropped_headers(&self, stored: &StoredEndpoint) -> Vec<Warning> {
+    pub(super) fn dropped_headers(&self, stored: &Endpoint) -> Vec<Warning> {
         let Some(headers) = self.headers.as_ref().filter(|headers| !headers.is_empty()) else { return Vec::new() };
         let is_kept = |name: &str| headers.keys().any(|given| given.eq_ignore_ascii_case(name));
-        stored.settings.headers.keys().filter(|name| !is_kept(name)).map(|name| dropped_header(name)).collect()
+        stored.headers.keys().filter(|name| !is_kept(name)).map(|name| dropped_header(name)).collect()
     }
 
     pub(super) fn reject_masked_values(&self) -> Result<(), AppError> {

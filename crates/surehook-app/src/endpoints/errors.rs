@@ -4,7 +4,7 @@ use surehook_capture::routing::configure::ConfigureError;
 use surehook_core::model::message::{Message, Part, Setting};
 use surehook_core::{manual, message};
 use surehook_outbox::InvalidSetting;
-use surehook_outbox::model::invalid_reason::InvalidReason;
+use surehook_outbox::model::invalid_setting::InvalidReason;
 use surehook_outbox::store::endpoints::EndpointError;
 
 use crate::{AppError, ErrorCode};

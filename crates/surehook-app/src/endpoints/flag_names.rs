@@ -224,13 +224,17 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for MembersWithoutFlags<'_, A> {
 
 #[cfg(test)]
 mod tests {
-    use surehook_outbox::model::settings::endpoint_options;
+    use surehook_core::model::builds::build_options;
+    use surehook_outbox::model::delivery_options::delivery_options;
 
     use super::*;
 
     macro_rules! option_names {
-        ($($(#[$doc:meta])* $name:ident($input:ty) -> $stored:ty { $($rules:tt)* })*) => {
-            [$(stringify!($name)),*]
+        (
+        [$($(#[$doc:meta])* $name:ident($input:ty) -> $type:ty $(as $shown:ty)? { $($rules:tt)* })*]
+        [$($(#[$build_doc:meta])* $build:ident($build_input:ty) -> $build_type:ty $(as $build_shown:ty)? { $($build_rules:tt)* })*]
+    ) => {
+            [$(stringify!($name),)* $(stringify!($build)),*]
         };
     }
 
@@ -250,7 +254,7 @@ mod tests {
             (json!("2m"), json!(120)),
             (json!("2m"), json!(120_000)),
         ];
-        for field in endpoint_options!(option_names) {
+        for field in delivery_options!(build_options option_names) {
             let setting: Setting = field.parse().unwrap();
             let name = setting.flag()[2..].replace('-', "_");
             let sets_field = |(given, expected): &(Value, Value)| {

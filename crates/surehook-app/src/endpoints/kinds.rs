@@ -6,10 +6,10 @@
 use surehook_capture::payload::formats::Format;
 use surehook_core::message;
 use surehook_core::model::message::{Message, Part, Setting};
+pub use surehook_outbox::model::endpoint::APPLICATION_TYPES;
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::scope::Selector;
 use surehook_outbox::model::send_mode::SendMode;
-pub use surehook_outbox::model::settings::APPLICATION_TYPES;
-use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::store::endpoints::event_kinds;
 use surehook_runtime::{DatabaseError, Sql};
 use surehook_store::endpoints::routes;
@@ -51,9 +51,9 @@ fn carries_both(format: Option<Format>) -> bool {
 }
 
 /// Whether the endpoint is sent both kinds from every source, without having asked for both.
-pub(crate) fn is_undecided(endpoint: &StoredEndpoint) -> bool {
-    endpoint.settings.selects_everything_by_default()
-        && endpoint.settings.send_mode() != SendMode::Never
+pub(crate) fn is_undecided(endpoint: &Endpoint) -> bool {
+    endpoint.selects_everything_by_default()
+        && endpoint.send != SendMode::Never
         && carries_both(Format::parse(&endpoint.format))
 }
 
@@ -63,7 +63,7 @@ pub(crate) async fn has_both(client: &impl Sql) -> Result<bool, DatabaseError> {
 }
 
 /// Fails if an endpoint that is new, or has just become undecided, would receive both kinds.
-pub(crate) async fn check(client: &impl Sql, endpoint: &StoredEndpoint) -> Result<(), AppError> {
+pub(crate) async fn check(client: &impl Sql, endpoint: &Endpoint) -> Result<(), AppError> {
     if is_undecided(endpoint) && has_both(client).await? {
         let problem = "With the scope * and no event types, the endpoint would receive every repository's pushes and \
                        every event of your application.";

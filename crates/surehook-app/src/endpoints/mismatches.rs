@@ -3,9 +3,8 @@
 use surehook_capture::routing::Routing;
 use surehook_core::message;
 use surehook_core::model::message::{Message, Part, Setting};
-use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::model::scope::Selector;
-use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::store::monitoring::endpoint_checks::recent_aggregates;
 use surehook_runtime::{DatabaseError, Sql};
 use surehook_store::endpoints::{branches, scopes};
@@ -29,12 +28,12 @@ impl From<Mismatch> for Message {
 /// `master` are often given together.
 pub(crate) async fn missing_branches(
     session: &impl Sql,
-    endpoints: &[(&StoredEndpoint, &Routing)],
+    endpoints: &[(&Endpoint, &Routing)],
 ) -> Result<Vec<Mismatch>, DatabaseError> {
     let mut named = Vec::new();
     for (endpoint, routing) in endpoints {
         let names = routing.filter.refs.literal_branches();
-        let takes_pushes = scopes::takes_pushes(endpoint.settings.event_types.as_deref());
+        let takes_pushes = scopes::takes_pushes(endpoint.event_types.as_deref());
         if takes_pushes && !names.is_empty() && endpoint.state != EndpointState::Removed {
             named.push((*endpoint, names));
         }
@@ -58,11 +57,11 @@ pub(crate) async fn missing_branches(
 /// The endpoints whose aggregate id looks like a glob, unless an event with that very id has reached them.
 pub(crate) async fn glob_aggregates(
     session: &impl Sql,
-    endpoints: &[StoredEndpoint],
+    endpoints: &[Endpoint],
 ) -> Result<Vec<Mismatch>, DatabaseError> {
     let mut found = Vec::new();
     for endpoint in endpoints.iter().filter(|endpoint| endpoint.state != EndpointState::Removed) {
-        let Some(id) = endpoint.settings.aggregate_id.as_ref().filter(|id| Selector::resembles_glob(id)) else {
+        let Some(id) = endpoint.aggregate_id.as_ref().filter(|id| Selector::resembles_glob(id)) else {
             continue;
         };
         if recent_aggregates(session, &[endpoint.endpoint_id]).await?.iter().any(|(_, received)| received == id) {

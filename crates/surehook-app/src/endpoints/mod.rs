@@ -8,15 +8,23 @@
 //! - This file pauses and retries one. `resume` ends a pause, `backfill` sends past events, and `probe` sends a test.
 //! - `removal` removes and erases an endpoint, and `owners` erases everything of one owner.
 //!
-//! To add an option, add its column to `endpoints` in a migration, and then:
+//! An endpoint's settings are three groups, each with its own type and its own columns of `endpoints`:
 //!
-//! 1. Add a row to `endpoint_options` in the outbox's `model/settings.rs`: type, default, validation, and whether a
-//!    change retries waiting deliveries. The SQL, the API, the OpenAPI document and manifests follow from it.
+//! | Group | Type | Table of options |
+//! |---|---|---|
+//! | Delivery | The outbox's `Endpoint` | `delivery_options`, in the outbox's `model/delivery_options.rs` |
+//! | Builds | `BuildPolicy` | `build_options`, in core's `model/builds/policy.rs` |
+//! | Filters and templates | Capture's `Routing` | None: it is one JSON column |
+//!
+//! To add an option about delivery or builds, add its column in a migration, and then:
+//!
+//! 1. Add a row to its table: type, default and validation. A choice is an enum that implements `Choice`. The field, the
+//!    SQL, the API, the OpenAPI document and manifests follow from the row.
 //! 2. Add a row with its key, flag and label to core's `model/message/setting.rs`, for error messages.
 //! 3. Add the flag, and its row in `endpoint show`, to `cli/commands/set_up/endpoint/options.rs`.
 //! 4. Add the form's field to `dashboard/pages/endpoints/fields.rs`. Like the flag's file, it does not compile until it
 //!    names the option.
-//! 5. Act on it. A worker reads `target.settings()`, and the product `endpoint.settings`.
+//! 5. Act on it. A worker reads it from its `Target`, and a rule about builds from its `BuildPolicy`.
 
 pub mod alert_only;
 pub mod backfill;
@@ -44,8 +52,7 @@ mod verification;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::store::endpoints::{EndpointError, endpoint_lists, endpoint_rows};
 use utoipa::ToSchema;
 
@@ -111,14 +118,12 @@ pub async fn retry(app: &App, name: &str) -> Result<RetriedEndpoint, AppError> {
 pub async fn pause(app: &App, name: &str, reason: &str) -> Result<EndpointRecord, AppError> {
     let target = find(app, name).await?.name;
     let details = json!({ "reason": reason });
-    Ok(app
-        .audited("endpoint.pause", target, details, endpoint_rows::set_paused(&app.database, name, Some(reason)))
-        .await?
-        .into())
+    let change = endpoint_rows::set_paused(&app.database, name, Some(reason));
+    EndpointRecord::read(app, app.audited("endpoint.pause", target, details, change).await?).await
 }
 
 /// Finds an endpoint, or suggests a similar name to an administrator.
-pub(super) async fn find(app: &App, name: &str) -> Result<StoredEndpoint, AppError> {
+pub(super) async fn find(app: &App, name: &str) -> Result<Endpoint, AppError> {
     let found = endpoint_rows::find(&app.database.session().await?, name).await;
     match found {
         Err(EndpointError::NotFound(_)) if app.actor.is_admin => {
@@ -134,8 +139,8 @@ pub(super) async fn find(app: &App, name: &str) -> Result<StoredEndpoint, AppErr
 }
 
 /// Some receivers respond with 302 or 303 after they have handled a request. Other redirects ask for it again.
-pub(crate) fn accept_redirect_advice(endpoint: &StoredEndpoint, status: i32) -> Option<String> {
-    let accepted = &endpoint.settings.accept_statuses;
+pub(crate) fn accept_redirect_advice(endpoint: &Endpoint, status: i32) -> Option<String> {
+    let accepted = &endpoint.accept_statuses;
     if !matches!(status, 302 | 303) || accepted.contains(&status) {
         return None;
     }
@@ -148,7 +153,7 @@ pub(crate) fn accept_redirect_advice(endpoint: &StoredEndpoint, status: i32) -> 
     ))
 }
 
-fn paused_notice(StoredEndpoint { name, state, .. }: &StoredEndpoint) -> Option<String> {
+fn paused_notice(Endpoint { name, state, .. }: &Endpoint) -> Option<String> {
     (*state == EndpointState::Paused)
         .then(|| format!("Endpoint {name} is paused. Deliveries wait until you run: surehook endpoint resume {name}"))
 }

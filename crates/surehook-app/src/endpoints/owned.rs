@@ -3,17 +3,18 @@
 use surehook_capture::payload::formats::Format;
 use surehook_capture::routing::Routing;
 use surehook_core::message;
+use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::message::{Setting, Warning};
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::scope::Selector;
-use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::store::endpoints::overlaps;
 use surehook_store::endpoints::scopes;
 
 use crate::{App, AppError};
 
 /// A URL template that was stored before the endpoint had an owner must be replaced.
-pub(super) fn check_routing(endpoint: &StoredEndpoint, routing: &Routing) -> Result<(), AppError> {
-    if endpoint.settings.owner.is_some() && routing.template.path.is_some() {
+pub(super) fn check_routing(endpoint: &Endpoint, routing: &Routing) -> Result<(), AppError> {
+    if endpoint.owner.is_some() && routing.template.path.is_some() {
         return Err(AppError::invalid("The URL of an owned endpoint cannot be a template.")
             .about(Setting::Url)
             .hint(message!["Set ", Setting::Url, " to a fixed URL."]));
@@ -22,21 +23,21 @@ pub(super) fn check_routing(endpoint: &StoredEndpoint, routing: &Routing) -> Res
 }
 
 /// Warns that an owner has turned off the endpoint's alerts, unless [`missing_builds_warning`] says so.
-pub(super) fn lost_alerts_warning(endpoint: &StoredEndpoint) -> Option<Warning> {
-    let applies = endpoint.settings.owner.is_some() && endpoint.settings.expect_status.is_none();
+pub(super) fn lost_alerts_warning(endpoint: &Endpoint, policy: &BuildPolicy) -> Option<Warning> {
+    let applies = endpoint.owner.is_some() && policy.expect_status.is_none();
     applies.then(|| no_alerts("failures"))
 }
 
 /// Like [`lost_alerts_warning`], for a new endpoint that seems to be a CI server's. An application's has an owner on purpose.
-pub(super) fn ci_warning(endpoint: &StoredEndpoint) -> Option<Warning> {
+pub(super) fn ci_warning(endpoint: &Endpoint, policy: &BuildPolicy) -> Option<Warning> {
     let has_forge_format = matches!(Format::parse(&endpoint.format), Some(Format::Forge(_)));
     let names_repository = scopes::repository_ids(endpoint).next().is_some();
-    lost_alerts_warning(endpoint).filter(|_| has_forge_format || names_repository)
+    lost_alerts_warning(endpoint, policy).filter(|_| has_forge_format || names_repository)
 }
 
 /// Warns that an owned endpoint expects builds, although nobody is notified of a missing one.
-pub(super) fn missing_builds_warning(endpoint: &StoredEndpoint) -> Option<Warning> {
-    let applies = endpoint.settings.owner.is_some() && endpoint.settings.expect_status.is_some();
+pub(super) fn missing_builds_warning(endpoint: &Endpoint, policy: &BuildPolicy) -> Option<Warning> {
+    let applies = endpoint.owner.is_some() && policy.expect_status.is_some();
     applies.then(|| no_alerts("failures and missing builds"))
 }
 
@@ -47,9 +48,9 @@ fn no_alerts(problems: &str) -> Warning {
 }
 
 /// Warns if an owned endpoint is not confined to groups or aggregates. That is right only if all events are for everyone.
-pub(super) fn wide_scope_warning(endpoint: &StoredEndpoint) -> Option<Warning> {
-    let owner = endpoint.settings.owner.as_ref()?;
-    let glob = endpoint.settings.scopes.iter().find_map(|scope| match scope {
+pub(super) fn wide_scope_warning(endpoint: &Endpoint) -> Option<Warning> {
+    let owner = endpoint.owner.as_ref()?;
+    let glob = endpoint.scopes.iter().find_map(|scope| match scope {
         Selector::Pattern(glob) if glob.split('/').next().is_some_and(Selector::is_glob) => Some(glob),
         _ => None,
     })?;
@@ -58,8 +59,8 @@ pub(super) fn wide_scope_warning(endpoint: &StoredEndpoint) -> Option<Warning> {
 }
 
 /// Warns if two owners select the same events. It does not name the other owner, because a customer may read it.
-pub(super) async fn overlap_warning(app: &App, endpoint: &StoredEndpoint) -> Option<Warning> {
-    let owner = endpoint.settings.owner.as_ref()?;
+pub(super) async fn overlap_warning(app: &App, endpoint: &Endpoint) -> Option<Warning> {
+    let owner = endpoint.owner.as_ref()?;
     // The endpoint is saved by now, so a failed check must not keep its secret from being returned.
     let problem = match overlaps::has_overlap(&app.database, endpoint.endpoint_id).await {
         Ok(Some(false)) => return None,

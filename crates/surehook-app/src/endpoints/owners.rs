@@ -2,9 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::model::scope::Selector;
-use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::store::endpoints::{endpoint_lists, endpoint_rows};
 use surehook_outbox::store::jobs::purges;
 use surehook_runtime::admission;
@@ -57,7 +56,7 @@ async fn start_erasure(app: &App, owner: &str) -> Result<ErasedOwner, AppError> 
 }
 
 /// The removal has its own audit entry, which separates the endpoint's entries from those of a later one with its name.
-async fn remove_endpoint(app: &App, endpoint_id: Uuid) -> Result<StoredEndpoint, AppError> {
+async fn remove_endpoint(app: &App, endpoint_id: Uuid) -> Result<Endpoint, AppError> {
     let endpoint = endpoint_rows::find_by_id(&app.database.session().await?, endpoint_id).await?;
     if endpoint.state != EndpointState::Removed {
         crate::endpoints::remove(app, &endpoint_id.to_string()).await?;
@@ -67,14 +66,14 @@ async fn remove_endpoint(app: &App, endpoint_id: Uuid) -> Result<StoredEndpoint,
 }
 
 /// A scope does not show whose events it selects, so the purge leaves those outside `OWNER/` to the operator.
-fn other_scope_warning(owner: &str, endpoint: &StoredEndpoint) -> Option<String> {
+fn other_scope_warning(owner: &str, endpoint: &Endpoint) -> Option<String> {
     let prefix = format!("{owner}/");
     let is_outside = |scope: &Selector| match scope {
         Selector::Aggregate(text) | Selector::Pattern(text) => !text.starts_with(&prefix),
         Selector::Exclusion(_) => false,
     };
-    let StoredEndpoint { name, endpoint_id, settings, .. } = endpoint;
-    settings.scopes.iter().any(is_outside).then(|| {
+    let Endpoint { name, endpoint_id, scopes, .. } = endpoint;
+    scopes.iter().any(is_outside).then(|| {
         format!(
             "Endpoint {name} selected events outside {prefix}, whose payloads are kept. \
              If they belong to this owner, run: surehook endpoint remove {endpoint_id} --purge"

@@ -2,8 +2,7 @@
 
 use secrecy::ExposeSecret as _;
 use surehook_capture::routing::configure::is_for_alerts;
-use surehook_outbox::model::settings::StoredEndpoint;
-use surehook_outbox::model::target::PAGERDUTY;
+use surehook_outbox::model::endpoint::{Endpoint, PAGERDUTY};
 use surehook_outbox::store::endpoints::endpoint_rows;
 
 use crate::alerts::sql::pagers::alert_endpoints;
@@ -14,7 +13,7 @@ use crate::{App, AppError};
 /// `is_replaced` selects the endpoints that are about to be removed, or get another destination.
 pub(crate) async fn open_pages_warning(
     app: &App,
-    is_replaced: impl Fn(&StoredEndpoint) -> bool,
+    is_replaced: impl Fn(&Endpoint) -> bool,
 ) -> Result<Option<String>, AppError> {
     let session = app.database.session().await?;
     let mut pages = pages::open_recipients(&session).await?;
@@ -42,7 +41,7 @@ pub(crate) async fn open_pages_warning(
 }
 
 /// The warning for one such endpoint. It reads nothing unless the endpoint receives alerts.
-pub(super) async fn replacement_warning(app: &App, endpoint: &StoredEndpoint) -> Result<Option<String>, AppError> {
+pub(super) async fn replacement_warning(app: &App, endpoint: &Endpoint) -> Result<Option<String>, AppError> {
     if !is_for_alerts(endpoint) {
         return Ok(None);
     }
@@ -50,7 +49,7 @@ pub(super) async fn replacement_warning(app: &App, endpoint: &StoredEndpoint) ->
 }
 
 /// Whether a change sends the alerts elsewhere. PagerDuty's secret selects the service.
-pub(super) fn is_redirected(before: &StoredEndpoint, after: &StoredEndpoint) -> bool {
-    let has_new_secret = before.settings.secret.expose_secret() != after.settings.secret.expose_secret();
-    before.settings.url != after.settings.url || (after.format == PAGERDUTY && has_new_secret)
+pub(super) fn is_redirected(before: &Endpoint, after: &Endpoint) -> bool {
+    let has_new_secret = before.secret.expose_secret() != after.secret.expose_secret();
+    before.url != after.url || (after.format == PAGERDUTY && has_new_secret)
 }

@@ -1,4 +1,4 @@
-//! A request to change an endpoint, and its conversion to the outbox's change and to routing settings.
+//! A request to change an endpoint, and its conversion for the three groups of settings: delivery, routing and builds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,11 +8,14 @@ use surehook_capture::payload::formats::{Format, template};
 use surehook_capture::routing::Routing;
 use surehook_capture::routing::configure::{self, ConfigureError};
 use surehook_core::message;
-use surehook_core::model::builds::ContextGlob;
+use surehook_core::model::builds::{BuildPolicyChange, ContextGlob, build_options};
 use surehook_core::model::endpoints::filter::{Pattern, PushFilter};
 use surehook_core::model::message::{Message, Part, Setting};
+use surehook_outbox::InvalidSetting;
 use surehook_outbox::model::client_identity::{CertificateSummary, NewClientIdentity};
-use surehook_outbox::model::settings::{SettingsChange, endpoint_options};
+use surehook_outbox::model::delivery_options::delivery_options;
+use surehook_outbox::model::endpoint::EndpointChange;
+use surehook_outbox::model::option_value::{OptionValue, parsed};
 use utoipa::ToSchema;
 
 use crate::{App, AppError, time};
@@ -23,7 +26,10 @@ const PATTERNS_MAX: usize = 256;
 const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_mins(5);
 
 macro_rules! define_patch {
-    ($($(#[$doc:meta])* $name:ident($input:ty) -> $stored:ty { $($rules:tt)* })*) => {
+    (
+        [$($(#[$doc:meta])* $name:ident($input:ty) -> $type:ty $(as $shown:ty)? { $($rules:tt)* })*]
+        [$($(#[$build_doc:meta])* $build:ident($build_input:ty) -> $build_type:ty $(as $build_shown:ty)? { $($build_rules:tt)* })*]
+    ) => {
         /// Endpoint settings. An omitted one keeps its value, or its default in a new endpoint. Lists replace the stored list.
         #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
         // The module `flag_names` wraps the derived code.
@@ -105,16 +111,31 @@ macro_rules! define_patch {
                 #[serde(skip_serializing_if = "Option::is_none")]
                 pub $name: Option<$input>,
             )*
+            $(
+                $(#[$build_doc])*
+                #[serde(skip_serializing_if = "Option::is_none")]
+                pub $build: Option<$build_input>,
+            )*
         }
 
         impl EndpointPatch {
-            fn option_changes(&self) -> SettingsChange {
-                SettingsChange { $($name: Clone::clone(&self.$name),)* ..SettingsChange::default() }
+            fn option_changes(&self) -> Result<EndpointChange, InvalidSetting> {
+                Ok(EndpointChange {
+                    $($name: parsed(stringify!($name), Clone::clone(&self.$name), OptionValue::from_input)?,)*
+                    ..EndpointChange::default()
+                })
+            }
+
+            /// The change to the endpoint's policy about builds.
+            pub(super) fn policy_change(&self) -> Result<BuildPolicyChange, InvalidSetting> {
+                Ok(BuildPolicyChange {
+                    $($build: parsed(stringify!($build), Clone::clone(&self.$build), OptionValue::from_input)?,)*
+                })
             }
         }
     };
 }
-endpoint_options!(define_patch);
+delivery_options!(build_options define_patch);
 
 impl EndpointPatch {
     /// Whether it sets which builds are expected, or what follows if one is missing. Other changes need no new check.
@@ -128,8 +149,8 @@ impl EndpointPatch {
             || self.clear_filters
     }
 
-    /// The change to the row of an endpoint with this format. The outbox checks names, URLs and ranges when it is saved.
-    pub(super) async fn change(&self, app: &App, format: &str) -> Result<SettingsChange, AppError> {
+    /// The change to the delivery settings of an endpoint with this format. The outbox checks names, URLs and ranges when it is saved.
+    pub(super) async fn change(&self, app: &App, format: &str) -> Result<EndpointChange, AppError> {
         self.check_exclusions()?;
         self.reject_masked_values()?;
         if let Some(Err(reason)) = self.expect_status.as_deref().map(ContextGlob::parse) {
@@ -145,7 +166,7 @@ impl EndpointPatch {
             None => None,
         };
         let sets_secret = self.secret.is_some() || self.secret_next.is_some();
-        Ok(SettingsChange {
+        Ok(EndpointChange {
             url: self.split_url()?.map(|(url, _)| url.to_owned()),
             scopes: self.scopes(app).await?,
             use_default_scope: self.use_default_scope,
@@ -159,7 +180,8 @@ impl EndpointPatch {
             allow_private: self.allow_private.or(self.has_ranges().then_some(false)),
             allowed_ranges: self.allowed_ranges.clone().or((self.allow_private == Some(true)).then(Vec::new)),
             reset_timeout: self.use_default_timeout,
-            ..self.option_changes()
+            send: parsed("send", self.send.clone(), OptionValue::from_input)?,
+            ..self.option_changes()?
         })
     }
 
@@ -307,5 +329,10 @@ mod tests {
         assert!(from_value::<EndpointPatch>(json!({ "branchs": ["main"] })).is_err());
         assert!(settings(json!({ "repository": "a", "aggregate_id": "b" })).check_exclusions().is_err());
         assert!(settings(json!({ "branches": ["^main$"] })).routing(Routing::default()).is_err());
+
+        let error = settings(json!({ "conflict": "" })).option_changes().unwrap_err();
+        assert_eq!(error.to_string(), r#"conflict: "" is not one of auto, success, reject"#);
+        assert_eq!(settings(json!({ "on_dead": "stop" })).option_changes().unwrap_err().setting, "on_dead");
+        assert_eq!(settings(json!({ "expect_builds": "some" })).policy_change().unwrap_err().setting, "expect_builds");
     }
 }

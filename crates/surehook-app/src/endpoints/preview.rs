@@ -1,18 +1,20 @@
 //! Validates a new endpoint without keeping it.
 
 use surehook_capture::routing::{Routing, configure};
+use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::message::Warning;
-use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::store::endpoints::endpoint_rows;
+use surehook_store::endpoints::build_policies;
 
 use super::{CreateEndpoint, owned};
 use crate::{App, AppError};
 
-/// The endpoint as [`super::create`] would store it, with its routing and warnings.
+/// The endpoint as [`super::create`] would store it, with its policy, its routing and warnings.
 pub(crate) async fn preview(
     app: &App,
     request: &CreateEndpoint,
-) -> Result<(StoredEndpoint, Routing, Vec<Warning>), AppError> {
+) -> Result<(Endpoint, BuildPolicy, Routing, Vec<Warning>), AppError> {
     let routing = request.settings.routing(Routing::default())?;
     let format = request.format(&routing)?;
     let change = request.change(app, format).await?;
@@ -20,10 +22,11 @@ pub(crate) async fn preview(
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
     let endpoint = endpoint_rows::add(&transaction, &request.name, format.as_str(), change).await?;
-    let mut warnings = configure::save(&transaction, &endpoint, &routing).await?;
+    let policy = build_policies::update(&transaction, endpoint.endpoint_id, request.settings.policy_change()?).await?;
+    let mut warnings = configure::save(&transaction, &endpoint, &policy, &routing).await?;
     warnings.extend(owned::wide_scope_warning(&endpoint));
-    warnings.extend(owned::ci_warning(&endpoint));
-    warnings.extend(owned::missing_builds_warning(&endpoint));
+    warnings.extend(owned::ci_warning(&endpoint, &policy));
+    warnings.extend(owned::missing_builds_warning(&endpoint, &policy));
     transaction.rollback().await?;
-    Ok((endpoint, routing, warnings))
+    Ok((endpoint, policy, routing, warnings))
 }

@@ -13,10 +13,9 @@ use surehook_core::model::alerts::problem::advice::PROXY_FIX;
 use surehook_outbox::http::proxy::{ProxyUse, proxy_use};
 use surehook_outbox::http::{Exchange, Sender};
 use surehook_outbox::model::delivery::Delivery;
+use surehook_outbox::model::endpoint::{Endpoint, PAGERDUTY};
 use surehook_outbox::model::retry::AttemptResponse;
 use surehook_outbox::model::routing::{Decision, Webhook};
-use surehook_outbox::model::settings::StoredEndpoint;
-use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::lanes::claim::target_of;
 use surehook_outbox::store::operate::events::find_by_key;
 use surehook_outbox::store::operate::head::retry_recovered;
@@ -135,15 +134,10 @@ pub async fn send(app: &App, name: &str, subject: TestSubject, force: bool) -> R
     app.audited("endpoint.test", &endpoint.name, details, send_to(app, &endpoint, subject, force)).await
 }
 
-async fn send_to(
-    app: &App,
-    endpoint: &StoredEndpoint,
-    subject: TestSubject,
-    force: bool,
-) -> Result<TestReport, AppError> {
+async fn send_to(app: &App, endpoint: &Endpoint, subject: TestSubject, force: bool) -> Result<TestReport, AppError> {
     let database = &app.database;
     let name = &endpoint.name;
-    if endpoint.settings.url.is_empty() {
+    if endpoint.url.is_empty() {
         return Err(super::sending::lacks_url(name));
     }
     let target = target_of(&database.session().await?, endpoint.endpoint_id).await?;
@@ -198,13 +192,13 @@ async fn send_to(
         hint: failed.map(|attempt| proxy_advice.unwrap_or_else(|| hint(endpoint, subject, attempt))),
         caveat: caveat(endpoint, subject).filter(|_| failed.is_none()),
         attempts,
-        custom_headers: endpoint.settings.headers.keys().map(|name| name.to_ascii_lowercase()).collect(),
+        custom_headers: endpoint.headers.keys().map(|name| name.to_ascii_lowercase()).collect(),
         paused_notice: paused_notice(endpoint),
     })
 }
 
 /// A receiver cannot tell a test of a real event from its delivery, so it would deploy the older version.
-async fn refuse_outdated(database: &Database, endpoint: &StoredEndpoint, event_id: Uuid) -> Result<(), AppError> {
+async fn refuse_outdated(database: &Database, endpoint: &Endpoint, event_id: Uuid) -> Result<(), AppError> {
     let session = database.session().await?;
     let name = &endpoint.name;
     let reason = match outdating_event(&session, endpoint.endpoint_id, event_id).await? {
@@ -232,7 +226,7 @@ fn mask_ping(body: &str, mask: Mask) -> String {
     }
 }
 
-fn caveat(endpoint: &StoredEndpoint, subject: TestSubject) -> Option<String> {
+fn caveat(endpoint: &Endpoint, subject: TestSubject) -> Option<String> {
     if has_unrelated_sample(endpoint, subject) {
         return Some(SAMPLE_CAVEAT.into());
     }
@@ -249,11 +243,11 @@ fn caveat(endpoint: &StoredEndpoint, subject: TestSubject) -> Option<String> {
 }
 
 /// Only the application knows the fields of its events, so there is no sample of them.
-fn has_unrelated_sample(endpoint: &StoredEndpoint, subject: TestSubject) -> bool {
+fn has_unrelated_sample(endpoint: &Endpoint, subject: TestSubject) -> bool {
     matches!(subject, TestSubject::Ping)
         && Format::parse(&endpoint.format) == Some(Format::Template)
         && !is_for_alerts(endpoint)
-        && !takes_pushes(endpoint.settings.event_types.as_deref())
+        && !takes_pushes(endpoint.event_types.as_deref())
 }
 
 fn real_alert_advice() -> String {
@@ -291,7 +285,7 @@ fn proxy_hint(name: &str, proxy: ProxyUse, exchange: &Exchange) -> Option<String
     }
 }
 
-fn hint(endpoint: &StoredEndpoint, subject: TestSubject, failed: &TestAttempt) -> String {
+fn hint(endpoint: &Endpoint, subject: TestSubject, failed: &TestAttempt) -> String {
     let name = &endpoint.name;
     let is_pagerduty = endpoint.format == PAGERDUTY;
     if is_pagerduty && !matches!(subject, TestSubject::Ping) {
@@ -315,13 +309,13 @@ fn hint(endpoint: &StoredEndpoint, subject: TestSubject, failed: &TestAttempt) -
     let hint = hint_for_status(endpoint, subject, status);
     // A receiver that does not catch its library's exception responds with 500.
     let may_be_signature = matches!(status, Some(400 | 401 | 403 | 422 | 500));
-    match standard_form_advice(&endpoint.format, endpoint.settings.secret.expose_secret()) {
+    match standard_form_advice(&endpoint.format, endpoint.secret.expose_secret()) {
         Some(advice) if may_be_signature => format!("{hint} {advice}"),
         _ => hint,
     }
 }
 
-fn hint_for_status(endpoint: &StoredEndpoint, subject: TestSubject, status: Option<u16>) -> String {
+fn hint_for_status(endpoint: &Endpoint, subject: TestSubject, status: Option<u16>) -> String {
     let name = &endpoint.name;
     match (status, subject) {
         (None, _) => format!("Check the receiver, and the settings in: surehook endpoint show {name}"),
@@ -345,7 +339,7 @@ struct Rendered {
     webhooks: Vec<Webhook>,
 }
 
-async fn render(database: &Database, endpoint: &StoredEndpoint, subject: TestSubject) -> Result<Rendered, AppError> {
+async fn render(database: &Database, endpoint: &Endpoint, subject: TestSubject) -> Result<Rendered, AppError> {
     let only = match subject {
         TestSubject::Ping => {
             let webhooks = vec![preview::ping(database, endpoint).await?];
@@ -355,7 +349,7 @@ async fn render(database: &Database, endpoint: &StoredEndpoint, subject: TestSub
         TestSubject::Event(event_id) => Some(event_id),
     };
     let mut first_reason = None;
-    for key in list_subscribed_keys(database, &endpoint.clone().into(), only, SEARCHED_MAX).await? {
+    for key in list_subscribed_keys(database, endpoint, only, SEARCHED_MAX).await? {
         match admission::transient(preview::decide(database, endpoint.endpoint_id, key)).await? {
             Some(Decision::Send(webhooks)) => {
                 if let Some(event) = find_by_key(database, key).await? {

@@ -7,16 +7,16 @@ use serde::{Deserialize, Serialize};
 use surehook_capture::payload::formats::Format;
 use surehook_capture::routing::{Routing, configure, warnings};
 use surehook_core::model::alerts::ALERT_EVENT;
+use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::builds::keys::describe_accepted;
 use surehook_core::model::message::Warning;
-use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::model::scope::{MULTIPLE, Selector};
 use surehook_outbox::model::send_mode::SendMode;
-use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns, EndpointName};
 use surehook_outbox::store::lanes::concurrency;
 use surehook_runtime::{Session, admission};
-use surehook_store::endpoints::scopes;
+use surehook_store::endpoints::{build_policies, scopes};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -138,7 +138,7 @@ impl EndpointView {
 
     /// Whether it sends no webhooks, and only alerts about missing builds.
     pub fn only_alerts(&self) -> bool {
-        self.record.options.send == SendMode::Never.as_str()
+        self.record.options.send == SendMode::Never
     }
 
     /// Its [`Self::scopes`] in one line.
@@ -262,9 +262,10 @@ async fn views(app: &App, batch: &EndpointBatch) -> Result<Vec<EndpointView>, Ap
     let backlogs = backlogs(&app.database, &ids).await?;
     let reader = Reader::new(app, &endpoints).await?;
     let routings = Routing::load_many(&reader.session, &ids).await?;
+    let policies = build_policies::load_many(&reader.session, &ids).await?;
     let mut views = Vec::with_capacity(ids.len());
-    for ((endpoint, backlog), routing) in endpoints.into_iter().zip(backlogs).zip(routings) {
-        views.push(reader.view(endpoint, routing, &backlog).await?);
+    for (((endpoint, backlog), routing), policy) in endpoints.into_iter().zip(backlogs).zip(routings).zip(policies) {
+        views.push(reader.view(endpoint, &policy, routing, &backlog).await?);
     }
     Ok(views)
 }
@@ -274,10 +275,11 @@ pub async fn show(app: &App, name: &str) -> Result<EndpointDetail, AppError> {
     detail(app, find(app, name).await?).await
 }
 
-pub(crate) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<EndpointDetail, AppError> {
+pub(crate) async fn detail(app: &App, endpoint: Endpoint) -> Result<EndpointDetail, AppError> {
     let id = endpoint.endpoint_id;
     let alerts = crate::health::alerts::open_for(app, &id.to_string()).await?;
-    let figures = match endpoint.settings.expect_status {
+    let policy = build_policies::load(&app.database.session().await?, id).await?;
+    let figures = match policy.expect_status {
         Some(_) => Some(counts::read(&app.database, &[Timestamp::UNIX_EPOCH], Some(id), REPOSITORIES_SHOWN).await?),
         None => None,
     };
@@ -292,11 +294,11 @@ pub(crate) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<Endpoi
     let mut patterns = routing.filter.warnings();
     patterns.extend(missing_branches(session, &[(&endpoint, &routing)]).await?.into_iter().map(Warning::from));
     patterns.extend(glob_aggregates(session, std::slice::from_ref(&endpoint)).await?.into_iter().map(Warning::from));
-    patterns.extend(super::owned::missing_builds_warning(&endpoint));
+    patterns.extend(super::owned::missing_builds_warning(&endpoint, &policy));
     let reported_contexts =
         if figures.is_some() { crate::health::contexts::latest(session, id).await? } else { Vec::new() };
-    let excused_updates = excused_updates(session, &endpoint).await?;
-    let endpoint = reader.view(endpoint, routing, &backlog).await?;
+    let excused_updates = excused_updates(session, &policy).await?;
+    let endpoint = reader.view(endpoint, &policy, routing, &backlog).await?;
     let unmatched = reader.problems.unmatched(id).iter().map(unmatched_scope);
     let others = [event_types, unrouted].into_iter().flatten().map(Warning::from);
     Ok(EndpointDetail {
@@ -311,16 +313,16 @@ pub(crate) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<Endpoi
     })
 }
 
-async fn excused_updates(session: &Session, endpoint: &StoredEndpoint) -> Result<Vec<ExcusedUpdates>, AppError> {
-    if endpoint.settings.expect_builds != "usual" {
+async fn excused_updates(session: &Session, policy: &BuildPolicy) -> Result<Vec<ExcusedUpdates>, AppError> {
+    if !policy.expects_only_usual() {
         return Ok(Vec::new());
     }
-    let excused = excuses::list(session, endpoint.endpoint_id).await?;
+    let excused = excuses::list(session, policy.endpoint_id).await?;
     let mut updates = Vec::from_iter(
         excused.into_iter().map(|(repository, keys)| ExcusedUpdates { repository, description: keys.describe() }),
     );
 
-    for summary in records::with_accepted_contexts(session, endpoint.endpoint_id).await? {
+    for summary in records::with_accepted_contexts(session, policy.endpoint_id).await? {
         let description = describe_accepted(&summary.record.usual_ci().accepted);
         updates.push(ExcusedUpdates { repository: summary.repository, description });
     }
@@ -337,14 +339,14 @@ struct Reader {
 }
 
 impl Reader {
-    async fn new(app: &App, endpoints: &[StoredEndpoint]) -> Result<Self, AppError> {
+    async fn new(app: &App, endpoints: &[Endpoint]) -> Result<Self, AppError> {
         let problems = EndpointProblems::read(app, endpoints).await?;
         // Taken last: holding one connection while waiting for another can exhaust the pool.
         let session = app.database.session().await?;
         Ok(Self { repositories: scopes::repository_names(&session, endpoints).await?, problems, session })
     }
 
-    fn scope_names(&self, endpoint: &StoredEndpoint) -> Vec<String> {
+    fn scope_names(&self, endpoint: &Endpoint) -> Vec<String> {
         let name_of = |id: &str| self.repositories.get(id);
         let name = |scope: &Selector| match scope {
             Selector::Pattern(glob) if glob == "*" && configure::is_for_alerts(endpoint) => None,
@@ -354,19 +356,22 @@ impl Reader {
             }
             _ => scope.text(|id| name_of(id).map(|(name, _)| name.clone())),
         };
-        endpoint.settings.scopes.iter().filter_map(name).collect()
+        endpoint.scopes.iter().filter_map(name).collect()
     }
 
     async fn view(
         &self,
-        endpoint: StoredEndpoint,
+        endpoint: Endpoint,
+        policy: &BuildPolicy,
         routing: Routing,
         backlog: &Backlog,
     ) -> Result<EndpointView, AppError> {
-        let repository = endpoint.settings.aggregate_id.as_ref().and_then(|id| self.repositories.get(id));
+        let repository = endpoint.aggregate_id.as_ref().and_then(|id| self.repositories.get(id));
         let mut unmatched = self.problems.unmatched(endpoint.endpoint_id).iter();
         let (last_error_at, last_error) = backlog.latest_error().unzip();
         let Assessment { health, problems } = self.problems.assess(&endpoint, backlog, routing.error.is_some());
+        let known = endpoint.unknown_options.check().and(policy.unknown_options.check());
+        let unknown_option = known.err().map(|error| error.to_string());
         Ok(EndpointView {
             filter: FilterView::from(&routing.filter),
             filter_options: routing.filter.options(),
@@ -384,10 +389,10 @@ impl Reader {
             problems,
             pending: backlog.pending,
             dead_letters: backlog.dead_letters,
-            last_error: routing.error.or(last_error.map(Into::into)),
+            last_error: routing.error.or(unknown_option).or(last_error.map(Into::into)),
             last_error_at,
             as_of: self.problems.now,
-            record: endpoint.into(),
+            record: EndpointRecord::new(endpoint, policy),
         })
     }
 }

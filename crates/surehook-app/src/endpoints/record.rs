@@ -5,12 +5,16 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::payload::formats::template::Template;
+use surehook_core::model::builds::{BuildPolicy, build_options};
 use surehook_core::model::endpoints::filter::{Pattern, PushFilter};
 use surehook_outbox::model::client_identity::CertificateSummary;
-use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::model::settings::{Settings, StoredEndpoint, endpoint_options};
+use surehook_outbox::model::delivery_options::delivery_options;
+use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
+use surehook_store::endpoints::build_policies;
 use utoipa::ToSchema;
 use uuid::Uuid;
+
+use crate::{App, AppError};
 
 /// An endpoint's identity, state and settings.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -48,20 +52,25 @@ pub struct EndpointRecord {
     pub updated_at: Timestamp,
 }
 
-impl From<StoredEndpoint> for EndpointRecord {
-    fn from(endpoint: StoredEndpoint) -> Self {
-        let settings = endpoint.settings;
+impl EndpointRecord {
+    /// Adds the options about builds, which the outbox does not read.
+    pub(super) async fn read(app: &App, endpoint: Endpoint) -> Result<Self, AppError> {
+        let policy = build_policies::load(&app.database.session().await?, endpoint.endpoint_id).await?;
+        Ok(Self::new(endpoint, &policy))
+    }
+
+    pub(super) fn new(endpoint: Endpoint, policy: &BuildPolicy) -> Self {
         Self {
-            options: OptionsView::new(&settings),
+            options: OptionsView::new(&endpoint, policy),
             endpoint_id: endpoint.endpoint_id,
             name: endpoint.name,
-            url: settings.url,
-            aggregate_id: settings.aggregate_id,
-            aggregate_group: settings.aggregate_group,
-            event_types: settings.event_types,
+            url: endpoint.url,
+            aggregate_id: endpoint.aggregate_id,
+            aggregate_group: endpoint.aggregate_group,
+            event_types: endpoint.event_types,
             format: endpoint.format,
-            headers: settings.headers,
-            rotating_secret: settings.secret_next.is_some(),
+            headers: endpoint.headers,
+            rotating_secret: endpoint.secret_next.is_some(),
             state: endpoint.state,
             state_reason: endpoint.state_reason,
             disabled_at: endpoint.disabled_at,
@@ -73,11 +82,15 @@ impl From<StoredEndpoint> for EndpointRecord {
 }
 
 macro_rules! define_view {
-    ($($(#[$doc:meta])* $name:ident($input:ty) -> $stored:ty { $($rules:tt)* })*) => {
+    (
+        [$($(#[$doc:meta])* $name:ident($input:ty) -> $type:ty $(as $shown:ty)? { $($rules:tt)* })*]
+        [$($(#[$build_doc:meta])* $build:ident($build_input:ty) -> $build_type:ty $(as $build_shown:ty)? { $($build_rules:tt)* })*]
+    ) => {
         /// Limits, and options that adapt delivery to a receiver.
         #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
         pub struct OptionsView {
-            $($(#[$doc])* #[schema(required = true)] pub $name: $stored,)*
+            $($(#[$doc])* #[schema(required = true $(, value_type = $shown)?)] pub $name: $type,)*
+            $($(#[$build_doc])* #[schema(required = true $(, value_type = $build_shown)?)] pub $build: $build_type,)*
             /// The certificates that are trusted in addition to the system roots.
             pub ca_subjects: Vec<String>,
             /// The certificate that is presented to the receiver.
@@ -92,25 +105,26 @@ macro_rules! define_view {
         }
 
         impl OptionsView {
-            fn new(settings: &Settings) -> Self {
+            fn new(endpoint: &Endpoint, policy: &BuildPolicy) -> Self {
                 Self {
-                    $($name: Clone::clone(&settings.$name),)*
-                    ca_subjects: settings.ca_subjects(),
-                    client_certificate: ClientCertificateView::of(settings),
-                    allowed_ranges: settings.allowed_ranges.to_strings(),
-                    basic_auth: settings.url_credentials.is_some(),
-                    has_default_timeout: !settings.timeout_fixed,
+                    $($name: Clone::clone(&endpoint.$name),)*
+                    $($build: Clone::clone(&policy.$build),)*
+                    ca_subjects: endpoint.ca_subjects(),
+                    client_certificate: ClientCertificateView::of(endpoint),
+                    allowed_ranges: endpoint.allowed_ranges.to_strings(),
+                    basic_auth: endpoint.url_credentials.is_some(),
+                    has_default_timeout: !endpoint.timeout_fixed,
                 }
             }
         }
     };
 }
-endpoint_options!(define_view);
+delivery_options!(build_options define_view);
 
 impl Default for OptionsView {
     /// The options of a new endpoint.
     fn default() -> Self {
-        Self::new(&Settings::default())
+        Self::new(&Endpoint::default(), &BuildPolicy::default())
     }
 }
 
@@ -125,8 +139,8 @@ pub struct ClientCertificateView {
 }
 
 impl ClientCertificateView {
-    fn of(settings: &Settings) -> Option<Self> {
-        let summary = CertificateSummary::of(&settings.client_identity.as_ref()?.certificate)?;
+    fn of(endpoint: &Endpoint) -> Option<Self> {
+        let summary = CertificateSummary::of(&endpoint.client_identity.as_ref()?.certificate)?;
         Some(Self { subject: summary.subject, expires_at: summary.expires_at, sha256: summary.sha256 })
     }
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::store::endpoints::{EndpointError, endpoint_lists, endpoint_rows};
 use surehook_outbox::store::jobs::purges;
 use surehook_store::access::audit;
@@ -66,14 +66,14 @@ pub async fn remove(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> 
     let warning = pagers::replacement_warning(app, &stored).await?;
     let (endpoint, cancelled) =
         app.audited("endpoint.remove", stored.name, json!({}), endpoint_rows::remove(&app.database, name)).await?;
-    Ok(RemovedEndpoint { record: endpoint.into(), cancelled, purge: None, warning })
+    Ok(RemovedEndpoint { record: EndpointRecord::read(app, endpoint).await?, cancelled, purge: None, warning })
 }
 
 /// Removes an endpoint unless it is removed already, and starts or continues its purge. May be repeated.
 pub async fn purge(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
     let stored = find_including_removed(app, name).await?;
     let warning = pagers::replacement_warning(app, &stored).await?;
-    let StoredEndpoint { endpoint_id, name, created_at, .. } = stored;
+    let Endpoint { endpoint_id, name, created_at, .. } = stored;
     let database = &app.database;
     let change = async {
         let (_, cancelled) = endpoint_rows::remove(database, &endpoint_id.to_string()).await?;
@@ -84,15 +84,15 @@ pub async fn purge(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
 
     let endpoint = endpoint_rows::find_by_id(&database.session().await?, endpoint_id).await?;
     let mut erases = Vec::from(ERASES.map(String::from));
-    if endpoint.settings.owner.is_some() {
+    if endpoint.owner.is_some() {
         erases.push(ERASES_FOR_OWNER.into());
     }
     let purge = StartedPurge { started: jobs::started(app, job).await?, erases, keeps: KEEPS.map(String::from).into() };
-    Ok(RemovedEndpoint { record: endpoint.into(), cancelled, purge: Some(purge), warning })
+    Ok(RemovedEndpoint { record: EndpointRecord::read(app, endpoint).await?, cancelled, purge: Some(purge), warning })
 }
 
 /// A name selects a removed endpoint only if no other endpoint has it.
-async fn find_including_removed(app: &App, name: &str) -> Result<StoredEndpoint, AppError> {
+async fn find_including_removed(app: &App, name: &str) -> Result<Endpoint, AppError> {
     let found = endpoint_rows::find(&app.database.session().await?, name).await;
     if !matches!(found, Err(EndpointError::NotFound(_))) {
         return Ok(found?);

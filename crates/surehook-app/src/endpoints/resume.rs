@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::routing::Routing;
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::routing::HIDDEN_TEMPLATE;
-use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::model::subject::subject_of;
 use surehook_outbox::store::endpoints::endpoint_rows;
 use surehook_outbox::store::jobs::catch_up::{self, CaughtUp, Resumed};
@@ -64,19 +64,21 @@ impl ResumedEndpoint {
 
 /// Resumes delivery. A disabled endpoint catches up, and one that was only paused does not. May be repeated.
 pub async fn resume(app: &App, name: &str) -> Result<ResumedEndpoint, AppError> {
-    let StoredEndpoint { endpoint_id, name, disabled_at, .. } = find_resumable(app, name).await?;
+    let Endpoint { endpoint_id, name, disabled_at, .. } = find_resumable(app, name).await?;
     let change = Box::pin(catch_up::resume(&app.database, endpoint_id, subject_of, DEFAULT_RATE));
     let resumed = app.audited("endpoint.resume", name, json!({ "catch_up": disabled_at.is_some() }), change).await?;
     app.wake_workers().await;
     match resumed {
-        Resumed::Unpaused(endpoint) => Ok(ResumedEndpoint { record: (*endpoint).into(), catch_up: None }),
+        Resumed::Unpaused(endpoint) => {
+            Ok(ResumedEndpoint { record: EndpointRecord::read(app, *endpoint).await?, catch_up: None })
+        }
         Resumed::CaughtUp(caught_up) => describe(app, *caught_up).await,
     }
 }
 
 /// Resumes delivery, beginning with the dead letters and the events since the endpoint was disabled. May be repeated.
 pub async fn catch_up(app: &App, name: &str) -> Result<ResumedEndpoint, AppError> {
-    let StoredEndpoint { endpoint_id, name, .. } = find_resumable(app, name).await?;
+    let Endpoint { endpoint_id, name, .. } = find_resumable(app, name).await?;
     let change = Box::pin(catch_up::catch_up(&app.database, endpoint_id, subject_of, DEFAULT_RATE));
     let caught_up = app.audited("endpoint.resume", name, json!({ "catch_up": true }), change).await?;
     app.wake_workers().await;
@@ -89,7 +91,7 @@ pub async fn resume_without_catch_up(app: &App, name: &str) -> Result<ResumedEnd
     let change = endpoint_rows::set_paused(&app.database, name, None);
     let endpoint = app.audited("endpoint.resume", target, json!({ "catch_up": false }), change).await?;
     app.wake_workers().await;
-    Ok(ResumedEndpoint { record: endpoint.into(), catch_up: None })
+    Ok(ResumedEndpoint { record: EndpointRecord::read(app, endpoint).await?, catch_up: None })
 }
 
 async fn describe(app: &App, caught_up: CaughtUp) -> Result<ResumedEndpoint, AppError> {
@@ -99,13 +101,16 @@ async fn describe(app: &App, caught_up: CaughtUp) -> Result<ResumedEndpoint, App
         None => None,
     };
     let warning = expired_before.map(|oldest| format!("Retention has deleted the missed events before {oldest}."));
-    Ok(ResumedEndpoint { record: endpoint.into(), catch_up: Some(StartedCatchUp { replayed, backfill, warning }) })
+    Ok(ResumedEndpoint {
+        record: EndpointRecord::read(app, endpoint).await?,
+        catch_up: Some(StartedCatchUp { replayed, backfill, warning }),
+    })
 }
 
-async fn find_resumable(app: &App, name: &str) -> Result<StoredEndpoint, AppError> {
+async fn find_resumable(app: &App, name: &str) -> Result<Endpoint, AppError> {
     let endpoint = find(app, name).await?;
     let template = Routing::load(&app.database.session().await?, endpoint.endpoint_id).await?.template;
-    if endpoint.settings.url.ends_with(HIDDEN) || template.path.as_deref() == Some(HIDDEN_TEMPLATE) {
+    if endpoint.url.ends_with(HIDDEN) || template.path.as_deref() == Some(HIDDEN_TEMPLATE) {
         return Err(AppError::conflict(format!("The URL of endpoint {} was discarded by a key reset.", endpoint.name))
             .hint("Set its URL and secret again, then resume it."));
     }

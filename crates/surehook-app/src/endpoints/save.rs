@@ -9,16 +9,15 @@ use surehook_capture::routing::{Routing, configure};
 use surehook_core::message;
 use surehook_core::model::alerts::{ALERT_EVENT, PAGERDUTY_URL};
 use surehook_core::model::message::{Message, Part, Setting, Warning};
-use surehook_outbox::model::endpoint::Scope;
-use surehook_outbox::model::scope::Selector;
+use surehook_outbox::model::endpoint::{Endpoint, EndpointChange, PAGERDUTY};
+use surehook_outbox::model::scope::{Scope, Selector};
 use surehook_outbox::model::send_mode::SendMode;
-use surehook_outbox::model::settings::{SettingsChange, StoredEndpoint};
-use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::endpoints::{endpoint_rows, undelivered};
 use surehook_outbox::store::jobs::Backfill;
 use surehook_outbox::store::jobs::backfill::create_in;
 use surehook_outbox::store::jobs::outdated::OutdatedPushes;
 use surehook_runtime::Transaction;
+use surehook_store::endpoints::build_policies;
 use surehook_store::repositories::departures;
 use utoipa::ToSchema;
 
@@ -84,23 +83,24 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
     let endpoint = endpoint_rows::add(&transaction, &request.name, format.as_str(), change).await?;
+    let policy = build_policies::update(&transaction, endpoint.endpoint_id, request.settings.policy_change()?).await?;
     kinds::check(&transaction, &endpoint).await?;
-    let mut warnings = configure::save(&transaction, &endpoint, &routing).await?;
+    let mut warnings = configure::save(&transaction, &endpoint, &policy, &routing).await?;
     warnings.extend(owned::wide_scope_warning(&endpoint));
-    warnings.extend(context_glob::warning(&endpoint));
-    warnings.extend(owned::ci_warning(&endpoint));
+    warnings.extend(context_glob::warning(&policy));
+    warnings.extend(owned::ci_warning(&endpoint, &policy));
     warnings.extend(sending::format_warning(&transaction, &endpoint).await?);
-    warnings.extend(sending::pull_request_warning(&endpoint));
+    warnings.extend(sending::pull_request_warning(&endpoint, &policy));
     // An ordered endpoint gets newer pushes first only if the job is cancelled and resumed.
-    let outdated = if endpoint.settings.ordered { OutdatedPushes::Skip } else { OutdatedPushes::Send };
+    let outdated = if endpoint.ordered { OutdatedPushes::Skip } else { OutdatedPushes::Send };
     let job = match &backfill {
-        Some(backfill) => Some(create_in(&transaction, &endpoint.clone().into(), backfill, outdated).await?),
+        Some(backfill) => Some(create_in(&transaction, &endpoint, backfill, outdated).await?),
         None => None,
     };
     transaction.commit().await?;
     drop(session);
 
-    let secret = request.settings.secret.is_none().then(|| endpoint.settings.secret.expose_secret().to_owned());
+    let secret = request.settings.secret.is_none().then(|| endpoint.secret.expose_secret().to_owned());
     let backfill = match job {
         Some(job) => Some(jobs::started(app, job).await?),
         None => None,
@@ -113,23 +113,23 @@ pub async fn update(app: &App, name: &str, mut settings: EndpointPatch) -> Resul
     let stored = find(app, name).await?;
     settings.keep_displayed_values(app, &stored).await?;
     // A client may write back a name that a manifest has stored.
-    for scope in &stored.settings.scopes {
+    for scope in &stored.scopes {
         if let Some(text) = scope.text(|_| None) {
             settings.optional_repositories.insert(Selector::split_sign(&text).1.to_owned());
         }
     }
     let details = settings.audit_details();
     // The owner decides how the other settings are read.
-    settings.owner = settings.owner.or_else(|| stored.settings.owner.clone());
+    settings.owner = settings.owner.or_else(|| stored.owner.clone());
     app.audited("endpoint.update", stored.name.clone(), details, apply(app, stored, &settings)).await
 }
 
-async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> Result<SavedEndpoint, AppError> {
+async fn apply(app: &App, stored: Endpoint, settings: &EndpointPatch) -> Result<SavedEndpoint, AppError> {
     let mut warnings = settings.dropped_headers(&stored);
     let before = stored.clone();
     warnings.extend(sending::first_url_warnings(&stored, settings));
-    let had_owner = stored.settings.owner.is_some();
-    let StoredEndpoint { endpoint_id, format, name, .. } = stored;
+    let had_owner = stored.owner.is_some();
+    let Endpoint { endpoint_id, format, name, .. } = stored;
     let change = settings.change(app, &format).await?;
     let retries = change.affects_attempts() || settings.end_rotation;
     if format == PAGERDUTY && (change.event_types.is_some() || change.scopes.is_some()) {
@@ -144,6 +144,7 @@ async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> R
     let transaction = session.transaction().await?;
     let sets_scopes = change.scopes.is_some() || change.use_default_scope;
     let mut endpoint = endpoint_rows::update(&transaction, &endpoint_id.to_string(), change).await?;
+    let policy = build_policies::update(&transaction, endpoint_id, settings.policy_change()?).await?;
     if !kinds::is_undecided(&before) {
         kinds::check(&transaction, &endpoint).await?;
     }
@@ -159,13 +160,13 @@ async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> R
     owned::check_routing(&endpoint, &routing)?;
     let is_repaired = was_invalid && routing.error.is_none();
     if routing.error.is_none() {
-        warnings.extend(configure::save(&transaction, &endpoint, &routing).await?);
+        warnings.extend(configure::save(&transaction, &endpoint, &policy, &routing).await?);
     }
     if !had_owner {
-        warnings.extend(owned::lost_alerts_warning(&endpoint));
+        warnings.extend(owned::lost_alerts_warning(&endpoint, &policy));
     }
     warnings.extend(owned::wide_scope_warning(&endpoint));
-    warnings.extend(context_glob::warning(&endpoint));
+    warnings.extend(context_glob::warning(&policy));
     if is_repaired && !configure::is_for_alerts(&endpoint) {
         warnings.push(format!(
             "No pushes were sent while the settings were invalid. Backfill that period, such as: surehook endpoint backfill {name} --since 7d"
@@ -200,27 +201,27 @@ pub async fn rotate_secret(app: &App, name: &str) -> Result<SavedEndpoint, AppEr
     app.audited("endpoint.rotate_secret", &stored.name, json!({}), add_secret(app, &stored)).await
 }
 
-async fn add_secret(app: &App, stored: &StoredEndpoint) -> Result<SavedEndpoint, AppError> {
+async fn add_secret(app: &App, stored: &Endpoint) -> Result<SavedEndpoint, AppError> {
     let id = stored.endpoint_id.to_string();
     let name = &stored.name;
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
     // The empty change locks the row, so that concurrent rotations cannot overwrite each other's secret.
-    let current = endpoint_rows::update(&transaction, &id, SettingsChange::default()).await?;
+    let current = endpoint_rows::update(&transaction, &id, EndpointChange::default()).await?;
     if current.format == PAGERDUTY {
         return Err(AppError::invalid("Only PagerDuty can generate a routing key.").hint(Message::either(
             format!("Enter the new key with: surehook endpoint set {name} --secret-file -"),
             message!["Enter the new key in ", Setting::Secret, "."],
         )));
     }
-    if current.settings.secret_next.is_some() {
+    if current.secret_next.is_some() {
         return Err(AppError::conflict(format!("Endpoint {name} already has a second secret.")).hint(message![
             "When the receiver uses it, ",
             Message::either(format!("run: surehook endpoint rotate-secret {name} --finish"), "finish the rotation.")
         ]));
     }
     let secret = surehook_outbox::model::random::generate_secret()?.expose_text().to_owned();
-    let change = SettingsChange { secret_next: Some(Some(secret.clone().into())), ..SettingsChange::default() };
+    let change = EndpointChange { secret_next: Some(Some(secret.clone().into())), ..EndpointChange::default() };
     let endpoint = endpoint_rows::update(&transaction, &id, change).await?;
     transaction.commit().await?;
     drop(session);
@@ -264,7 +265,7 @@ impl CreateEndpoint {
         }
     }
 
-    pub(super) async fn change(&self, app: &App, format: Format) -> Result<SettingsChange, AppError> {
+    pub(super) async fn change(&self, app: &App, format: Format) -> Result<EndpointChange, AppError> {
         let mut settings = self.settings.change(app, format.as_str()).await?;
         if self.settings.end_rotation {
             return Err(AppError::invalid("A new endpoint has no rotation to end.").hint("Omit end_rotation."));
@@ -285,10 +286,10 @@ impl CreateEndpoint {
         }
         settings.event_types.get_or_insert_with(|| configure::default_event_types(format));
         settings.url = settings.url.or_else(|| (format == Format::PagerDuty).then(|| PAGERDUTY_URL.into()));
-        if settings.url.is_none() && settings.expect_status.is_some() && !self.alerts {
-            settings.send.get_or_insert_with(|| SendMode::Never.as_str().into());
+        if settings.url.is_none() && self.settings.expect_status.is_some() && !self.alerts {
+            settings.send.get_or_insert(SendMode::Never);
         }
-        if settings.url.is_none() && settings.send.as_deref() != Some(SendMode::Never.as_str()) {
+        if settings.url.is_none() && settings.send != Some(SendMode::Never) {
             let pagerduty = Part::Value(Setting::Format, PAGERDUTY.into());
             let hint = message![Message::either("Pass ", "Set "), Setting::Url, ", or use ", pagerduty, "."];
             return Err(AppError::missing(Setting::Url, "An endpoint needs a URL.").hint(hint));
@@ -301,7 +302,7 @@ impl CreateEndpoint {
     }
 }
 
-async fn saved(app: &App, endpoint: StoredEndpoint, warnings: Vec<Warning>) -> Result<SavedEndpoint, AppError> {
+async fn saved(app: &App, endpoint: Endpoint, warnings: Vec<Warning>) -> Result<SavedEndpoint, AppError> {
     let overlap = owned::overlap_warning(app, &endpoint).await;
     let mut detail = detail(app, endpoint).await?;
     detail.warnings.extend(warnings);
@@ -309,19 +310,18 @@ async fn saved(app: &App, endpoint: StoredEndpoint, warnings: Vec<Warning>) -> R
     Ok(SavedEndpoint { detail, secret: None, backfill: None, retried: 0 })
 }
 
-async fn end_rotation(transaction: &Transaction<'_>, endpoint: StoredEndpoint) -> Result<StoredEndpoint, AppError> {
-    let StoredEndpoint { endpoint_id, name, settings, .. } = endpoint;
-    let secret_next = settings.secret_next;
+async fn end_rotation(transaction: &Transaction<'_>, endpoint: Endpoint) -> Result<Endpoint, AppError> {
+    let Endpoint { endpoint_id, name, secret_next, .. } = endpoint;
     if secret_next.is_none() {
         return Err(AppError::conflict(format!("Endpoint {name} has no second secret."))
             .hint(format!("Start a rotation with: surehook endpoint rotate-secret {name}")));
     }
-    let change = SettingsChange { secret: secret_next, secret_next: Some(None), ..SettingsChange::default() };
+    let change = EndpointChange { secret: secret_next, secret_next: Some(None), ..EndpointChange::default() };
     Ok(endpoint_rows::update(transaction, &endpoint_id.to_string(), change).await?)
 }
 
 /// Applies the new templates to undelivered webhooks, and says what is left for the operator to do.
-async fn render_undelivered(app: &App, endpoint: &StoredEndpoint) -> Result<Vec<Warning>, AppError> {
+async fn render_undelivered(app: &App, endpoint: &Endpoint) -> Result<Vec<Warning>, AppError> {
     let result = configure::render_undelivered(&app.database, endpoint.endpoint_id).await?;
     let mut warnings = Vec::new();
     if result.dead_letters > 0 {

@@ -3,11 +3,12 @@
 use surehook_capture::payload::formats::Format;
 use surehook_capture::payload::relayed::Relayed;
 use surehook_core::message;
+use surehook_core::model::builds::BuildPolicy;
+use surehook_core::model::builds::demand::ExpectedPullRequests;
 use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::message::{Part, Setting, Warning, WarningCode};
+use surehook_outbox::model::endpoint::{Endpoint, NATIVE};
 use surehook_outbox::model::send_mode::SendMode;
-use surehook_outbox::model::settings::StoredEndpoint;
-use surehook_outbox::model::target::NATIVE;
 use surehook_runtime::Sql;
 use surehook_store::forges::relay;
 
@@ -21,8 +22,8 @@ pub(crate) fn lacks_url(name: &str) -> AppError {
 }
 
 /// Warns about a new endpoint that has no URL yet, and whose format will not suit a forge's CI server.
-pub(super) async fn format_warning(client: &impl Sql, endpoint: &StoredEndpoint) -> Result<Option<Warning>, AppError> {
-    if !endpoint.settings.url.is_empty() || endpoint.format != NATIVE {
+pub(super) async fn format_warning(client: &impl Sql, endpoint: &Endpoint) -> Result<Option<Warning>, AppError> {
+    if !endpoint.url.is_empty() || endpoint.format != NATIVE {
         return Ok(None);
     }
     for kind in ForgeKind::ALL {
@@ -42,11 +43,10 @@ pub(super) async fn format_warning(client: &impl Sql, endpoint: &StoredEndpoint)
 }
 
 /// Warns about a new endpoint that only alerts, and expects builds of the pull requests that it does not select.
-pub(super) fn pull_request_warning(endpoint: &StoredEndpoint) -> Option<Warning> {
+pub(super) fn pull_request_warning(endpoint: &Endpoint, policy: &BuildPolicy) -> Option<Warning> {
     let Format::Forge(kind) = Format::parse(&endpoint.format)? else { return None };
-    let settings = &endpoint.settings;
-    let is_selected = settings.event_types.iter().flatten().any(|name| name == Relayed::pull_request(kind).name);
-    if is_selected || !settings.url.is_empty() || settings.expect_pull_requests == "none" {
+    let is_selected = endpoint.event_types.iter().flatten().any(|name| name == Relayed::pull_request(kind).name);
+    if is_selected || !endpoint.url.is_empty() || policy.expect_pull_requests == ExpectedPullRequests::None {
         return None;
     }
     let types = Part::List(Setting::EventTypes, alert_only::event_types(kind));
@@ -56,9 +56,9 @@ pub(super) fn pull_request_warning(endpoint: &StoredEndpoint) -> Option<Warning>
 }
 
 /// Warns about a change that gives an endpoint its first URL. The secret stays, because the receiver may have it.
-pub(super) fn first_url_warnings(stored: &StoredEndpoint, change: &EndpointPatch) -> Vec<Warning> {
+pub(super) fn first_url_warnings(stored: &Endpoint, change: &EndpointPatch) -> Vec<Warning> {
     let mut warnings = Vec::new();
-    if !stored.settings.url.is_empty() || change.url.as_deref().is_none_or(str::is_empty) {
+    if !stored.url.is_empty() || change.url.as_deref().is_none_or(str::is_empty) {
         return warnings;
     }
     if change.secret.is_none() && receiver_needs_secret(&stored.format) {

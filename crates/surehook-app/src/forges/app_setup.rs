@@ -8,6 +8,7 @@ use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_forge::{AppNeeds, AppSetup, Client, ReceivedHooks};
 use surehook_outbox::store::monitoring::endpoint_checks;
 use surehook_runtime::{DatabaseError, Sql};
+use surehook_store::endpoints::build_policies;
 use surehook_store::forges::{Forge, access, app_setup};
 
 use super::ForgeView;
@@ -71,7 +72,7 @@ async fn selected_events(client: &impl Sql, forge: &ForgeView) -> Result<Vec<Str
 
 /// Whether an endpoint with a build deadline gets the pushes or pull requests of one of the connection's repositories.
 async fn expects_builds(client: &impl Sql, forge: &ForgeView) -> Result<bool, DatabaseError> {
-    let expecting = endpoint_checks::expecting_builds(client).await?;
+    let expecting = build_policies::expecting_builds(client).await?;
     if expecting.is_empty() {
         return Ok(false);
     }

@@ -51,7 +51,7 @@ pub(crate) async fn always_sending_endpoints(app: &App, forge: &Forge) -> Result
     for batch in endpoint_lists::batches(&app.database, &ids, false).await? {
         for endpoint in batch.read(&app.database, EndpointColumns::Subscription).await? {
             let is_chat = Format::parse(&endpoint.format) == Some(Format::Slack);
-            if endpoint.settings.send_mode() == SendMode::Always && !is_chat {
+            if endpoint.send == SendMode::Always && !is_chat {
                 names.push(endpoint.name);
             }
         }

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use surehook_core::model::alerts::problem::Problem;
-use surehook_core::model::builds::unmatched;
-use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_core::model::builds::{BuildPolicy, unmatched};
 use surehook_runtime::{DatabaseError, Sql};
 use uuid::Uuid;
 
@@ -25,11 +24,12 @@ pub(crate) async fn latest(client: &impl Sql, endpoint_id: Uuid) -> Result<Vec<S
 /// Checks one of `all` endpoints with a deadline. One that expects all builds pages instead.
 pub(crate) async fn check(
     client: &impl Sql,
-    deadline: &BuildDeadline,
-    all: &[BuildDeadline],
+    policy: &BuildPolicy,
+    all: &[BuildPolicy],
 ) -> Result<Option<Problem>, DatabaseError> {
-    let BuildDeadline { endpoint_id, name, context: glob, .. } = deadline;
-    if !deadline.expects_only_usual {
+    let BuildPolicy { endpoint_id, endpoint_name: name, .. } = policy;
+    let glob = policy.context();
+    if !policy.expects_only_usual() {
         return Ok(None);
     }
     let builds = contexts::recent_builds(client, *endpoint_id).await?;

@@ -5,10 +5,9 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::problem::{Kind, NOTICE, Problem, subject_id};
-use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::model::send_mode::SendMode;
-use surehook_outbox::model::settings::StoredEndpoint;
-use surehook_outbox::store::monitoring::endpoint_checks::build_deadlines;
+use surehook_store::endpoints::build_policies;
 use surehook_store::endpoints::scopes::{self, UnmatchedEndpoint};
 use uuid::Uuid;
 
@@ -28,7 +27,7 @@ pub(crate) struct EndpointProblems {
 }
 
 impl EndpointProblems {
-    pub(crate) async fn read(app: &App, endpoints: &[StoredEndpoint]) -> Result<Self, AppError> {
+    pub(crate) async fn read(app: &App, endpoints: &[Endpoint]) -> Result<Self, AppError> {
         let ids = Vec::from_iter(endpoints.iter().map(|endpoint| endpoint.endpoint_id));
         let now = time::now(app).await?;
         let mut found = Self {
@@ -42,12 +41,11 @@ impl EndpointProblems {
         for (missing, _) in missing_builds(&app.database, &ids).await? {
             *found.missing_builds.entry(missing.endpoint_id).or_default() += missing.builds;
         }
-        let has_deadline = endpoints.iter().any(|endpoint| endpoint.settings.expect_status.is_some());
-        let deadlines = if has_deadline { build_deadlines(&app.database).await? } else { Vec::new() };
+        let policies = build_policies::in_force(&app.database).await?;
         let session = app.database.session().await?;
-        for deadline in deadlines.iter().filter(|deadline| ids.contains(&deadline.endpoint_id)) {
-            if let Some(problem) = contexts::check(&session, deadline, &deadlines).await? {
-                found.unmatched_statuses.insert(deadline.endpoint_id, problem);
+        for policy in policies.iter().filter(|policy| ids.contains(&policy.endpoint_id)) {
+            if let Some(problem) = contexts::check(&session, policy, &policies).await? {
+                found.unmatched_statuses.insert(policy.endpoint_id, problem);
             }
         }
         let subjects = Vec::from_iter(ids.iter().map(Uuid::to_string));
@@ -57,7 +55,7 @@ impl EndpointProblems {
         for scope in scopes::unmatched(&session, endpoints).await? {
             found.unmatched.entry(scope.endpoint_id).or_default().push(scope);
         }
-        for endpoint in endpoints.iter().filter(|endpoint| endpoint.settings.send_mode() == SendMode::IfMissing) {
+        for endpoint in endpoints.iter().filter(|endpoint| endpoint.send == SendMode::IfMissing) {
             if let Some(problem) = rescues::check(&session, endpoint.endpoint_id, &endpoint.name).await? {
                 found.repeated_rescues.insert(endpoint.endpoint_id, problem);
             }
@@ -71,7 +69,7 @@ impl EndpointProblems {
     }
 
     /// `is_invalid` says that its stored filter or templates cannot be read.
-    pub(crate) fn assess(&self, endpoint: &StoredEndpoint, backlog: &Backlog, is_invalid: bool) -> Assessment {
+    pub(crate) fn assess(&self, endpoint: &Endpoint, backlog: &Backlog, is_invalid: bool) -> Assessment {
         let id = endpoint.endpoint_id;
         let name = endpoint.name.as_str();
         let undelivered = Undelivered {
@@ -103,12 +101,12 @@ impl EndpointProblems {
             EndpointState::Paused => HealthState::Paused,
             EndpointState::Active if backlog.lanes_blocked > 0 => HealthState::Blocked,
             // It can work for months without a request.
-            EndpointState::Active if endpoint.settings.send_mode() != SendMode::Always => HealthState::Healthy,
+            EndpointState::Active if endpoint.send != SendMode::Always => HealthState::Healthy,
             EndpointState::Active if endpoint.last_success_at.is_none() => HealthState::New,
             EndpointState::Active => HealthState::Healthy,
         };
         let mut assessment = Assessment::of(otherwise, problems);
-        if endpoint.settings.owner.is_some() {
+        if endpoint.owner.is_some() {
             assessment.problems.iter_mut().for_each(|problem| problem.severity = NOTICE.into());
         }
         assessment
@@ -116,7 +114,7 @@ impl EndpointProblems {
 }
 
 /// Whether an open alert adds something to the stored state, which has not overtaken it.
-fn is_current(alert: &Alert, endpoint: &StoredEndpoint) -> bool {
+fn is_current(alert: &Alert, endpoint: &Endpoint) -> bool {
     use Kind::{BuildMissing, DeadLetters, EndpointFailing, EndpointInvalid, OldestPending};
     match Kind::parse(&alert.kind) {
         Some(BuildMissing | DeadLetters | EndpointFailing | EndpointInvalid | OldestPending) => false,

@@ -16,8 +16,8 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::problem::{Kind, Problem, Severity};
-use surehook_outbox::store::monitoring::endpoint_checks::build_deadlines;
 use surehook_runtime::Database;
+use surehook_store::endpoints::build_policies;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -184,10 +184,10 @@ async fn missing_builds(database: &Database, ids: &[Uuid]) -> Result<Vec<(Missin
     if missing.is_empty() {
         return Ok(Vec::new());
     }
-    let deadlines = build_deadlines(database).await?;
+    let policies = build_policies::in_force(database).await?;
     let named = |builds: MissingBuilds| {
-        let deadline = deadlines.iter().find(|deadline| deadline.endpoint_id == builds.endpoint_id)?;
-        Some((builds, deadline.name.clone()))
+        let policy = policies.iter().find(|policy| policy.endpoint_id == builds.endpoint_id)?;
+        Some((builds, policy.endpoint_name.clone()))
     };
     Ok(missing.into_iter().filter_map(named).collect())
 }

@@ -1,4 +1,4 @@
-//! Endpoints in a manifest. A new row in `endpoint_options` needs no change here.
+//! Endpoints in a manifest. A new row in `delivery_options` or `build_options` needs no change here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,13 +7,15 @@ use serde_json::{Value, json};
 use surehook_capture::payload::formats::Format;
 use surehook_capture::routing::warnings::event_type_warning;
 use surehook_capture::routing::{Routing, configure};
+use surehook_core::model::builds::{BuildPolicy, build_options, default_result_within_s};
 use surehook_core::model::message::{Warning, WarningCode};
+use surehook_outbox::model::delivery_options::delivery_options;
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::scope::Selector;
 use surehook_outbox::model::send_mode::SendMode;
-use surehook_outbox::model::settings::{self, Settings, StoredEndpoint, endpoint_options};
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns};
 use surehook_runtime::admission;
-use surehook_store::endpoints::scopes;
+use surehook_store::endpoints::{build_policies, scopes};
 use uuid::Uuid;
 
 use super::plan::{Plan, Step};
@@ -40,18 +42,24 @@ const GROUPS: [[&str; 2]; 3] =
     [["secret", "secret_next"], ["client_certificate", "client_key"], ["body_template", "content_type"]];
 
 macro_rules! define_options {
-    ($($(#[$doc:meta])* $name:ident($input:ty) -> $stored:ty { $($rules:tt)* })*) => {
+    (
+        [$($(#[$doc:meta])* $name:ident($input:ty) -> $type:ty $(as $shown:ty)? { $($rules:tt)* })*]
+        [$($(#[$build_doc:meta])* $build:ident($build_input:ty) -> $build_type:ty $(as $build_shown:ty)? { $($build_rules:tt)* })*]
+    ) => {
         /// An option that is not set appears as the input that removes it.
-        fn options(settings: &Settings) -> Values {
+        fn options(endpoint: &Endpoint, policy: &BuildPolicy) -> Values {
             let or = |value: Value, unset: Value| if value.is_null() { unset } else { value };
-            Values::from([$((stringify!($name).into(), or(json!(settings.$name), json!(<$input>::default())))),*])
+            Values::from([
+                $((stringify!($name).into(), or(json!(endpoint.$name), json!(<$input>::default()))),)*
+                $((stringify!($build).into(), or(json!(policy.$build), json!(<$build_input>::default()))),)*
+            ])
         }
     };
 }
-endpoint_options!(define_options);
+delivery_options!(build_options define_options);
 
 pub(super) fn defaults() -> Values {
-    let mut values = describe(&Settings::default(), Format::Native, Routing::default());
+    let mut values = describe(&Endpoint::default(), &BuildPolicy::default(), Format::Native, Routing::default());
     values.extend(members(json!({ "headers": null, "repositories": [], "aggregate_id": null, "alerts": false })));
     values.insert(ALLOW_MISSING.into(), false.into());
     values.insert(DEFAULT_SCOPE.into(), false.into());
@@ -61,44 +69,44 @@ pub(super) fn defaults() -> Values {
 /// The defaults that depend on an endpoint's other values: on its owner, and on the status that it expects.
 pub(super) fn dependent_defaults(values: &Values) -> Values {
     let has_owner = values.get("owner").is_some_and(|owner| !owner.is_null());
-    let general = options(&Settings::default());
-    let mut defaults = options(&Settings::owned_defaults());
+    let general = options(&Endpoint::default(), &BuildPolicy::default());
+    let mut defaults = options(&Endpoint::owned_defaults(), &BuildPolicy::default());
     defaults.retain(|key, value| has_owner && general.get(key) != Some(value));
     if values.get("expect_status").and_then(Value::as_str).is_some_and(|glob| !glob.is_empty()) {
         let within_s = values.get("expect_within_s").and_then(|seconds| seconds.as_i64()?.try_into().ok());
-        defaults.insert("expect_result_within_s".into(), settings::default_result_within_s(within_s).into());
+        defaults.insert("expect_result_within_s".into(), default_result_within_s(within_s).into());
     }
     defaults
 }
 
 /// Everything but the scopes.
-fn describe(settings: &Settings, format: Format, routing: Routing) -> Values {
+fn describe(endpoint: &Endpoint, policy: &BuildPolicy, format: Format, routing: Routing) -> Values {
     let expose = |secret: &SecretString| secret.expose_secret().to_owned();
     let Routing { filter, template, error } = routing;
-    let mut url = settings.url.clone();
+    let mut url = endpoint.url.clone();
     if let Some(path) = template.path {
         url = format!("{}{path}", url.trim_end_matches('/'));
     }
-    if let Some(credentials) = &settings.url_credentials {
+    if let Some(credentials) = &endpoint.url_credentials {
         url = url.replacen("://", &format!("://{}@", expose(credentials)), 1);
     }
     let event_types =
-        settings.event_types.clone().filter(|_| settings.event_types != configure::default_event_types(format));
-    let identity = settings.client_identity.as_ref();
-    let mut values = options(settings);
+        endpoint.event_types.clone().filter(|_| endpoint.event_types != configure::default_event_types(format));
+    let identity = endpoint.client_identity.as_ref();
+    let mut values = options(endpoint, policy);
     values.extend(members(json!({
         "url": url,
-        "owner": settings.owner,
+        "owner": endpoint.owner,
         "format": format.as_str(),
         "event_types": event_types,
-        "secret": expose(&settings.secret),
-        "secret_next": settings.secret_next.as_ref().map(expose),
-        "ca_certificates": settings.ca_certificates.as_deref().map(str::trim),
+        "secret": expose(&endpoint.secret),
+        "secret_next": endpoint.secret_next.as_ref().map(expose),
+        "ca_certificates": endpoint.ca_certificates.as_deref().map(str::trim),
         "client_certificate": identity.map(|identity| identity.certificate.trim()),
         "client_key": identity.map(|identity| identity.key.expose_secret().trim()),
-        "allowed_ranges": if settings.allow_private { Vec::new() } else { settings.allowed_ranges.to_strings() },
-        "timeout_ms": settings.timeout_fixed.then_some(settings.timeout_ms),
-        "conflict": settings.conflict.replace("strike", "reject"),
+        "allowed_ranges": if endpoint.allow_private { Vec::new() } else { endpoint.allowed_ranges.to_strings() },
+        "timeout_ms": endpoint.timeout_fixed.then_some(endpoint.timeout_ms),
+        "conflict": endpoint.conflict.offered_word(),
         "branches": filter.refs.branches,
         "tags": filter.refs.tags,
         "refs": filter.refs.refs,
@@ -108,16 +116,21 @@ fn describe(settings: &Settings, format: Format, routing: Routing) -> Values {
         "body_template": template.body,
         "content_type": template.content_type,
     })));
-    values.extend(settings.headers.iter().map(|(name, value)| (format!("{HEADER_PREFIX}{name}"), json!(value))));
+    values.extend(endpoint.headers.iter().map(|(name, value)| (format!("{HEADER_PREFIX}{name}"), json!(value))));
     values.extend(error.map(|error| (UNREADABLE_FILTER.to_owned(), json!(error))));
     values
 }
 
 /// `repositories` has the names of the endpoint's scopes, and is empty for an application's aggregate.
-fn describe_stored(endpoint: &StoredEndpoint, routing: Routing, repositories: BTreeSet<String>) -> Option<Values> {
-    let mut values = describe(&endpoint.settings, Format::parse(&endpoint.format)?, routing);
-    values.extend(members(match &endpoint.settings.aggregate_id {
-        _ if endpoint.settings.has_default_scope => {
+fn describe_stored(
+    endpoint: &Endpoint,
+    policy: &BuildPolicy,
+    routing: Routing,
+    repositories: BTreeSet<String>,
+) -> Option<Values> {
+    let mut values = describe(endpoint, policy, Format::parse(&endpoint.format)?, routing);
+    values.extend(members(match &endpoint.aggregate_id {
+        _ if endpoint.has_default_scope => {
             json!({ "repositories": owner_scope(&values), DEFAULT_SCOPE: true })
         }
         Some(id) if repositories.is_empty() => json!({ "aggregate_id": id }),
@@ -148,8 +161,8 @@ pub(super) async fn read(app: &App, declared: Option<&BTreeSet<String>>) -> Resu
     for batch in endpoint_lists::batches(&app.database, &other_ids, false).await? {
         let mut others = admission::transient(batch.read(&app.database, EndpointColumns::Subscription)).await?;
         others.retain(|endpoint| Format::parse(&endpoint.format).is_some());
-        for StoredEndpoint { name, settings, .. } in others {
-            found.push((name, members(json!({ "url": settings.url, "owner": settings.owner }))));
+        for Endpoint { name, url, owner, .. } in others {
+            found.push((name, members(json!({ "url": url, "owner": owner }))));
         }
     }
     Ok(found)
@@ -160,6 +173,7 @@ async fn read_batch(app: &App, batch: &EndpointBatch) -> Result<Vec<(String, Val
     let session = app.database.session().await?;
     let ids = Vec::from_iter(all.iter().map(|endpoint| endpoint.endpoint_id));
     let routings = Routing::load_many(&session, &ids).await?;
+    let policies = build_policies::load_many(&session, &ids).await?;
     let names = scopes::repository_names(&session, &all).await?;
     let name = |scope: &Selector| match scope {
         Selector::Pattern(glob) => Some(glob.clone()),
@@ -172,9 +186,9 @@ async fn read_batch(app: &App, batch: &EndpointBatch) -> Result<Vec<(String, Val
             names.get(id).map(|(name, exists)| if *exists { name.clone() } else { format!("{name}{DELETED_SUFFIX}") })
         }
     };
-    let described = all.iter().zip(routings).filter_map(|(endpoint, routing)| {
-        let repositories = endpoint.settings.scopes.iter().filter_map(name).collect();
-        Some((endpoint.name.clone(), describe_stored(endpoint, routing, repositories)?))
+    let described = all.iter().zip(&policies).zip(routings).filter_map(|((endpoint, policy), routing)| {
+        let repositories = endpoint.scopes.iter().filter_map(name).collect();
+        Some((endpoint.name.clone(), describe_stored(endpoint, policy, routing, repositories)?))
     });
     Ok(described.collect())
 }
@@ -261,7 +275,7 @@ pub(super) async fn check(
                 .hint("For example: repositories = [\"team/app\", \"web/*\"], or alerts = true."));
         }
     }
-    let (endpoint, routing, mut warnings) = endpoints::preview(app, &trial).await?;
+    let (endpoint, policy, routing, mut warnings) = endpoints::preview(app, &trial).await?;
     // The trial's own scope * may stand for a repository that does not exist yet.
     if repositories.contains("*") && !stored.is_some_and(selects_everything_by_default) {
         kinds::check(&app.database.session().await?, &endpoint).await?;
@@ -270,13 +284,14 @@ pub(super) async fn check(
     // The branches of a repository that the plan adds are unknown.
     let knows_branches = plan.new_repositories.is_empty() && repositories.is_disjoint(&plan.missing_repositories);
     warnings.extend(mismatch_warnings(app, name, &endpoint, knows_branches.then_some(&routing)).await?);
+    warnings.extend(context_glob::warning(&policy));
     if lacks_multipart_line_endings(&routing) {
         plan.omissions.push(format!(
             "endpoint {name}: A multipart body needs CRLF, but body_template has only LF. \
              Write \\r\\n in a string with double quotes, or refer to a file that has CRLF."
         ));
     }
-    let mut wanted = describe_stored(&endpoint, routing, repositories).unwrap_or_default();
+    let mut wanted = describe_stored(&endpoint, &policy, routing, repositories).unwrap_or_default();
     if trial.settings.send.is_none() && !withholds_webhooks(&wanted) && stored.is_some_and(withholds_webhooks) {
         plan.omissions.push(format!("endpoint {name}: {IMPLIED_ALWAYS}"));
     }
@@ -301,10 +316,10 @@ fn withholds_webhooks(values: &Values) -> bool {
 async fn mismatch_warnings(
     app: &App,
     name: &str,
-    trial: &StoredEndpoint,
+    trial: &Endpoint,
     routing: Option<&Routing>,
 ) -> Result<Vec<Warning>, AppError> {
-    let endpoint = StoredEndpoint { name: name.to_owned(), ..trial.clone() };
+    let endpoint = Endpoint { name: name.to_owned(), ..trial.clone() };
     let session = app.database.session().await?;
     let mut found = glob_aggregates(&session, std::slice::from_ref(&endpoint)).await?;
     if let Some(routing) = routing {
@@ -313,8 +328,7 @@ async fn mismatch_warnings(
     // The plan may add the connection that a forge's events need.
     let is_for_forge = matches!(Format::parse(&endpoint.format), Some(Format::Forge(_)));
     let event_types = if is_for_forge { None } else { event_type_warning(&session, &endpoint).await? };
-    let expected_status = context_glob::warning(&endpoint);
-    Ok(found.into_iter().map(Warning::from).chain(event_types.map(Warning::from)).chain(expected_status).collect())
+    Ok(found.into_iter().map(Warning::from).chain(event_types.map(Warning::from)).collect())
 }
 
 /// The line endings of a multi-line string are always read as LF.
@@ -445,7 +459,7 @@ pub(super) async fn remove(app: &App, name: &str) -> Result<Vec<Warning>, AppErr
 }
 
 /// Whether one of these changes removes the alert endpoint, or sends its alerts elsewhere.
-pub(super) fn replaces_pager(changes: &[ResourceChange], pager: &StoredEndpoint) -> bool {
+pub(super) fn replaces_pager(changes: &[ResourceChange], pager: &Endpoint) -> bool {
     let is_destination =
         |key: &str| key == "url" || (key == "secret" && Format::parse(&pager.format) == Some(Format::PagerDuty));
     let mut own = changes.iter().filter(|change| change.kind == Kind::Endpoint && change.name == pager.name);

@@ -290,7 +290,7 @@ impl Problems {
 mod tests {
     use surehook_core::model::message::Setting;
     use surehook_outbox::InvalidSetting;
-    use surehook_outbox::model::invalid_reason::InvalidReason;
+    use surehook_outbox::model::invalid_setting::InvalidReason;
 
     use super::*;
 

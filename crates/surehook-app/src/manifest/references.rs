@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use surehook_core::model::alerts::PAGERDUTY_URL;
 use surehook_core::model::forges::remote::RemoteUrl;
-use surehook_outbox::model::target::PAGERDUTY;
+use surehook_outbox::model::endpoint::PAGERDUTY;
 use url::{Position, Url};
 
 use super::document::{Entry, Reference, Source};

@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::builds::pull_request::number_in;
-use surehook_core::model::builds::{Ending, ExpectationState, QueuePlace};
-use surehook_outbox::store::monitoring::endpoint_checks::{BuildDeadline, build_deadlines};
+use surehook_core::model::builds::{BuildPolicy, Ending, ExpectationState, QueuePlace};
 use surehook_outbox::store::operate::history::EventSelection;
+use surehook_store::endpoints::build_policies;
 use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -112,14 +112,14 @@ pub struct BuildQuery {
 row_view! {
     /// A push or pull request of which an endpoint with `expect_status` expects a build.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-    pub struct ExpectedBuildView from (build: ExpectedBuild, deadline: Option<&BuildDeadline>, ending: Option<Ending>, place: QueuePlace) {
+    pub struct ExpectedBuildView from (build: ExpectedBuild, policy: Option<&BuildPolicy>, ending: Option<Ending>, place: QueuePlace) {
         pub endpoint_id: Uuid,
-        pub endpoint_name: String = deadline.map(|deadline| deadline.name.clone()).unwrap_or_default(),
+        pub endpoint_name: String = policy.map(|policy| policy.endpoint_name.clone()).unwrap_or_default(),
         pub event_id: Uuid = build.push.event_id,
         /// Redeliver this to request the build again.
         pub delivery_id: Uuid,
         /// False if the endpoint has no URL, or the delivery has expired.
-        pub can_redeliver: bool = deadline.is_some_and(|deadline| deadline.has_url),
+        pub can_redeliver: bool = policy.is_some_and(|policy| policy.has_url),
         pub repository: String,
         /// For a pull request, `refs/pull/N/head` or `refs/merge-requests/N/head`.
         #[serde(rename = "ref")]
@@ -206,8 +206,8 @@ impl ExpectedBuildView {
 /// Lists expected builds, most recently delivered first.
 pub async fn list(app: &App, query: BuildQuery, page: PageRequest) -> Result<Page<ExpectedBuildView>, AppError> {
     let only_endpoint_id = filters::endpoint_id(app, query.endpoint).await?;
-    let deadlines = build_deadlines(&app.database).await?;
-    let endpoint_ids = deadlines.iter().map(|deadline| deadline.endpoint_id).collect();
+    let policies = build_policies::in_force(&app.database).await?;
+    let endpoint_ids = policies.iter().map(|policy| policy.endpoint_id).collect();
     let repository_id = match &query.repository {
         Some(name) => Some(filters::repository_id(app, name).await?),
         None => None,
@@ -223,9 +223,9 @@ pub async fn list(app: &App, query: BuildQuery, page: PageRequest) -> Result<Pag
     let selection =
         BuildSelection { endpoint_ids, only_endpoint_id, repository_id, ref_name, event_ids, subset, since, after };
     if let Some(result) = result {
-        return Box::pin(list_by_result(app, &deadlines, selection, result, page.limit)).await;
+        return Box::pin(list_by_result(app, &policies, selection, result, page.limit)).await;
     }
-    read_page(app, &deadlines, &selection, &page).await
+    read_page(app, &policies, &selection, &page).await
 }
 
 /// Like [`list()`], with the builds' outcomes and changes.
@@ -249,13 +249,13 @@ pub async fn list_with_outcomes(
 pub async fn missing_of_event(app: &App, event_id: Uuid) -> Result<Vec<ExpectedBuildView>, AppError> {
     let mut builds = expected::of_event(&app.database, event_id).await?;
     builds.retain(|build| build.expectation.state == ExpectationState::Missing);
-    views(app, &build_deadlines(&app.database).await?, builds).await
+    views(app, &build_policies::in_force(&app.database).await?, builds).await
 }
 
 /// Reads the selected builds in batches, and keeps those that show `result`.
 async fn list_by_result(
     app: &App,
-    deadlines: &[BuildDeadline],
+    policies: &[BuildPolicy],
     mut selection: BuildSelection,
     result: PushResult,
     limit: u32,
@@ -264,7 +264,7 @@ async fn list_by_result(
     let mut items = Vec::new();
     let mut examined = 0;
     loop {
-        let Page { items: mut batch, next_cursor } = read_page(app, deadlines, &selection, &batch_request).await?;
+        let Page { items: mut batch, next_cursor } = read_page(app, policies, &selection, &batch_request).await?;
         add_outcomes(app, &mut batch).await?;
         selection.after = batch.last().map(ExpectedBuildView::key);
         examined += batch.len();
@@ -280,29 +280,29 @@ async fn list_by_result(
 
 async fn read_page(
     app: &App,
-    deadlines: &[BuildDeadline],
+    policies: &[BuildPolicy],
     selection: &BuildSelection,
     page: &PageRequest,
 ) -> Result<Page<ExpectedBuildView>, AppError> {
     let builds = list::page(&app.database, selection, page.rows_to_read()).await?;
-    Ok(page.page(views(app, deadlines, builds).await?, ExpectedBuildView::key))
+    Ok(page.page(views(app, policies, builds).await?, ExpectedBuildView::key))
 }
 
 async fn views(
     app: &App,
-    deadlines: &[BuildDeadline],
+    policies: &[BuildPolicy],
     builds: Vec<ExpectedBuild>,
 ) -> Result<Vec<ExpectedBuildView>, AppError> {
     let event_ids = Vec::from_iter(builds.iter().map(|build| build.push.event_id));
     let endings = expected::endings(&app.database, &event_ids).await?;
-    let places = queues::places(&app.database, deadlines, &builds).await?;
-    let similar = similar_updates(app, deadlines, &builds).await?;
+    let places = queues::places(&app.database, policies, &builds).await?;
+    let similar = similar_updates(app, policies, &builds).await?;
     // A missing build outlives its delivery.
     let delivery_ids = Vec::from_iter(builds.iter().map(|build| build.delivery_id));
     let stored = webhooks::stored_deliveries(&app.database, &delivery_ids).await?;
 
     let view = |build: ExpectedBuild| {
-        let endpoint = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id);
+        let endpoint = policies.iter().find(|policy| policy.endpoint_id == build.endpoint_id);
         let key = (build.push.event_id, build.endpoint_id);
         let view = ExpectedBuildView::new(
             build,
@@ -319,13 +319,13 @@ async fn views(
 /// Describes what remembering each of the first [`OUTCOMES_MAX`] builds would excuse, by event and endpoint.
 async fn similar_updates(
     app: &App,
-    deadlines: &[BuildDeadline],
+    policies: &[BuildPolicy],
     builds: &[ExpectedBuild],
 ) -> Result<HashMap<(Uuid, Uuid), String>, AppError> {
     let mut offered = Vec::new();
     for build in builds.iter().take(OUTCOMES_MAX) {
-        let deadline = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id);
-        if deadline.is_some_and(|deadline| offers_remembering(build, deadline)) {
+        let policy = policies.iter().find(|policy| policy.endpoint_id == build.endpoint_id);
+        if policy.is_some_and(|policy| offers_remembering(build, policy)) {
             offered.push((build.push.event_id, build.endpoint_id));
         }
     }

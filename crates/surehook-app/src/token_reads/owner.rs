@@ -4,7 +4,7 @@
 //! remaining records that are only for the operator.
 
 use jiff::Timestamp;
-use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::store::endpoints::EndpointError;
 use surehook_outbox::store::endpoints::endpoint_rows::find_by_id;
 use surehook_store::access::TokenKey;
@@ -146,9 +146,9 @@ impl OwnerCaller {
         Ok(detail)
     }
 
-    async fn owns(&self, endpoint: &StoredEndpoint) -> Result<bool, AppError> {
+    async fn owns(&self, endpoint: &Endpoint) -> Result<bool, AppError> {
         let hidden = owners::hidden_endpoint_ids(&self.app).await?;
-        Ok(endpoint.settings.owner.as_ref() == Some(&self.owner) && !hidden.contains(&endpoint.endpoint_id))
+        Ok(endpoint.owner.as_ref() == Some(&self.owner) && !hidden.contains(&endpoint.endpoint_id))
     }
 
     fn is_another_owner(&self, filter: Option<&str>) -> Result<bool, AppError> {

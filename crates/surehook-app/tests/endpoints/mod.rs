@@ -2,6 +2,7 @@
 
 mod backfills;
 mod many;
+mod options;
 mod probes;
 mod routing;
 mod stored_routing;

@@ -2,12 +2,13 @@
 
 use jiff::Timestamp;
 use surehook_core::model::alerts::{ALERT_EVENT, message};
+use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::endpoints::filter::PushFilter;
 use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::message::{Setting, Warning};
 use surehook_forge::hooks::event_name;
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::routing::Event;
-use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::store::endpoints::undelivered;
 use surehook_outbox::store::operate::bodies::load_event;
 use surehook_outbox::store::operate::events::EventKey;
@@ -89,7 +90,8 @@ fn event_names(forge: ForgeKind, is_wanted: fn(ForgeEvent) -> bool) -> Vec<Strin
 /// Validates and stores the settings of an endpoint that this transaction added or changed. Returns warnings.
 pub async fn save(
     transaction: &Transaction<'_>,
-    endpoint: &StoredEndpoint,
+    endpoint: &Endpoint,
+    policy: &BuildPolicy,
     settings: &Routing,
 ) -> Result<Vec<Warning>, ConfigureError> {
     let format = Format::parse(&endpoint.format);
@@ -101,7 +103,7 @@ pub async fn save(
         (true, true) => return Err(ConfigureError::TemplateMissing),
         (true, false) => {
             let is_for_repositories =
-                routes::is_repository_scope(transaction, endpoint.settings.aggregate_id.as_deref()).await?;
+                routes::is_repository_scope(transaction, endpoint.aggregate_id.as_deref()).await?;
             let samples = if is_for_repositories { samples(endpoint, &settings.filter) } else { Vec::new() };
             let validated = settings.template.validate(&samples).map_err(|problem| ConfigureError::InvalidTemplate {
                 setting: invalid_part(&settings.template, &samples),
@@ -111,7 +113,7 @@ pub async fn save(
         }
         (false, false) => return Err(ConfigureError::TemplateInOtherFormat(endpoint.format.clone())),
         (false, true) => {
-            relay_warnings(transaction, endpoint, has_filter).await?.into_iter().map(Warning::from).collect()
+            relay_warnings(transaction, endpoint, policy, has_filter).await?.into_iter().map(Warning::from).collect()
         }
     };
     let is_routed = has_filter || format.is_some_and(Format::is_rendered);
@@ -133,13 +135,13 @@ fn invalid_part(template: &Template, samples: &[(&str, Context)]) -> Setting {
 }
 
 /// Samples of the events that the endpoint subscribes to; none if the shape of any of them is unknown.
-fn samples(endpoint: &StoredEndpoint, filter: &PushFilter) -> Vec<(&'static str, Context)> {
+fn samples(endpoint: &Endpoint, filter: &PushFilter) -> Vec<(&'static str, Context)> {
     let may_receive_tags =
         !(filter.refs.has_inclusions() && filter.refs.tags.is_empty() && filter.refs.refs.is_empty());
     let time = Timestamp::UNIX_EPOCH;
     let alert = |resolved_at| Context::of_event(ALERT_EVENT, message::sample(time, resolved_at));
     let mut samples = Vec::new();
-    for name in endpoint.settings.event_types.as_deref().unwrap_or(&[EVENT_TYPE.to_owned()]) {
+    for name in endpoint.event_types.as_deref().unwrap_or(&[EVENT_TYPE.to_owned()]) {
         if is_push_type(name) {
             let pushes =
                 sample::pushes().into_iter().filter(|(_, push)| may_receive_tags || push.event.tag().is_none());
@@ -158,14 +160,14 @@ pub(super) fn is_push_type(name: &str) -> bool {
     name == EVENT_TYPE || name == ForgeEvent::Push.as_str() || name == ALL_TYPES
 }
 
-pub fn is_for_alerts(endpoint: &StoredEndpoint) -> bool {
-    endpoint.settings.event_types.as_ref().is_some_and(|types| types == &[ALERT_EVENT])
+pub fn is_for_alerts(endpoint: &Endpoint) -> bool {
+    endpoint.event_types.as_ref().is_some_and(|types| types == &[ALERT_EVENT])
 }
 
 /// The endpoint's forge and the events that it takes from there. `None` if there are none.
-pub fn relayed_events(endpoint: &StoredEndpoint) -> Option<(ForgeKind, Vec<&'static str>)> {
+pub fn relayed_events(endpoint: &Endpoint) -> Option<(ForgeKind, Vec<&'static str>)> {
     let Format::Forge(forge) = Format::parse(&endpoint.format)? else { return None };
-    let types = endpoint.settings.event_types.as_ref()?;
+    let types = endpoint.event_types.as_ref()?;
     let names = Vec::from_iter(relayed::names(forge).filter(|name| types.iter().any(|selected| selected == name)));
     (!names.is_empty()).then_some((forge, names))
 }

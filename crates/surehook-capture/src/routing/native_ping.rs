@@ -8,8 +8,8 @@ use std::collections::HashSet;
 
 use serde_json::json;
 use surehook_core::model::pushes::payload::PING_EVENT;
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::routing::Webhook;
-use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::store::operate::bodies::load_event;
 use surehook_outbox::store::operate::events::find_by_key;
 use surehook_outbox::store::operate::lists::list_subscribed_keys;
@@ -86,12 +86,12 @@ impl Encoding {
     }
 }
 
-pub(super) async fn render(database: &Database, endpoint: &StoredEndpoint) -> Result<Webhook, DatabaseError> {
+pub(super) async fn render(database: &Database, endpoint: &Endpoint) -> Result<Webhook, DatabaseError> {
     let mut encodings = recent_encodings(database, endpoint).await?;
 
     // An event type that the endpoint names counts before its first event.
     let has_application_event = encodings.iter().any(|encoding| *encoding != Encoding::Own);
-    for name in endpoint.settings.event_types.iter().flatten().filter(|name| *name != ALL_TYPES) {
+    for name in endpoint.event_types.iter().flatten().filter(|name| *name != ALL_TYPES) {
         if is_own_type(name) {
             encodings.insert(Encoding::Own);
         } else if !has_application_event {
@@ -108,10 +108,10 @@ pub(super) async fn render(database: &Database, endpoint: &StoredEndpoint) -> Re
 }
 
 /// The encodings of the newest event of each type that the endpoint subscribes to.
-async fn recent_encodings(database: &Database, endpoint: &StoredEndpoint) -> Result<HashSet<Encoding>, DatabaseError> {
+async fn recent_encodings(database: &Database, endpoint: &Endpoint) -> Result<HashSet<Encoding>, DatabaseError> {
     let mut encodings = HashSet::new();
     let mut seen_types = HashSet::new();
-    for key in list_subscribed_keys(database, &endpoint.clone().into(), None, EXAMINED_EVENTS_MAX).await? {
+    for key in list_subscribed_keys(database, endpoint, None, EXAMINED_EVENTS_MAX).await? {
         let Some(event) = find_by_key(database, key).await? else { continue };
 
         if is_own_type(&event.event_type) {

@@ -5,8 +5,8 @@ use surehook_core::model::alerts::{ALERT_EVENT, message};
 use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::pushes::payload::PING_EVENT;
 use surehook_forge::hooks::SiteHeaders;
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::routing::{Decision, Event, Subscription, Webhook};
-use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::store::operate::bodies::load_event;
 use surehook_outbox::store::operate::database_time;
 use surehook_outbox::store::operate::events::{EventKey, find_by_key};
@@ -26,7 +26,7 @@ use crate::payload::formats::template::Context;
 use crate::payload::formats::{ForgeFormat as _, Format, sample, slack};
 
 /// A test request in the endpoint's format. Formats without a ping event get a sample push or alert.
-pub async fn ping(database: &Database, endpoint: &StoredEndpoint) -> Result<Webhook, DatabaseError> {
+pub async fn ping(database: &Database, endpoint: &Endpoint) -> Result<Webhook, DatabaseError> {
     let now = database_time(database).await?;
     let session = database.session().await?;
     let first = scopes::repository_ids(endpoint).next();
@@ -62,10 +62,10 @@ pub async fn ping(database: &Database, endpoint: &StoredEndpoint) -> Result<Webh
 /// The headers by which the endpoint's newest event names its forge. A receiver may choose its secret by them.
 async fn latest_site_headers(
     database: &Database,
-    endpoint: &StoredEndpoint,
+    endpoint: &Endpoint,
     forge: ForgeKind,
 ) -> Result<SiteHeaders, DatabaseError> {
-    let latest = list_subscribed_keys(database, &endpoint.clone().into(), None, 1).await?.pop();
+    let latest = list_subscribed_keys(database, endpoint, None, 1).await?.pop();
     let Some(key) = latest else { return Ok(SiteHeaders::new()) };
     let Some(event) = find_by_key(database, key).await? else { return Ok(SiteHeaders::new()) };
     SiteHeaderCache::default().find(&database.session().await?, forge, &event.aggregate_id).await

@@ -10,8 +10,8 @@ use surehook_core::model::endpoints::filter::disable_misleading_skip_markers;
 use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::pushes::payload::PushEvent;
 use surehook_outbox::model::routing::{Event, Subscription, Webhook, private_name};
-use surehook_outbox::store::monitoring::endpoint_checks::expecting_usual_builds;
 use surehook_runtime::{DatabaseError, Sql};
+use surehook_store::endpoints::build_policies;
 use surehook_store::forges::reports::bodies::{self, BodySource, EventReports, RefusedBody, ReportedWebhook};
 use surehook_store::repositories::identity::{self, RepositoryIdentity};
 use uuid::Uuid;
@@ -77,7 +77,7 @@ impl<'a> Source<'a> {
         let is_rendered = origin.is_some() && reports.verified.iter().all(|reported| reported.body.is_none());
         if is_rendered && SkipRequest::of(&push) == SkipRequest::LastPush {
             let endpoint_ids = Vec::from_iter(subscriptions.iter().map(|to| to.endpoint_id));
-            keeping_markers = expecting_usual_builds(client, &endpoint_ids).await?;
+            keeping_markers = build_policies::expecting_usual_builds(client, &endpoint_ids).await?;
         }
 
         let facts = source.map(|source| source.facts).unwrap_or_default();

@@ -2,10 +2,10 @@
 
 use surehook_core::message;
 use surehook_core::model::alerts::ALERT_EVENT;
+use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::message::{Message, Part, Setting};
-use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::model::send_mode::SendMode;
-use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::store::monitoring::endpoint_checks::has_application_events;
 use surehook_outbox::store::publishing::routing::subscription;
 use surehook_runtime::{DatabaseError, Sql};
@@ -29,11 +29,8 @@ pub fn invalid_routing_warning(name: &str, routing: &Routing) -> Option<Message>
 }
 
 /// Warns if the endpoint's event types leave out events that it seems to ask for.
-pub async fn event_type_warning(
-    client: &impl Sql,
-    endpoint: &StoredEndpoint,
-) -> Result<Option<Message>, DatabaseError> {
-    let (Some(types), name) = (&endpoint.settings.event_types, &endpoint.name) else { return Ok(None) };
+pub async fn event_type_warning(client: &impl Sql, endpoint: &Endpoint) -> Result<Option<Message>, DatabaseError> {
+    let (Some(types), name) = (&endpoint.event_types, &endpoint.name) else { return Ok(None) };
     if let Some(Format::Forge(forge)) = Format::parse(&endpoint.format) {
         if let Some((_, events)) = relayed_events(endpoint)
             && !relay::has_connection(client, forge.as_str()).await?
@@ -78,13 +75,13 @@ pub async fn event_type_warning(
 /// resembles Git's, and only until the application publishes it.
 async fn unknown_type<'a>(
     client: &impl Sql,
-    endpoint: &StoredEndpoint,
+    endpoint: &Endpoint,
     types: &'a [String],
 ) -> Result<Option<&'a String>, DatabaseError> {
     let ids = Vec::from_iter(scopes::repository_ids(endpoint));
     let mut suspects = Vec::from_iter(types.iter().filter(|name| !is_push_type(name) && *name != ALERT_EVENT));
     suspects.retain(|name| !ids.is_empty() || resembles_git_type(name));
-    if suspects.is_empty() || !routes::is_repository_scope(client, endpoint.settings.aggregate_id.as_deref()).await? {
+    if suspects.is_empty() || !routes::is_repository_scope(client, endpoint.aggregate_id.as_deref()).await? {
         return Ok(None);
     }
     let was_push = scopes::last_event_was_push(client, &[endpoint.endpoint_id]).await?;
@@ -93,8 +90,8 @@ async fn unknown_type<'a>(
     Ok(suspects.first().copied().filter(|_| !is_for_application))
 }
 
-fn only_alerts(endpoint: &StoredEndpoint) -> bool {
-    endpoint.settings.send == SendMode::Never.as_str()
+fn only_alerts(endpoint: &Endpoint) -> bool {
+    endpoint.send == SendMode::Never
 }
 
 fn push_event_type() -> Message {
@@ -104,7 +101,8 @@ fn push_event_type() -> Message {
 /// The warnings for a saved endpoint that takes relayed events.
 pub(super) async fn relay_warnings(
     client: &impl Sql,
-    endpoint: &StoredEndpoint,
+    endpoint: &Endpoint,
+    policy: &BuildPolicy,
     has_filter: bool,
 ) -> Result<Vec<Message>, DatabaseError> {
     let Some((forge, names)) = relayed_events(endpoint) else { return Ok(Vec::new()) };
@@ -136,8 +134,8 @@ pub(super) async fn relay_warnings(
         warnings.push(message![format!("Endpoint {name} {problem}, also give "), push_event_type(), "."]);
     }
     // The filter also decides which pull requests need a build.
-    let filters_builds = endpoint.settings.expect_status.is_some()
-        && names.iter().all(|name| ["pull_request", "merge_request"].contains(name));
+    let filters_builds =
+        policy.expect_status.is_some() && names.iter().all(|name| ["pull_request", "merge_request"].contains(name));
     if has_filter && !filters_builds {
         warnings.push(format!("The filter of endpoint {name} applies only to pushes, not to {events} events.").into());
     }
@@ -156,7 +154,7 @@ pub(super) async fn relay_warnings(
 /// Warns about an endpoint in one of surehook's formats that was inserted without routing settings.
 ///
 /// They are not added automatically, because an application may render its own events under the same format name.
-pub async fn unrouted_warning(client: &impl Sql, endpoint: &StoredEndpoint) -> Result<Option<Message>, DatabaseError> {
+pub async fn unrouted_warning(client: &impl Sql, endpoint: &Endpoint) -> Result<Option<Message>, DatabaseError> {
     // Removal erases the templates.
     let is_unrouted = endpoint.state != EndpointState::Removed
         && Format::parse(&endpoint.format).is_some_and(Format::is_rendered)

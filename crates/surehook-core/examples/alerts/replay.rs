@@ -9,8 +9,8 @@ use surehook_core::model::builds::actions::ActionsOutlook;
 use surehook_core::model::builds::keys::UpdateKeys;
 use surehook_core::model::builds::precedent::{BuildCause, Precedents};
 use surehook_core::model::builds::{
-    ANY_CONTEXT, BuildFacts, Judgment, LabeledFacts, Lesson, NeededFact, PUSHED_TOGETHER_WITHIN, Policy, Queue,
-    RequestedFacts, Rule, StoredBuild, UsualBuilds, UsualFacts, judge, step,
+    ANY_CONTEXT, BuildFacts, BuildPolicy, ExpectedBuilds, Judgment, LabeledFacts, Lesson, NeededFact,
+    PUSHED_TOGETHER_WITHIN, Queue, RequestedFacts, Rule, StoredBuild, UsualBuilds, UsualFacts, judge, step,
 };
 use surehook_outbox::model::send_mode::SendMode;
 
@@ -239,8 +239,12 @@ impl<'a> Replay<'a> {
             self.add_statuses(other, &mut facts);
         }
 
-        let policy =
-            Policy { limits: (WITHIN_S, None), expects_only_usual: true, send: SendMode::Never, ..Policy::default() };
+        let policy = BuildPolicy {
+            expect_within_s: Some(WITHIN_S),
+            expect_builds: ExpectedBuilds::Usual,
+            send: SendMode::Never,
+            ..BuildPolicy::default()
+        };
         facts.label(policy, &self.usual)
     }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use surehook_outbox::http::direct::Direct;
-use surehook_outbox::model::target::PAGERDUTY;
+use surehook_outbox::model::endpoint::PAGERDUTY;
 use surehook_webhook::Secret;
 
 use super::input::{Hidden, InvalidKey};

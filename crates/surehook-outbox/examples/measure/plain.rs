@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use surehook_outbox::Endpoint;
 use surehook_outbox::http::Sender;
 use surehook_outbox::model::delivery::Delivery;
-use surehook_outbox::model::retry::{AttemptResponse, Conflict, Policy};
+use surehook_outbox::model::retry::AttemptResponse;
 use surehook_outbox::model::target::Target;
 use surehook_testkit::postgres::{self, Client};
-use surehook_webhook::secret::Secret;
 use uuid::Uuid;
 
 use super::{Result, WORKER};
@@ -53,28 +53,9 @@ pub(crate) async fn work(url: &str, deadline: Duration) -> Result<()> {
 
 /// Only the URL and the timeout matter here.
 fn target(url: String, timeout: Duration) -> Result<Target> {
-    Ok(Target {
-        endpoint_id: Uuid::nil(),
-        name: "plain".into(),
-        url,
-        secrets: Ok(vec![Secret::parse("secret")?]),
-        headers: Vec::new(),
-        format: "native".into(),
-        allow_private: true,
-        timeout,
-        in_flight_max: 1,
-        rate_max_per_s: None,
-        block_on_dead: false,
-        policy: Policy {
-            max_attempts: 5,
-            max_unanswered: 5,
-            count_every_silence: true,
-            max_age: Duration::from_secs(3600),
-            retry_max_delay: Duration::from_secs(16),
-            conflict: Conflict::Success,
-        },
-        route: Default::default(),
-    })
+    let timeout_ms = timeout.as_millis().try_into()?;
+    let secret = "secret".into();
+    Ok(Target::unstored(Endpoint { url, secret, allow_private: true, timeout_ms, ..Endpoint::default() }))
 }
 
 fn delivery() -> Delivery {

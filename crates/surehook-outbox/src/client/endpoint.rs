@@ -6,10 +6,10 @@ use surehook_runtime::Database;
 
 use super::Error;
 use crate::model::clock::milliseconds;
-use crate::model::endpoint::{Endpoint, Scope, invalid, subscriber_name};
-use crate::model::scope::Selector;
-use crate::model::settings::{APPLICATION_TYPES, SettingsChange, StoredEndpoint};
-use crate::model::target::NATIVE;
+use crate::model::endpoint::{APPLICATION_TYPES, Endpoint, EndpointChange, NATIVE};
+use crate::model::endpoint_url::subscriber_name;
+use crate::model::invalid_setting::invalid;
+use crate::model::scope::{Scope, Selector};
 use crate::store::endpoints::endpoint_rows::{self, EndpointError};
 use crate::store::endpoints::event_kinds::event_kinds;
 use crate::store::endpoints::overlaps::has_overlap;
@@ -23,12 +23,12 @@ pub struct EndpointBuilder {
     database: Database,
     name: String,
     url: String,
-    settings: SettingsChange,
+    settings: EndpointChange,
 }
 
 impl EndpointBuilder {
     pub(super) fn new(database: Database, name: String, url: String) -> Self {
-        Self { database, name, url, settings: SettingsChange::default() }
+        Self { database, name, url, settings: EndpointChange::default() }
     }
 
     /// The customer that the endpoint belongs to, as your application names them. Default: none, or the stored owner.
@@ -36,7 +36,7 @@ impl EndpointBuilder {
     /// Without a [`scope`](Self::scope), a new endpoint gets the events under `OWNER/`. An endpoint of another
     /// owner, or of none, is never updated: its name counts as taken.
     pub fn owner(mut self, owner: impl Into<String>) -> Self {
-        self.settings.owner = Some(owner.into());
+        self.settings.owner = Some(Some(owner.into()));
         self
     }
 
@@ -100,7 +100,7 @@ impl EndpointBuilder {
     /// never. Default: five days if it has an owner, and otherwise never.
     pub fn disable_after(mut self, time: Duration) -> Self {
         let seconds = time.as_secs().max(u64::from(!time.is_zero()));
-        self.settings.disable_after_s = Some(i32::try_from(seconds).unwrap_or(i32::MAX));
+        self.settings.disable_after_s = Some(Some(i32::try_from(seconds).unwrap_or(i32::MAX)));
         self
     }
 
@@ -112,26 +112,26 @@ impl EndpointBuilder {
     pub async fn save(self) -> Result<Endpoint, Error> {
         match self.create_or_update().await {
             // Another process created it first.
-            Err(EndpointError::NameTaken(_)) => Ok(self.create_or_update().await?.into()),
-            result => Ok(result?.into()),
+            Err(EndpointError::NameTaken(_)) => Ok(self.create_or_update().await?),
+            result => Ok(result?),
         }
     }
 
-    async fn create_or_update(&self) -> Result<StoredEndpoint, EndpointError> {
+    async fn create_or_update(&self) -> Result<Endpoint, EndpointError> {
         let Self { database, name, url, settings } = self;
-        let change = SettingsChange { url: Some(url.clone()), ..settings.clone() };
+        let change = EndpointChange { url: Some(url.clone()), ..settings.clone() };
         let mut session = database.session().await?;
         let transaction = session.transaction().await?;
         let (endpoint, was_undecided) = match endpoint_rows::find(&transaction, name).await {
             Ok(stored) if self.declares(&stored) => {
                 let updated = endpoint_rows::update(&transaction, name, change).await?;
-                (updated, stored.settings.selects_everything_by_default())
+                (updated, stored.selects_everything_by_default())
             }
             Ok(_) => return Err(EndpointError::NameTaken(name.clone())),
             Err(EndpointError::NotFound(_)) => (endpoint_rows::add(&transaction, name, NATIVE, change).await?, false),
             Err(error) => return Err(error),
         };
-        let is_newly_undecided = endpoint.settings.selects_everything_by_default() && !was_undecided;
+        let is_newly_undecided = endpoint.selects_everything_by_default() && !was_undecided;
         if is_newly_undecided && event_kinds(&transaction).await?.has_pushes {
             let problem = format!(
                 "without them, the endpoint would also receive every repository's pushes; \
@@ -141,7 +141,7 @@ impl EndpointBuilder {
         }
         transaction.commit().await?;
         drop(session);
-        let is_owned = endpoint.settings.owner.is_some();
+        let is_owned = endpoint.owner.is_some();
         if is_owned && matches!(has_overlap(database, endpoint.endpoint_id).await, Ok(Some(true))) {
             tracing::warn!(endpoint = name, "its scope overlaps another owner's, so both can receive the same events");
         }
@@ -149,10 +149,10 @@ impl EndpointBuilder {
     }
 
     /// Whether this is the endpoint to update. `find` also matches ids, hence the comparison of names.
-    fn declares(&self, stored: &StoredEndpoint) -> bool {
+    fn declares(&self, stored: &Endpoint) -> bool {
         stored.name == self.name
-            && subscriber_name(&stored.settings.url) == subscriber_name(&self.url)
-            && (self.settings.owner.is_none() || self.settings.owner == stored.settings.owner)
+            && subscriber_name(&stored.url) == subscriber_name(&self.url)
+            && self.settings.owner.as_ref().is_none_or(|owner| *owner == stored.owner)
     }
 }
 

@@ -3,7 +3,7 @@
 use surehook_runtime::DatabaseError;
 use surehook_runtime::pause::PauseState;
 
-use crate::model::endpoint::{InvalidSetting, invalid};
+use crate::model::invalid_setting::{InvalidSetting, invalid};
 use crate::store::endpoints::EndpointError;
 
 /// An error from [`Outbox`](crate::Outbox), its builders or [`publish`](crate::publish).

@@ -15,8 +15,8 @@ pub use self::endpoint::EndpointBuilder;
 pub use self::error::Error;
 pub use self::event::{Event, TransactionRef, publish};
 pub use self::worker::{WorkerBuilder, WorkerHandle};
-use crate::model::endpoint::SUBSCRIBER_SCHEME;
 use crate::store::installation::access;
+use crate::model::endpoint_url::SUBSCRIBER_SCHEME;
 use crate::store::installation::migrate::OUTBOX;
 
 /// An outbox in a PostgreSQL database. Clones share its connection pool.

@@ -14,7 +14,7 @@ use super::Error;
 use crate::admin::jobs;
 use crate::maintenance::retention::{self, RetentionSettings};
 use crate::maintenance::sweep;
-use crate::model::endpoint::subscriber_name;
+use crate::model::endpoint_url::subscriber_name;
 use crate::store::endpoints::endpoint_lists;
 use crate::store::installation::encryption;
 use crate::worker::notifications::ListenerObserver;

@@ -9,12 +9,11 @@ use surehook_webhook::secret::Secret;
 use uuid::Uuid;
 
 use super::{Sender, Sent};
+use crate::model::clock::milliseconds;
 use crate::model::delivery::Delivery;
-use crate::model::path_keys::PathKeys;
-use crate::model::retry::{AttemptResponse, Conflict, Policy};
-use crate::model::settings::Settings;
-use crate::model::settings_version::SettingsVersion;
-use crate::model::target::{Prepared, Target};
+use crate::model::endpoint::Endpoint;
+use crate::model::retry::AttemptResponse;
+use crate::model::target::Target;
 use crate::model::{credentials, mask};
 
 /// The destination of a direct message.
@@ -56,33 +55,17 @@ impl Sender {
         body: Vec<u8>,
         now: Timestamp,
     ) -> Sent {
-        let settings = Settings {
-            ca_certificates: endpoint.and_then(|endpoint| endpoint.settings().ca_certificates.clone()),
-            client_identity: endpoint.and_then(|endpoint| endpoint.settings().client_identity.clone()),
-            ..Settings::default()
-        };
-        let target = Target {
-            endpoint_id: Uuid::nil(),
+        let target = Target::unstored(Endpoint {
             name: "direct".into(),
             url: to.url.clone(),
-            secrets: Ok(vec![to.secret.clone()]),
-            headers: Vec::new(),
+            secret: to.secret.expose_text().into(),
             format: to.format.clone(),
             allow_private: to.allow_private,
-            timeout: to.timeout,
-            in_flight_max: 1,
-            rate_max_per_s: None,
-            block_on_dead: false,
-            policy: Policy {
-                max_attempts: 1,
-                max_unanswered: 1,
-                count_every_silence: true,
-                max_age: to.timeout,
-                retry_max_delay: to.timeout,
-                conflict: Conflict::Success,
-            },
-            route: Prepared::with(settings, SettingsVersion::default(), PathKeys::default()),
-        };
+            timeout_ms: milliseconds(to.timeout),
+            ca_certificates: endpoint.and_then(|endpoint| endpoint.ca_certificates.clone()),
+            client_identity: endpoint.and_then(|endpoint| endpoint.client_identity.clone()),
+            ..Endpoint::default()
+        });
         let delivery = Delivery {
             seq: 1,
             delivery_id: message_id,

@@ -5,9 +5,10 @@ use http::{HeaderMap, HeaderValue};
 
 use super::{Sender, Sent};
 use crate::model::delivery::Delivery;
+use crate::model::endpoint::PAGERDUTY;
 use crate::model::retry::{self, Head, Next};
+use crate::model::target::Target;
 use crate::model::target::route::with_routing_key;
-use crate::model::target::{PAGERDUTY, Target};
 
 const REDACTED: &str = "[redacted]";
 /// Headers whose names contain one of these words are redacted.

@@ -153,19 +153,19 @@ impl Sender {
         let route = match target.route() {
             Ok(route) => route,
             Err(reason) => {
-                return (failure(ExchangeError::Unsendable(reason), target.timeout, started, &mut details), details);
+                return (failure(ExchangeError::Unsendable(reason), target.timeout(), started, &mut details), details);
             }
         };
         double_encoding::warn_once(&delivery.event_type, &body);
         let build = || route.request(delivery, body.clone(), now_s);
-        let deadline = started + target.timeout;
-        let connect_timeout = target.timeout.min(CONNECT_TIMEOUT);
+        let deadline = started + target.timeout();
+        let connect_timeout = target.timeout().min(CONNECT_TIMEOUT);
         let exchange = self.pool.exchange(&route.origin, build, deadline, connect_timeout, &mut details.was_resent);
         let (response, mut connection) = match exchange.await {
             Ok(response) => response,
             Err(error) => {
                 let is_connecting = matches!(error, ExchangeError::ConnectTimeout { .. });
-                let timeout = if is_connecting { connect_timeout } else { target.timeout };
+                let timeout = if is_connecting { connect_timeout } else { target.timeout() };
                 return (failure(error, timeout, started, &mut details), details);
             }
         };
@@ -173,7 +173,7 @@ impl Sender {
         let retry_after =
             head.headers.get(http::header::RETRY_AFTER).and_then(|v| parse_retry_after(v.as_bytes(), now_s));
         // The status decides the outcome, so the body gets only a short wait within the deadline.
-        let wait = target.timeout.saturating_sub(started.elapsed()).min(RESPONSE_BODY_WAIT_MAX);
+        let wait = target.timeout().saturating_sub(started.elapsed()).min(RESPONSE_BODY_WAIT_MAX);
         let (body, is_whole) = read_capped(body, &mut connection, wait).await;
         details.traffic = Some(connection.traffic.clone()).filter(traffic::Traffic::is_large);
         if is_whole {

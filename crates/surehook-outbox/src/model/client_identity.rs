@@ -13,8 +13,7 @@ use x509_cert::Certificate;
 use x509_cert::der::Decode as _;
 use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
-use super::endpoint::{InvalidSetting, invalid};
-use super::invalid_reason::InvalidReason;
+use super::invalid_setting::{InvalidReason, InvalidSetting, invalid};
 
 /// The most PEM text of a certificate chain, and of a key, in bytes.
 const IDENTITY_BYTES_MAX: usize = 64 * 1024;

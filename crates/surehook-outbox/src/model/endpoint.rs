@@ -1,25 +1,49 @@
-//! The public view of an endpoint, and the validation of its name and URL.
+//! An endpoint as delivery needs it, and the one type that changes it.
 //!
-//! [`Endpoint`] and [`EndpointChange`] are the types of `store::endpoints`, which README.md names. They convert from and
-//! to the types in `model::settings`.
+//! Its row has two more groups of settings, which belong to the server: the routing, and the policy about builds.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use jiff::Timestamp;
-use secrecy::{ExposeSecret, SecretString};
+use secrecy::{ExposeSecret as _, SecretString};
 use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, IntoStaticStr, VariantNames};
-use url::{Host, Url};
+use surehook_runtime::tls;
+use surehook_webhook::envelope::check_custom_header_for;
+use surehook_webhook::secret::Secret;
 use uuid::Uuid;
 
-use crate::model::invalid_reason::InvalidReason;
-use crate::model::ranges::AddressRanges;
-use crate::model::settings::{SettingsChange, StoredEndpoint};
-use crate::model::sql_enum::impl_sql_enum;
-use crate::model::{credentials, mask};
+use super::client_identity::{ClientIdentity, NewClientIdentity};
+use super::delivery_options::{
+    Conflict, DEFAULT_TIMEOUT_MS, NotFound, OnDead, delivery_options, owner_name, signature_prefix, statuses,
+};
+use super::endpoint_url::{check_name, parse_url, subscriber_name};
+use super::invalid_setting::{InvalidReason, InvalidSetting, invalid};
+use super::option_value::{UnknownOptions, between, optional_limit, parsed};
+use super::owner;
+use super::ranges::AddressRanges;
+use super::scope::{self, MULTIPLE, Scope, Selector};
+use super::send_mode::SendMode;
+use super::sql_enum::impl_sql_enum;
 
-/// The URL prefix of an in-process subscriber's endpoint. Its name follows.
-pub const SUBSCRIBER_SCHEME: &str = "subscriber:";
+/// The format whose body is the event's payload. Other formats are rendered and stored separately.
+pub const NATIVE: &str = "native";
+
+/// The format of PagerDuty endpoints.
+pub const PAGERDUTY: &str = "pagerduty";
+
+/// The format of the endpoints that can have a URL template.
+pub(crate) const TEMPLATE: &str = "template";
+
+/// The maximum number of custom headers per endpoint.
+pub const HEADERS_MAX: usize = 32;
+
+/// The most PEM text that an endpoint can store, in bytes.
+pub const CA_BYTES_MAX: usize = 1024 * 1024;
+
+/// The event type that selects every event of an application, and no push. Only the glob `*` itself selects pushes.
+pub const APPLICATION_TYPES: &str = "?*";
 
 /// Whether an endpoint receives deliveries.
 #[derive(
@@ -37,284 +61,353 @@ pub enum EndpointState {
 }
 impl_sql_enum!(EndpointState);
 
-/// The effect of a dead letter on its lane.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, Display, EnumString, IntoStaticStr, VariantNames,
-)]
-#[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
-pub enum OnDead {
-    /// The lane continues with the next delivery.
-    Skip,
-    /// The lane stops until an operator acts.
-    Block,
-}
-impl_sql_enum!(OnDead);
-
-/// The meaning of a 409 response.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, Display, EnumString, IntoStaticStr, VariantNames,
-)]
-#[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
-pub enum Conflict {
-    /// Success if the receiver marks it as a duplicate or the delivery may have arrived before.
-    Auto,
-    /// The receiver has seen this id.
-    Success,
-    /// A rejected attempt.
-    Strike,
-}
-impl_sql_enum!(Conflict);
-
-/// The events that an endpoint receives.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Scope {
-    /// Events of one aggregate, by its id.
-    Aggregate(String),
-    /// Events of aggregates whose name is under this group.
-    Group(String),
-    /// Every event.
-    All,
-}
-
-impl Scope {
-    /// The values of `aggregate_id` and `aggregate_group`.
-    pub(crate) fn into_columns(self) -> (Option<String>, Option<String>) {
-        match self {
-            Self::Aggregate(id) => (Some(id), None),
-            Self::Group(group) => (None, Some(group)),
-            Self::All => (None, None),
+macro_rules! define_endpoint {
+    ([$(
+        $(#[$doc:meta])*
+        $name:ident($input:ty) -> $type:ty $(as $shown:ty)? {
+            default: $default:expr, check: $check:expr, retries: $retries:literal
         }
-    }
-}
+    )*]) => {
+        /// One endpoint as it is stored. Serialised with the names of the columns, without its secrets.
+        #[derive(Clone, Debug, Serialize)]
+        #[expect(missing_docs, reason = "each field is the column of the same name, which the schema comments")]
+        pub struct Endpoint {
+            pub endpoint_id: Uuid,
+            pub name: String,
+            pub url: String,
+            #[serde(skip)]
+            pub url_credentials: Option<SecretString>,
+            pub aggregate_id: Option<String>,
+            pub aggregate_group: Option<String>,
+            /// Every scope, also one that is stored in the two fields above.
+            #[serde(skip)]
+            pub scopes: Vec<Selector>,
+            #[serde(skip)]
+            pub has_default_scope: bool,
+            pub event_types: Option<Vec<String>>,
+            pub format: String,
+            pub headers: BTreeMap<String, String>,
+            #[serde(skip)]
+            pub secret: SecretString,
+            #[serde(skip)]
+            pub secret_next: Option<SecretString>,
+            #[serde(skip)]
+            pub ca_certificates: Option<String>,
+            #[serde(skip)]
+            pub client_identity: Option<ClientIdentity>,
+            #[serde(skip)]
+            pub allowed_ranges: AddressRanges,
+            pub state: EndpointState,
+            pub state_reason: Option<String>,
+            pub disabled_at: Option<Timestamp>,
+            pub send: SendMode,
+            $($(#[$doc])* pub $name: $type,)*
+            /// Whether the timeout was chosen, and does not follow the default.
+            #[serde(skip)]
+            pub timeout_fixed: bool,
+            /// The options whose stored values only a later release knows. This release's workers leave such an
+            /// endpoint's deliveries pending, and a change fails unless it sets those options.
+            #[serde(skip)]
+            pub unknown_options: UnknownOptions,
+            pub last_success_at: Option<Timestamp>,
+            pub created_at: Timestamp,
+            pub updated_at: Timestamp,
+        }
 
-/// One endpoint as it is stored. Serialised with the names of the columns, without its secrets.
-#[derive(Clone, Debug, Serialize)]
-#[expect(missing_docs, reason = "each field is the column of the same name, which the schema comments")]
-pub struct Endpoint {
-    pub endpoint_id: Uuid,
-    pub name: String,
-    pub url: String,
-    pub aggregate_id: Option<String>,
-    pub aggregate_group: Option<String>,
-    pub event_types: Option<Vec<String>>,
-    pub format: String,
-    pub headers: BTreeMap<String, String>,
-    #[serde(skip)]
-    pub secret: SecretString,
-    #[serde(skip)]
-    pub secret_next: Option<SecretString>,
-    pub state: EndpointState,
-    pub state_reason: Option<String>,
-    pub ordered: bool,
-    pub on_dead: OnDead,
-    pub conflict: Conflict,
-    pub allow_private: bool,
-    pub timeout_ms: i32,
-    pub retry_max_delay_ms: i32,
-    pub max_attempts: i32,
-    pub max_unanswered: i32,
-    pub count_every_silence: bool,
-    pub max_age_s: i32,
-    pub in_flight_max: i32,
-    pub rate_max_per_s: Option<i32>,
-    pub last_success_at: Option<Timestamp>,
-    pub created_at: Timestamp,
-    pub updated_at: Timestamp,
+        /// Settings for adding or updating an endpoint. `None` keeps the stored value, or the default for a new endpoint,
+        /// and `Some(None)` removes a value. The format cannot change, because pending deliveries are already rendered in it.
+        #[derive(Clone, Debug, Default)]
+        #[expect(missing_docs, reason = "each field changes the field of `Endpoint` with the same name")]
+        pub struct EndpointChange {
+            /// May contain credentials, and replaces the stored ones.
+            pub url: Option<String>,
+            /// Replaces every scope with this one.
+            pub scope: Option<Scope>,
+            /// Replaces every scope. Takes precedence over `scope`.
+            pub scopes: Option<Vec<Selector>>,
+            /// Selects the events of the owner, if the endpoint has one.
+            pub use_default_scope: bool,
+            /// `Some(None)`: every type.
+            pub event_types: Option<Option<Vec<String>>>,
+            pub headers: Option<BTreeMap<String, String>>,
+            pub secret: Option<SecretString>,
+            /// `Some(None)` ends the rotation.
+            pub secret_next: Option<Option<SecretString>>,
+            /// PEM text. Only its certificates are stored, never a private key.
+            pub ca_certificates: Option<Option<String>>,
+            pub client_identity: Option<Option<NewClientIdentity>>,
+            /// Private addresses or CIDR ranges that the URL may resolve to without `allow_private`.
+            pub allowed_ranges: Option<Vec<String>>,
+            /// Only for the server, which checks it against the endpoint's policy about builds.
+            #[doc(hidden)]
+            pub send: Option<SendMode>,
+            $($(#[$doc])* pub $name: Option<$type>,)*
+            /// Returns to the default timeout.
+            pub reset_timeout: bool,
+        }
+
+        impl Default for Endpoint {
+            /// An endpoint with the default settings, and without an id, a name, a URL or a secret.
+            fn default() -> Self {
+                Self {
+                    endpoint_id: Uuid::nil(),
+                    name: String::new(),
+                    url: String::new(),
+                    url_credentials: None,
+                    aggregate_id: None,
+                    aggregate_group: None,
+                    scopes: Vec::new(),
+                    has_default_scope: false,
+                    event_types: None,
+                    format: NATIVE.into(),
+                    headers: BTreeMap::new(),
+                    secret: SecretString::default(),
+                    secret_next: None,
+                    ca_certificates: None,
+                    client_identity: None,
+                    allowed_ranges: AddressRanges::default(),
+                    state: EndpointState::Active,
+                    state_reason: None,
+                    disabled_at: None,
+                    send: SendMode::default(),
+                    $($name: $default,)*
+                    timeout_fixed: false,
+                    unknown_options: UnknownOptions::default(),
+                    last_success_at: None,
+                    created_at: Timestamp::UNIX_EPOCH,
+                    updated_at: Timestamp::UNIX_EPOCH,
+                }
+            }
+        }
+
+        impl EndpointChange {
+            fn apply_options(&mut self, endpoint: &mut Endpoint) -> Result<(), InvalidSetting> {
+                $(if let Some(value) = parsed(stringify!($name), self.$name.take(), $check)? {
+                    endpoint.$name = value;
+                    endpoint.unknown_options.remove(stringify!($name));
+                })*
+                Ok(())
+            }
+
+            fn has_option_that_retries(&self) -> bool {
+                [$((self.$name.is_some(), $retries)),*].contains(&(true, true))
+            }
+        }
+    };
 }
+delivery_options!(define_endpoint);
 
 impl Endpoint {
     /// The signing secret, which the receiver needs to verify webhooks.
     pub fn expose_secret(&self) -> &str {
         self.secret.expose_secret()
     }
-}
 
-#[doc(hidden)]
-impl From<StoredEndpoint> for Endpoint {
-    fn from(
-        StoredEndpoint {
-            endpoint_id,
-            name,
-            format,
-            settings,
-            state,
-            state_reason,
-            last_success_at,
-            created_at,
-            updated_at,
-            ..
-        }: StoredEndpoint,
-    ) -> Self {
-        Self {
-            endpoint_id,
-            name,
-            format,
-            state,
-            state_reason,
-            last_success_at,
-            created_at,
-            updated_at,
-            on_dead: OnDead::from_word(&settings.on_dead).unwrap_or(OnDead::Skip),
-            conflict: Conflict::from_word(&settings.conflict).unwrap_or(Conflict::Auto),
-            url: settings.url,
-            aggregate_id: settings.aggregate_id,
-            aggregate_group: settings.aggregate_group,
-            event_types: settings.event_types,
-            headers: settings.headers,
-            secret: settings.secret,
-            secret_next: settings.secret_next,
-            ordered: settings.ordered,
-            allow_private: settings.allow_private,
-            timeout_ms: settings.timeout_ms,
-            retry_max_delay_ms: settings.retry_max_delay_ms,
-            max_attempts: settings.max_attempts,
-            max_unanswered: settings.max_unanswered,
-            count_every_silence: settings.count_every_silence,
-            max_age_s: settings.max_age_s,
-            in_flight_max: settings.in_flight_max,
-            rate_max_per_s: settings.rate_max_per_s,
-        }
+    /// The deadline of one attempt.
+    pub fn timeout(&self) -> Duration {
+        Duration::from_millis(self.timeout_ms.unsigned_abs().into())
     }
-}
 
-/// Settings for adding or updating an endpoint. `None` keeps the stored value, or the default for a new endpoint. The
-/// format cannot change, because pending deliveries are already rendered in it.
-#[derive(Clone, Debug, Default)]
-#[expect(missing_docs, reason = "each field is the column of the same name, which the schema comments")]
-pub struct EndpointChange {
-    pub url: Option<String>,
-    pub scope: Option<Scope>,
-    /// `Some(None)`: every type.
-    pub event_types: Option<Option<Vec<String>>>,
-    pub headers: Option<BTreeMap<String, String>>,
-    pub secret: Option<SecretString>,
-    /// `Some(None)` ends the rotation.
-    pub secret_next: Option<Option<SecretString>>,
-    pub ordered: Option<bool>,
-    pub on_dead: Option<OnDead>,
-    pub conflict: Option<Conflict>,
-    pub allow_private: Option<bool>,
-    pub timeout_ms: Option<i32>,
-    pub retry_max_delay_ms: Option<i32>,
-    pub max_attempts: Option<i32>,
-    pub max_unanswered: Option<i32>,
-    pub count_every_silence: Option<bool>,
-    pub max_age_s: Option<i32>,
-    pub in_flight_max: Option<i32>,
-    /// `Some(None)`: no limit.
-    pub rate_max_per_s: Option<Option<i32>>,
-}
-
-impl From<EndpointChange> for SettingsChange {
-    fn from(change: EndpointChange) -> Self {
-        Self {
-            url: change.url,
-            scope: change.scope,
-            event_types: change.event_types,
-            headers: change.headers,
-            secret: change.secret,
-            secret_next: change.secret_next,
-            ordered: change.ordered,
-            allow_private: change.allow_private,
-            timeout_ms: change.timeout_ms,
-            retry_max_delay_ms: change.retry_max_delay_ms,
-            max_attempts: change.max_attempts,
-            max_unanswered: change.max_unanswered,
-            count_every_silence: change.count_every_silence,
-            max_age_s: change.max_age_s,
-            in_flight_max: change.in_flight_max,
-            on_dead: change.on_dead.map(|mode| mode.to_string()),
-            conflict: change.conflict.map(|mode| mode.to_string()),
-            rate_max_per_s: change.rate_max_per_s.map(Option::unwrap_or_default),
-            ..Self::default()
-        }
+    /// The signing secrets, two during a rotation, or why a stored one is invalid.
+    #[doc(hidden)]
+    pub fn secrets(&self) -> Result<Vec<Secret>, String> {
+        std::iter::once(&self.secret).chain(&self.secret_next).map(parse_secret).collect()
     }
-}
 
-/// An invalid endpoint setting.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{setting}: {problem}")]
-pub struct InvalidSetting {
-    /// The column.
-    pub setting: &'static str,
-    /// Why the value is invalid.
-    pub problem: String,
-    /// The same as a value, for the problems that have one.
-    pub reason: Option<InvalidReason>,
-}
+    /// The defaults of an endpoint with an owner. Its retries take about a day, and it is disabled after five.
+    #[doc(hidden)]
+    pub fn owned_defaults() -> Self {
+        Self { max_attempts: 11, retry_max_delay_ms: 36_000_000, disable_after_s: Some(432_000), ..Self::default() }
+    }
 
-pub(crate) fn invalid(setting: &'static str, problem: impl Into<String>) -> InvalidSetting {
-    InvalidSetting { setting, problem: problem.into(), reason: None }
-}
+    /// Whether it has the scope `*` and no event types, and so chooses neither pushes nor an application's events.
+    #[doc(hidden)]
+    pub fn selects_everything_by_default(&self) -> bool {
+        self.event_types.is_none() && self.scopes.contains(&Scope::All.into())
+    }
 
-/// The maximum number of custom headers per endpoint.
-pub const HEADERS_MAX: usize = 32;
+    /// The subjects of the certificates that are trusted in addition to the system roots.
+    pub fn ca_subjects(&self) -> Vec<String> {
+        self.ca_certificates.as_deref().map(tls::subjects).unwrap_or_default()
+    }
 
-pub(super) fn check_name(name: &str) -> Result<(), InvalidSetting> {
-    let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-    let good = name.len() <= 100 && name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(allowed);
-    if good {
+    /// Validates the settings that depend on each other or on the format, and normalizes the URL.
+    pub(crate) fn check(&mut self) -> Result<(), InvalidSetting> {
+        self.unknown_options.check()?;
+        check_name(&self.name)?;
+        self.check_send_mode()?;
+
+        if !self.url.is_empty() {
+            self.url = parse_url(&self.url, self.allow_private, &self.allowed_ranges)?.into();
+        }
+        if self.owner.is_some() {
+            owner::check_settings(&self.url, self.event_types.as_deref().unwrap_or_default(), &self.scopes)?;
+        }
+        if subscriber_name(&self.url).is_some() && self.format != NATIVE {
+            return Err(invalid("format", "in-process subscribers support only the native format"));
+        }
+        if self.client_identity.is_some() && !self.url.starts_with("https://") {
+            return Err(InvalidReason::CertificateWithoutTls.into());
+        }
+
+        parsed("secret", Some(&self.secret), parse_secret)?;
+        parsed("secret_next", self.secret_next.as_ref(), parse_secret)?;
+        if self.headers.len() > HEADERS_MAX {
+            return Err(invalid("headers", format!("more than {HEADERS_MAX} custom headers")));
+        }
+        for (name, value) in &self.headers {
+            check_custom_header_for(&self.format, name, value)
+                .map_err(|error| InvalidReason::Header { name: name.clone(), problem: error.to_string() })?;
+        }
+
+        if self.event_types.as_ref().is_some_and(|types| types.is_empty() || types.iter().any(String::is_empty)) {
+            let problem = "the list or one of its types is empty; name at least one type, or * for every type";
+            return Err(invalid("event_types", problem));
+        }
         Ok(())
-    } else {
-        Err(invalid(
-            "name",
-            format!(
-                "{name:?} is not a valid name: use up to 100 characters of A-Z a-z 0-9 . _ -, starting with a letter or digit"
-            ),
-        ))
     }
-}
 
-/// Validates and normalizes a webhook URL, including numeric address forms (`0x7f.1`, `127.1`, `2130706433`). The
-/// addresses of a host name are checked later, on every connect. A private address must be in `ranges`, unless
-/// `allow_private` is set.
-pub(super) fn parse_url(url: &str, allow_private: bool, ranges: &AddressRanges) -> Result<Url, InvalidSetting> {
-    let fault = |problem: String| invalid("url", problem);
-    let url = url.trim();
-    let masked = mask::url(&credentials::redact(url));
-    if url.contains(|c: char| c.is_ascii_control() || c.is_whitespace()) {
-        return Err(fault("it contains white space or control characters".into()));
-    }
-    let wrong_scheme = || fault(format!("{masked:?} must begin with http:// or https://"));
-    let parsed = Url::parse(url).map_err(|error| match error {
-        url::ParseError::RelativeUrlWithoutBase => wrong_scheme(),
-        _ => fault(format!("{masked:?} is not a valid URL: {error}")),
-    })?;
-    if let Some(name) = subscriber_name(url) {
-        check_name(name).map_err(|error| fault(format!("subscriber {}", error.problem)))?;
-        return Ok(parsed);
-    }
-    if !matches!(parsed.scheme(), "http" | "https") {
-        return Err(wrong_scheme());
-    }
-    if parsed.fragment().is_some() {
-        return Err(fault("it contains a fragment (#…), which is never sent".into()));
-    }
-    if parsed.port() == Some(0) {
-        return Err(fault("port 0 is not a valid destination".into()));
-    }
-    if parsed.as_str().len() > 2048 {
-        return Err(fault("it is longer than 2048 bytes".into()));
-    }
-    let private = match parsed.host() {
-        None => return Err(fault(format!("{masked:?} has no host"))),
-        Some(Host::Ipv4(address)) => (!ranges.permits(address.into())).then(|| address.to_string()),
-        Some(Host::Ipv6(address)) => (!ranges.permits(address.into())).then(|| address.to_string()),
-        Some(Host::Domain(name)) => {
-            let name = name.trim_end_matches('.').to_ascii_lowercase();
-            let is_loopback = name == "localhost" || name.ends_with(".localhost");
-            (is_loopback && !ranges.contains(std::net::Ipv4Addr::LOCALHOST.into())).then_some(name)
+    fn check_send_mode(&self) -> Result<(), InvalidSetting> {
+        if self.url.is_empty() && self.send != SendMode::Never {
+            let problem = "an endpoint that sends webhooks needs one, which must begin with http:// or https://";
+            return Err(invalid("url", problem));
         }
-    };
-    match private {
-        Some(host) if !allow_private => Err(InvalidReason::PrivateAddress(host).into()),
-        _ => Ok(parsed),
+        if self.send != SendMode::Always && self.event_types.iter().flatten().any(|name| name == "surehook.alert") {
+            return Err(invalid("send", "an endpoint for alerts must always send them"));
+        }
+        Ok(())
+    }
+
+    /// Replaces the values that are still the general defaults.
+    fn use_owned_defaults(&mut self) {
+        let general = Self::default();
+        let owned = Self::owned_defaults();
+        if self.max_attempts == general.max_attempts {
+            self.max_attempts = owned.max_attempts;
+        }
+        if self.retry_max_delay_ms == general.retry_max_delay_ms {
+            self.retry_max_delay_ms = owned.retry_max_delay_ms;
+        }
+        self.disable_after_s = self.disable_after_s.or(owned.disable_after_s);
+    }
+
+    fn use_default_scope(&mut self) {
+        let Some(scope) = self.owner.clone().map(Scope::Group) else { return };
+        self.scopes = vec![scope.clone().into()];
+        (self.aggregate_id, self.aggregate_group) = scope.into_columns();
+        self.has_default_scope = true;
     }
 }
 
-/// The subscriber's name in a URL, or `None` for an HTTP endpoint.
-pub(crate) fn subscriber_name(url: &str) -> Option<&str> {
-    url.strip_prefix(SUBSCRIBER_SCHEME)
+impl EndpointChange {
+    /// Whether this change can fix a failing delivery.
+    pub fn affects_attempts(&self) -> bool {
+        self.url.is_some()
+            || self.headers.is_some()
+            || self.secret.is_some()
+            || self.secret_next.is_some()
+            || self.ca_certificates.is_some()
+            || self.client_identity.is_some()
+            || self.allowed_ranges.is_some()
+            || self.send.is_some()
+            || self.reset_timeout
+            || self.has_option_that_retries()
+    }
+
+    /// Validates each given value on its own, and copies it. [`Endpoint::check`] validates the result.
+    pub(crate) fn apply(mut self, endpoint: &mut Endpoint) -> Result<(), InvalidSetting> {
+        // A first owner brings other defaults, which the given options then override.
+        if let Some(requested) = &self.owner {
+            owner::check_change(endpoint.owner.as_deref(), requested.as_deref())?;
+            if endpoint.owner.is_none() && requested.is_some() {
+                endpoint.use_owned_defaults();
+            }
+        }
+
+        endpoint.timeout_fixed |= self.timeout_ms.is_some();
+        self.apply_options(endpoint)?;
+        if self.reset_timeout {
+            endpoint.timeout_ms = DEFAULT_TIMEOUT_MS;
+            endpoint.timeout_fixed = false;
+        }
+        if let Some(send) = self.send {
+            endpoint.send = send;
+            endpoint.unknown_options.remove("send");
+        }
+        if let Some(url) = self.url {
+            endpoint.url = url;
+            endpoint.url_credentials = None;
+        }
+
+        // A caller that reads only `aggregate_group` may write back the marker of a list.
+        let is_list = endpoint.aggregate_group.as_deref() == Some(MULTIPLE);
+        let scope = self.scope.filter(|scope| !(is_list && matches!(scope, Scope::Group(group) if group == MULTIPLE)));
+        let single = scope.map(|scope| (scope.clone(), vec![Selector::from(scope)]));
+        if let Some((scope, scopes)) = parsed("scopes", self.scopes, scope::check)?.or(single) {
+            (endpoint.aggregate_id, endpoint.aggregate_group) = scope.into_columns();
+            // A client that writes back the scope that it has read does not ask for pushes.
+            endpoint.has_default_scope &= endpoint.scopes == scopes;
+            endpoint.scopes = scopes;
+        }
+        if self.use_default_scope {
+            endpoint.use_default_scope();
+        }
+
+        if let Some(new) = self.client_identity {
+            endpoint.client_identity = new.map(|new| new.parse(endpoint.client_identity.as_ref())).transpose()?;
+        }
+        set(&mut endpoint.event_types, self.event_types);
+        set(&mut endpoint.headers, self.headers);
+        set(&mut endpoint.secret, self.secret);
+        set(&mut endpoint.secret_next, self.secret_next);
+        set(&mut endpoint.ca_certificates, parsed("ca_certificates", self.ca_certificates, certificates)?);
+        let ranges = parsed("allowed_ranges", self.allowed_ranges.as_deref(), AddressRanges::parse)?;
+        set(&mut endpoint.allowed_ranges, ranges);
+        Ok(())
+    }
+}
+
+fn set<T>(field: &mut T, value: Option<T>) {
+    if let Some(value) = value {
+        *field = value;
+    }
+}
+
+fn parse_secret(text: &SecretString) -> Result<Secret, String> {
+    Secret::parse(text.expose_secret()).map_err(|error| error.to_string())
+}
+
+fn certificates(pem: Option<String>) -> Result<Option<String>, String> {
+    if pem.as_ref().is_some_and(|pem| pem.len() > CA_BYTES_MAX) {
+        return Err(format!("larger than {CA_BYTES_MAX} bytes"));
+    }
+    pem.as_deref().map(tls::certificates_only).transpose()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_value_is_rejected_under_the_name_of_its_setting() {
+        let unchanged = EndpointChange::default;
+        for (setting, change) in [
+            ("timeout_ms", EndpointChange { timeout_ms: Some(99), ..unchanged() }),
+            ("disable_after_s", EndpointChange { disable_after_s: Some(Some(-1)), ..unchanged() }),
+            ("rate_max_per_s", EndpointChange { rate_max_per_s: Some(Some(-1)), ..unchanged() }),
+            ("accept_statuses", EndpointChange { accept_statuses: Some(vec![301, 600]), ..unchanged() }),
+        ] {
+            let error = change.apply(&mut Endpoint::default()).unwrap_err();
+            assert_eq!(error.setting, setting);
+        }
+    }
+
+    #[test]
+    fn an_owner_is_neither_replaced_nor_removed() {
+        for owner in [Some("other".to_owned()), None] {
+            let mut endpoint = Endpoint { owner: Some("acme".into()), ..Endpoint::default() };
+            let change = EndpointChange { owner: Some(owner), ..EndpointChange::default() };
+            assert_eq!(change.apply(&mut endpoint).unwrap_err().setting, "owner");
+        }
+    }
 }

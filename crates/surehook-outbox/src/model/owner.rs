@@ -6,8 +6,9 @@
 //! An owner's own events are those whose aggregate name begins with `OWNER/`. A column for that would change every
 //! producer function, and would be empty in stored events.
 
-use super::endpoint::{InvalidSetting, invalid, subscriber_name};
-use super::settings::Settings;
+use super::endpoint_url::subscriber_name;
+use super::invalid_setting::{InvalidSetting, invalid};
+use super::scope::Selector;
 
 /// The longest name of an owner, in characters.
 const OWNER_CHARS_MAX: usize = 255;
@@ -49,24 +50,21 @@ pub fn check_owner(name: &str) -> Result<(), String> {
 /// An endpoint's log, secret and pending deliveries belong to its owner, so an owner is never replaced or removed.
 /// The error does not name the stored owner, because another customer may read it.
 pub(super) fn check_change(stored: Option<&str>, requested: Option<&str>) -> Result<(), InvalidSetting> {
-    match stored.zip(requested) {
-        Some((stored, requested)) if stored != requested => {
-            Err(invalid("owner", "it cannot be changed or removed; add another endpoint instead"))
-        }
-        _ => Ok(()),
+    if stored.is_some() && stored != requested {
+        return Err(invalid("owner", "it cannot be changed or removed; add another endpoint instead"));
     }
+    Ok(())
 }
 
 /// Validates the settings of an endpoint that has an owner.
-pub(super) fn check_settings(settings: &Settings) -> Result<(), InvalidSetting> {
-    if subscriber_name(&settings.url).is_some() {
+pub(super) fn check_settings(url: &str, event_types: &[String], scopes: &[Selector]) -> Result<(), InvalidSetting> {
+    if subscriber_name(url).is_some() {
         return Err(invalid("url", "it must begin with http:// or https://"));
     }
-    let event_types = settings.event_types.as_deref().unwrap_or_default();
     check_event_types(event_types).map_err(|problem| invalid("event_types", problem))?;
 
     let in_types: usize = event_types.iter().map(|glob| count_wildcards(glob)).sum();
-    let scopes = settings.scopes.iter().filter_map(|scope| scope.text(|_| None));
+    let scopes = scopes.iter().filter_map(|scope| scope.text(|_| None));
     let in_scopes: usize = scopes.map(|glob| count_wildcards(&glob)).sum();
     if in_types + in_scopes > WILDCARDS_MAX {
         let setting = if in_types > in_scopes { "event_types" } else { "scopes" };

@@ -7,7 +7,8 @@
 
 use std::time::Duration;
 
-use crate::model::target::{PAGERDUTY, Target};
+use crate::model::delivery_options::Conflict;
+use crate::model::endpoint::{Endpoint, PAGERDUTY};
 
 /// The longest wait that a `Retry-After` can ask for.
 pub const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
@@ -65,23 +66,11 @@ impl Schedule {
 }
 
 /// The longest wait between attempts or probes at an endpoint with an owner. `None` if it has no owner.
-pub(crate) fn owned_delay_max(target: &Target) -> Option<Duration> {
-    let settings = target.settings();
-    settings.owner.as_ref()?;
-    let disable_after = settings.disable_after_s.map(|seconds| Duration::from_secs(seconds.unsigned_abs().into()));
+pub(crate) fn owned_delay_max(endpoint: &Endpoint) -> Option<Duration> {
+    endpoint.owner.as_ref()?;
+    let disable_after = endpoint.disable_after_s.map(|seconds| Duration::from_secs(seconds.unsigned_abs().into()));
     let share = disable_after.map_or(Duration::MAX, |time| (time / RETRIES_BEFORE_DISABLING).max(SPREAD_MIN));
-    Some(target.policy.retry_max_delay.min(share))
-}
-
-/// The meaning of a 409 response at an endpoint.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Conflict {
-    /// The receiver has seen this id: delivered.
-    Success,
-    /// An ordinary rejection.
-    Strike,
-    /// Delivered if an earlier attempt may have arrived; otherwise a rejection.
-    SuccessIfMayHaveArrived,
+    Some(Policy::of(endpoint).retry_max_delay.min(share))
 }
 
 /// The limits of an endpoint.
@@ -99,6 +88,19 @@ pub struct Policy {
     pub retry_max_delay: Duration,
     /// The meaning of a 409 response.
     pub conflict: Conflict,
+}
+
+impl Policy {
+    pub(crate) fn of(endpoint: &Endpoint) -> Self {
+        Self {
+            max_attempts: endpoint.max_attempts.unsigned_abs(),
+            max_unanswered: endpoint.max_unanswered.unsigned_abs(),
+            count_every_silence: endpoint.count_every_silence,
+            max_age: Duration::from_secs(endpoint.max_age_s.unsigned_abs().into()),
+            retry_max_delay: Duration::from_millis(endpoint.retry_max_delay_ms.unsigned_abs().into()),
+            conflict: endpoint.conflict,
+        }
+    }
 }
 
 /// The attempt history of the first pending delivery in a lane.
@@ -227,23 +229,23 @@ pub fn evaluate(policy: &Policy, head: Head, answer: AttemptResponse, jitter: im
 
 /// [`evaluate`] with the statuses that mean something else at this endpoint.
 pub(crate) fn evaluate_for(
-    target: &Target,
+    endpoint: &Endpoint,
     head: Head,
     answer: AttemptResponse,
     jitter: impl FnOnce() -> f64,
 ) -> Verdict {
-    let (policy, schedule) = limits_of(target);
+    let (policy, schedule) = limits_of(endpoint);
     let policy = &policy;
-    let is_for_alerts = || target.settings().event_types.as_deref().is_some_and(|types| types == ["surehook.alert"]);
+    let is_for_alerts = || endpoint.event_types.as_deref().is_some_and(|types| types == ["surehook.alert"]);
     match answer {
-        AttemptResponse::Status(status, _) if target.settings().accept_statuses.contains(&status.into()) => {
+        AttemptResponse::Status(status, _) if endpoint.accept_statuses.contains(&status.into()) => {
             evaluate_as(AttemptOutcome::Success, policy, schedule, head, answer, jitter)
         }
         // A page must outlast an outage of its receiver. PagerDuty asks clients to retry every 5xx and never a 400.
-        AttemptResponse::Status(500..=599, _) if target.format == PAGERDUTY || is_for_alerts() => {
+        AttemptResponse::Status(500..=599, _) if endpoint.format == PAGERDUTY || is_for_alerts() => {
             evaluate_as(AttemptOutcome::Busy, policy, schedule, head, answer, jitter)
         }
-        AttemptResponse::Status(400, _) if target.format == PAGERDUTY => {
+        AttemptResponse::Status(400, _) if endpoint.format == PAGERDUTY => {
             evaluate(&Policy { max_attempts: 1, ..*policy }, head, answer, jitter)
         }
         _ => evaluate_as(classify(policy, &head, answer), policy, schedule, head, answer, jitter),
@@ -252,19 +254,19 @@ pub(crate) fn evaluate_for(
 
 /// Like [`evaluate_for`], for a response that is known to mean that the receiver is unavailable.
 pub(crate) fn evaluate_unavailable(
-    target: &Target,
+    endpoint: &Endpoint,
     head: Head,
     answer: AttemptResponse,
     jitter: impl FnOnce() -> f64,
 ) -> Verdict {
-    let (policy, schedule) = limits_of(target);
+    let (policy, schedule) = limits_of(endpoint);
     evaluate_as(AttemptOutcome::Busy, &policy, schedule, head, answer, jitter)
 }
 
-pub(crate) fn limits_of(target: &Target) -> (Policy, Schedule) {
-    match owned_delay_max(target) {
-        Some(retry_max_delay) => (Policy { retry_max_delay, ..target.policy }, Schedule::OWNED),
-        None => (target.policy, Schedule::GENERAL),
+pub(crate) fn limits_of(endpoint: &Endpoint) -> (Policy, Schedule) {
+    match owned_delay_max(endpoint) {
+        Some(retry_max_delay) => (Policy { retry_max_delay, ..Policy::of(endpoint) }, Schedule::OWNED),
+        None => (Policy::of(endpoint), Schedule::GENERAL),
     }
 }
 
@@ -316,8 +318,8 @@ fn classify(policy: &Policy, head: &Head, answer: AttemptResponse) -> AttemptOut
         AttemptResponse::Status(200..=299, _) => AttemptOutcome::Success,
         AttemptResponse::Status(409, _) => match policy.conflict {
             Conflict::Success => AttemptOutcome::Conflict,
-            Conflict::SuccessIfMayHaveArrived if head.may_have_arrived => AttemptOutcome::Conflict,
-            Conflict::SuccessIfMayHaveArrived | Conflict::Strike => AttemptOutcome::Strike,
+            Conflict::Auto if head.may_have_arrived => AttemptOutcome::Conflict,
+            Conflict::Auto | Conflict::Strike => AttemptOutcome::Strike,
         },
         AttemptResponse::Status(410, _) => AttemptOutcome::Gone,
         AttemptResponse::Status(408 | 429 | 502..=504 | 520..=524 | 530, _) => AttemptOutcome::Busy,

@@ -28,7 +28,7 @@ fn retry_s(seconds: f64) -> Next {
 #[test]
 fn each_response_has_its_outcome_and_delay() {
     let textbook = Policy { count_every_silence: true, max_unanswered: 5, ..POLICY };
-    let foreign = Policy { conflict: Conflict::SuccessIfMayHaveArrived, ..POLICY };
+    let foreign = Policy { conflict: Conflict::Auto, ..POLICY };
     let strict = Policy { conflict: Conflict::Strike, ..POLICY };
     let arrived = Head { may_have_arrived: true, ..head(0, 1, false) };
     let old = Head { age: Duration::from_secs(4 * 86400), ..head(0, 1, true) };

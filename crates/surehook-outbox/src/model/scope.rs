@@ -4,8 +4,6 @@ use std::collections::HashSet;
 
 use serde_json::{Value, json};
 
-use super::endpoint::Scope;
-
 /// The value of `aggregate_group` that selects the column `scopes`.
 pub const MULTIPLE: &str = "(multiple)";
 
@@ -19,6 +17,28 @@ const GLOB_BYTES_MAX: usize = 1024;
 /// The longest prefix that `outbox_listed_endpoints` looks up.
 const PREFIX_CHARS_MAX: usize = 64;
 const SPECIAL: [char; 6] = ['*', '?', '[', '{', '}', '\\'];
+
+/// The events that an endpoint receives.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// Events of one aggregate, by its id.
+    Aggregate(String),
+    /// Events of aggregates whose name is under this group.
+    Group(String),
+    /// Every event.
+    All,
+}
+
+impl Scope {
+    /// The values of `aggregate_id` and `aggregate_group`.
+    pub(crate) fn into_columns(self) -> (Option<String>, Option<String>) {
+        match self {
+            Self::Aggregate(id) => (Some(id), None),
+            Self::Group(group) => (None, Some(group)),
+            Self::All => (None, None),
+        }
+    }
+}
 
 /// One scope of an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -1,7 +1,9 @@
 //! The endpoint option `send`, and the deliveries that it withholds.
 
-use strum::{EnumString, IntoStaticStr, VariantNames};
+use serde::{Deserialize, Serialize};
+use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 
+use super::option_value::Choice;
 use super::sql_enum::impl_sql_enum;
 
 /// The `cause_code` of the attempt that withholds a delivery. The SQL function `outbox_is_withheld` reads it.
@@ -10,10 +12,14 @@ pub(crate) const WITHHELD_CODE: &str = "withheld";
 pub const WITHHELD: &str = "withheld: the CI server gets this event from the forge";
 
 /// When an endpoint's webhooks are sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString, IntoStaticStr, VariantNames)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Display, EnumString, IntoStaticStr, VariantNames,
+)]
+#[serde(rename_all = "kebab-case")]
 #[strum(serialize_all = "kebab-case")]
 pub enum SendMode {
     /// For every event.
+    #[default]
     Always,
     /// A repository's event when its build has not started by its deadline, and every other event at once.
     IfMissing,
@@ -21,6 +27,10 @@ pub enum SendMode {
     Never,
 }
 impl_sql_enum!(SendMode);
+
+impl Choice for SendMode {
+    const STRICTEST: Self = Self::Never;
+}
 
 impl SendMode {
     /// Whether such an event is sent only by a replay or a redelivery.

@@ -1,7 +1,8 @@
 //! Plays the retries of a delivery that always fails.
 
+use crate::model::delivery_options::Conflict;
+
 use super::*;
-use crate::model::retry::Conflict;
 
 const POLICY: Policy = Policy {
     max_attempts: 5,

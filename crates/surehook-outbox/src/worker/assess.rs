@@ -11,8 +11,9 @@ use super::concurrency::Feedback;
 use super::limiter::CircuitChange;
 use crate::http::{Details, Sent};
 use crate::model::delivery::Delivery;
+use crate::model::delivery_options::{Conflict, NotFound};
 use crate::model::failure::FailureCause;
-use crate::model::retry::{self, AttemptOutcome, AttemptResponse, Conflict, Head, Next, Verdict};
+use crate::model::retry::{self, AttemptOutcome, AttemptResponse, Head, Next, Policy, Verdict};
 use crate::model::target::Target;
 use crate::model::target::route::stored_path;
 use crate::model::waiting::FailedRetry;
@@ -51,7 +52,7 @@ impl Assessment<'_> {
         // A 409 is a success if an earlier attempt, such as that of a dead worker, may have arrived.
         let is_unexplained_conflict = sent.status_code == Some(409)
             && verdict.outcome == AttemptOutcome::Strike
-            && target.policy.conflict == Conflict::SuccessIfMayHaveArrived;
+            && target.conflict == Conflict::Auto;
         if is_unexplained_conflict {
             // Boxed so that rare queries do not enlarge the task of every lane.
             if Box::pin(self.is_duplicate(verdict.next)).await {
@@ -68,7 +69,7 @@ impl Assessment<'_> {
         }
 
         // The failure of an endpoint that was healthy a moment ago is retried sooner.
-        if let Some(delay) = retry::quick_delay(&target.policy, &verdict, sent.answer, jitter)
+        if let Some(delay) = retry::quick_delay(&Policy::of(target), &verdict, sent.answer, jitter)
             && self.shared.limiter.was_healthy(target.endpoint_id, sent.started)
         {
             verdict.next = Next::Retry(delay);
@@ -137,7 +138,7 @@ impl Assessment<'_> {
         let is_receiver_up = head.attempts > 0 && head.others_got_through;
         // The successes of other rendered paths say nothing about this one.
         let has_own_url = stored_path(self.delivery).is_some();
-        if self.target.settings().not_found != "auto" || is_receiver_up || has_own_url {
+        if self.target.not_found == NotFound::Reject || is_receiver_up || has_own_url {
             return false;
         }
         if self.shared.limiter.has_succeeded(endpoint_id) {

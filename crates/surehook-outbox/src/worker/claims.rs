@@ -24,7 +24,7 @@ use super::quotas::{self, Demand};
 use super::reports::{Report, Reports};
 use super::workload::{PolledEndpoint, Workload};
 use super::{Shared, contended};
-use crate::model::target::NATIVE;
+use crate::model::endpoint::NATIVE;
 use crate::store::endpoints::endpoint_failures;
 use crate::store::lanes::claim::{self, ClaimedLane, Quota, Range, Reading};
 use crate::store::lanes::contention;

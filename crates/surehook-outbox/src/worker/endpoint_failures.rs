@@ -40,9 +40,8 @@ impl UnstoredResults {
         sent: &Sent,
         details: &Details,
     ) {
-        let settings = target.settings();
         // A 410 pauses the endpoint in the transaction that records it.
-        if (settings.owner.is_none() && settings.disable_after_s.is_none()) || outcome == AttemptOutcome::Gone {
+        if (target.owner.is_none() && target.disable_after_s.is_none()) || outcome == AttemptOutcome::Gone {
             return;
         }
 

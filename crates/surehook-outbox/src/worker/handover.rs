@@ -14,7 +14,8 @@ use super::fence::Generation;
 use super::lane::HeldLane;
 use super::reports::{Report, Reports, WeakReports};
 use super::workload::PolledEndpoint;
-use crate::model::target::{NATIVE, Target};
+use crate::model::target::Target;
+use crate::model::endpoint::NATIVE;
 use crate::store::lanes::claim::ClaimedLane;
 use crate::store::publishing::staged::Offer;
 
@@ -137,7 +138,7 @@ impl Handover {
                 let target = Arc::clone(&held.target);
                 let lane = held.task(&shared, &worker.reports, &feed);
                 let task = async move {
-                    let deadline = Instant::now() + target.timeout;
+                    let deadline = Instant::now() + target.timeout();
                     while waits_for_slot
                         && shared.limiter.is_over(&target)
                         && shared.has_capacity()

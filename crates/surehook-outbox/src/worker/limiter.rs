@@ -100,7 +100,7 @@ impl Limiter {
         // More lanes than this would only wait for the rate limit.
         let pace =
             limits.rate_max_per_s(target, now).map_or(usize::MAX, |rate| usize::try_from(rate).unwrap_or(usize::MAX));
-        limits.max = target.in_flight_max.min(pace);
+        limits.max = in_flight_max(target).min(pace);
         Demand {
             free: limits.concurrency.free(limits.active, limits.max, now),
             active: limits.active,
@@ -253,7 +253,7 @@ impl Limiter {
             }
 
             let before = limits.concurrency.circuit();
-            let limit = limits.concurrency.limit(target.in_flight_max);
+            let limit = limits.concurrency.limit(in_flight_max(target));
             limits.concurrency.set_owned_delay_max(owned_delay_max(target));
             limits.concurrency.record(feedback, limits.active, now);
             if matches!(feedback, Feedback::Success(_)) {
@@ -267,7 +267,7 @@ impl Limiter {
                 }
                 _ => None,
             };
-            (limits.crowded && limits.concurrency.limit(target.in_flight_max) > limit, change)
+            (limits.crowded && limits.concurrency.limit(in_flight_max(target)) > limit, change)
         };
 
         // The claim loop may be waiting for this capacity.
@@ -336,7 +336,7 @@ impl Limits {
 
     /// The lower of the configured rate limit and the slow-start limit.
     fn rate_max_per_s(&self, target: &Target, now: Instant) -> Option<u32> {
-        [target.rate_max_per_s, self.concurrency.rate_max_per_s(now)].into_iter().flatten().min()
+        [target.rate_max_per_s.map(i32::unsigned_abs), self.concurrency.rate_max_per_s(now)].into_iter().flatten().min()
     }
 }
 
@@ -380,4 +380,8 @@ fn state(endpoint_id: Uuid, limits: &Limits, now: Instant) -> ConcurrencyState {
         open_for,
         probe_in,
     }
+}
+
+fn in_flight_max(target: &Target) -> usize {
+    usize::try_from(target.in_flight_max).unwrap_or(1)
 }

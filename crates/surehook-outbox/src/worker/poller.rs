@@ -99,8 +99,8 @@ async fn poll(shared: &Shared, large_settings: &mut LargeSettings) -> Result<(),
     known.extend(before.due());
 
     let session = shared.database.worker_session().await?;
-    // An endpoint that cannot be decrypted is not claimed, so its deliveries wait without using up attempts.
-    let Polled { due, decrypted, large_bytes } = claim::poll_readable_endpoints(&session, &known).await?;
+    // An endpoint whose settings cannot be read is not claimed, so its deliveries wait without using up attempts.
+    let Polled { due, readable, large_bytes } = claim::poll_readable_endpoints(&session, &known).await?;
     if let Some(now) = due.now {
         shared.clock.set(now);
     }
@@ -142,5 +142,5 @@ async fn poll(shared: &Shared, large_settings: &mut LargeSettings) -> Result<(),
     }
 
     // The readable endpoints are published even if others have failed.
-    decrypted.and(admitted.result)
+    readable.and(admitted.result)
 }

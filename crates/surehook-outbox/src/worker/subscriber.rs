@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use crate::http::Sent;
 use crate::model::delivery::Delivery;
-use crate::model::endpoint::subscriber_name;
+use crate::model::endpoint_url::subscriber_name;
 use crate::model::retry::{AttemptResponse, Head};
 
 /// A handler's failure counts as a rejection, not as an outage.

@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use surehook_outbox::admin::jobs::{self, JobSettings};
-use surehook_outbox::model::endpoint::{EndpointChange, Scope};
-use surehook_outbox::store::endpoints::NewEndpoint;
 use surehook_outbox::store::jobs::backfill::preview;
 use surehook_outbox::store::jobs::outdated::OutdatedPushes;
 use surehook_outbox::store::jobs::{Backfill, Job, Stepped, find, release_lane, step};
@@ -98,12 +96,6 @@ impl Outbox {
         let running = jobs::run(self.database.clone(), self.wake.clone(), settings, stop.clone());
         (stop, tokio::spawn(running))
     }
-}
-
-/// An endpoint of everything.
-pub(crate) fn new_endpoint(name: &str, url: &str) -> NewEndpoint {
-    let settings = EndpointChange { allow_private: Some(true), ..EndpointChange::default() };
-    NewEndpoint { settings, ..NewEndpoint::new(name, url, Scope::All) }
 }
 
 pub(crate) fn by_aggregate(payloads: impl Iterator<Item = String>) -> BTreeMap<String, Vec<usize>> {

@@ -9,7 +9,7 @@ use surehook_outbox::{NewEvent, enqueue, enqueue_many};
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
-use super::fixture::{RATE, all, by_aggregate, new_endpoint};
+use super::fixture::{RATE, all, by_aggregate};
 use crate::common::backfills::add_with_backfill;
 use crate::common::{DEADLINE, Outbox};
 
@@ -43,8 +43,7 @@ async fn events_of_a_lane_arrive_in_order_while_others_are_recorded() {
     let worker = outbox.worker();
     let nodes = [outbox.service("one"), outbox.service("two")];
     let wanted = Backfill { since: BEGINNING, rate: 400 };
-    let (endpoint, job) =
-        add_with_backfill(&outbox.database, new_endpoint("ci", &receiver.url("/")), &wanted).await.unwrap();
+    let (endpoint, job) = add_with_backfill(&outbox.database, "ci", &receiver.url("/"), &wanted).await.unwrap();
     assert!(job.items_total > 200, "{job:?}");
     outbox.until("SELECT state = 'done' FROM outbox_jobs").await;
     let more = format!(
@@ -94,8 +93,7 @@ async fn events_of_one_batch_keep_their_order() {
     }
     // Three a step: steps end in the middle of a call.
     let wanted = Backfill { since: BEGINNING, rate: 30 };
-    let (endpoint, job) =
-        add_with_backfill(&outbox.database, new_endpoint("ci", "http://127.0.0.1:9/"), &wanted).await.unwrap();
+    let (endpoint, job) = add_with_backfill(&outbox.database, "ci", "http://127.0.0.1:9/", &wanted).await.unwrap();
     assert_eq!(outbox.run_to_completion(&job).await.items_done, 40);
     assert_eq!(outbox.enqueued(endpoint.endpoint_id).await, all(&["a"], 40));
 }
@@ -114,8 +112,7 @@ async fn backfill_includes_events_uncommitted_when_the_endpoint_was_added() {
             enqueue(&other, &event).await.unwrap();
         }
         let wanted = Backfill { since: BEGINNING, rate: RATE };
-        let (endpoint, job) =
-            add_with_backfill(&outbox.database, new_endpoint("ci", "http://127.0.0.1:9/"), &wanted).await.unwrap();
+        let (endpoint, job) = add_with_backfill(&outbox.database, "ci", "http://127.0.0.1:9/", &wanted).await.unwrap();
         outbox.record_numbered(&["b"], 3, 5).await;
         assert!(matches!(outbox.step_once(&job).await, Stepped::Did { done: 0, ended: false, .. }));
         assert!(
@@ -292,8 +289,7 @@ async fn backfill_waits_for_its_locked_lane_instead_of_switching() {
     let outbox = Outbox::for_backfills().await;
     outbox.record_numbered(&["a", "b"], 0, 20).await;
     let wanted = Backfill { since: BEGINNING, rate: 30 };
-    let (endpoint, job) =
-        add_with_backfill(&outbox.database, new_endpoint("ci", "http://127.0.0.1:9/"), &wanted).await.unwrap();
+    let (endpoint, job) = add_with_backfill(&outbox.database, "ci", "http://127.0.0.1:9/", &wanted).await.unwrap();
     eventually(DEADLINE, async || {
         outbox.step_once(&job).await;
         (outbox.count("SELECT count(*) FROM outbox_deliveries").await > 0).then_some(())

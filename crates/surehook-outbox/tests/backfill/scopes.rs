@@ -1,8 +1,8 @@
 //! A backfill selects the same events as enqueuing does, without reading other endpoints.
 
 use jiff::Timestamp;
+use surehook_outbox::model::endpoint::EndpointChange;
 use surehook_outbox::model::scope::Selector;
-use surehook_outbox::model::settings::SettingsChange;
 use surehook_outbox::store::endpoints::endpoint_rows;
 use surehook_outbox::store::jobs::Backfill;
 use surehook_outbox::store::jobs::backfill::create_in;
@@ -61,7 +61,7 @@ async fn stored_events_are_selected_by_the_rule_of_enqueuing() {
     for (number, scopes) in scopes.into_iter().enumerate() {
         let name = format!("ci-{number}");
         let endpoint_id = outbox.endpoint(&name, URL, "").await;
-        let settings = SettingsChange { scopes: Some(scopes.split(' ').map(selector).collect()), ..Default::default() };
+        let settings = EndpointChange { scopes: Some(scopes.split(' ').map(selector).collect()), ..Default::default() };
         endpoint_rows::update(&session, &name, settings).await.unwrap();
         for change in changes {
             outbox.sql.execute(&format!("UPDATE endpoints SET {change} WHERE name = $1"), &[&name]).await.unwrap();

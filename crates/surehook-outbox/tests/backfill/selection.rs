@@ -7,7 +7,7 @@ use surehook_outbox::store::jobs::outdated::OutdatedPushes;
 use surehook_outbox::store::jobs::{Backfill, BackfillError, JobOutcome, JobState, Stepped, resume};
 use uuid::Uuid;
 
-use super::fixture::{RATE, all, new_endpoint};
+use super::fixture::{RATE, all};
 use crate::common::backfills::{add_with_backfill, create_backfill};
 use crate::common::{DEADLINE, Outbox};
 
@@ -95,10 +95,9 @@ async fn invalid_backfill_is_rejected_without_changes() {
     let future = outbox.now().await + SignedDuration::from_hours(1);
     assert!(matches!(create(ci, future).await, BackfillError::InFuture { .. }));
     assert!(matches!(create(Uuid::new_v4(), BEGINNING).await, BackfillError::Endpoint(_)));
-    let taken =
-        add_with_backfill(&outbox.database, new_endpoint("ci", "http://127.0.0.1:9/"), &wanted(BEGINNING)).await;
+    let taken = add_with_backfill(&outbox.database, "ci", "http://127.0.0.1:9/", &wanted(BEGINNING)).await;
     assert!(matches!(taken, Err(BackfillError::Endpoint(endpoints::EndpointError::NameTaken(_)))));
-    let added = add_with_backfill(&outbox.database, new_endpoint("new", "http://127.0.0.1:9/"), &wanted(future)).await;
+    let added = add_with_backfill(&outbox.database, "new", "http://127.0.0.1:9/", &wanted(future)).await;
     assert!(matches!(added, Err(BackfillError::InFuture { .. })));
     assert!(endpoints::find(&outbox.database, "new").await.is_err(), "neither endpoint nor job");
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_jobs").await + outbox.held().await, 0);

@@ -6,11 +6,12 @@ pub mod explain;
 
 use std::time::Duration;
 
+use surehook_outbox::model::endpoint::EndpointChange;
 use surehook_outbox::model::routing::{Event, Subscription};
 use surehook_outbox::store::installation::migrate::OUTBOX;
 use surehook_outbox::store::publishing::batch::enqueue_routed;
 use surehook_outbox::store::publishing::routing::{Decisions, Router};
-use surehook_outbox::{Database, NewEvent, Pooler, Transaction, Wake, Worker, WorkerSettings};
+use surehook_outbox::{Database, NewEvent, Pooler, Transaction, Wake, Worker, WorkerSettings, Scope};
 use surehook_runtime::migrate::migrate;
 pub use surehook_testkit::DEADLINE;
 use surehook_testkit::postgres::{self, Client, Pgbouncer, TestDatabase};
@@ -190,6 +191,11 @@ pub fn connect(test_database: &TestDatabase, pooler: Option<&Pgbouncer>, session
     let kind = if is_pooled() { Pooler::Transaction } else { Pooler::None };
     let url = pooler.map_or_else(|| test_database.url().to_owned(), |pooler| pooler.url(test_database.name()));
     Database::connect_through(kind, &url, "outbox-test", sessions_max).unwrap()
+}
+
+/// The settings of a new endpoint for every event.
+pub fn endpoint_at(url: &str) -> EndpointChange {
+    EndpointChange { url: Some(url.into()), scope: Some(Scope::All), ..EndpointChange::default() }
 }
 
 /// Settings for tests: looks often, so that nothing takes longer than it must.

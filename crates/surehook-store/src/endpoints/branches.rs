@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use serde_json::{Value, json};
-use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
 
@@ -15,7 +15,7 @@ use super::scopes::{MATCHES, distinct_scopes, inclusions};
 /// An empty repository shows nothing, and a mirror that has not been fetched may have any branch.
 pub async fn with_other_branches(
     session: &impl Sql,
-    endpoints: &[(&StoredEndpoint, Vec<String>)],
+    endpoints: &[(&Endpoint, Vec<String>)],
 ) -> Result<HashMap<Uuid, String>, DatabaseError> {
     if endpoints.is_empty() {
         return Ok(HashMap::new());

@@ -4,9 +4,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 
 use serde_json::{Value, json};
-use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::model::scope::Selector;
-use surehook_outbox::model::settings::StoredEndpoint;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
 use surehook_outbox::store::endpoints::endpoint_rows;
 use surehook_outbox::store::monitoring::endpoint_checks::{self, recent_aggregates};
@@ -15,6 +14,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use crate::access::tokens::ALL_GRANTS;
+use crate::endpoints::build_policies;
 
 /// The event types that select ref updates, in all formats. No other glob does.
 pub(crate) const PUSH_EVENT_TYPES: [&str; 6] = ["RepositoryPushed", "push", "tag_push", "create", "delete", "*"];
@@ -49,7 +49,7 @@ pub struct UnmatchedEndpoint {
 
 /// An endpoint that followed a rename, and misses the pushes to a new repository with the old name.
 pub struct FormerName<'a> {
-    pub endpoint: &'a StoredEndpoint,
+    pub endpoint: &'a Endpoint,
     /// The new repository.
     pub successor_id: Uuid,
     pub former: String,
@@ -89,22 +89,18 @@ pub async fn unmatched_endpoints(database: &Database) -> Result<Vec<UnmatchedEnd
 ///
 /// A glob can also select an application's aggregates, which surehook cannot list. It is therefore not reported for an
 /// endpoint that receives such events, nor for one that may wait for them in an installation that is not [`is_git_only`].
-pub async fn unmatched(
-    session: &impl Sql,
-    endpoints: &[StoredEndpoint],
-) -> Result<Vec<UnmatchedEndpoint>, DatabaseError> {
+pub async fn unmatched(session: &impl Sql, endpoints: &[Endpoint]) -> Result<Vec<UnmatchedEndpoint>, DatabaseError> {
     let endpoints = Vec::from_iter(endpoints.iter().filter(|endpoint| endpoint.state != EndpointState::Removed));
     let causes = causes(session, &endpoints).await?;
     let mut found = Vec::new();
     let mut undecided = BTreeSet::new();
     for endpoint in endpoints {
         let own = Vec::from_iter(inclusions(endpoint).filter_map(|scope| causes.get(&scope)));
-        let is_reported = |cause: &&Cause| {
-            matches!(cause, Cause::Gone { .. }) || takes_pushes(endpoint.settings.event_types.as_deref())
-        };
+        let is_reported =
+            |cause: &&Cause| matches!(cause, Cause::Gone { .. }) || takes_pushes(endpoint.event_types.as_deref());
         let has_other_matches = own.len() < inclusions(endpoint).count();
         let is_glob = |cause: &&Cause| matches!(cause, Cause::Empty(glob) if Selector::is_glob(glob));
-        if !has_other_matches && own.iter().all(is_glob) && !asks_for_pushes(endpoint) {
+        if !has_other_matches && own.iter().all(is_glob) && !names_pushes(endpoint) {
             undecided.insert(endpoint.endpoint_id);
         }
         let mut empty_globs = 0;
@@ -126,6 +122,9 @@ pub async fn unmatched(
     for filtered in endpoint_checks::with_filters(session, &ids).await? {
         undecided.remove(&filtered);
     }
+    for expecting in build_policies::expecting_builds(session).await? {
+        undecided.remove(&expecting);
+    }
     let is_git_only = is_git_only(session, false).await?;
     found.retain_mut(|scope| {
         let was_push = was_push.get(&scope.endpoint_id).copied();
@@ -146,15 +145,15 @@ pub async fn is_git_only(session: &impl Sql, plans_repositories: bool) -> Result
     Ok((has_repositories || plans_repositories) && !endpoint_checks::has_application_events(session, None).await?)
 }
 
-/// Whether the endpoint has a setting that makes sense only for Git.
-pub fn asks_for_pushes(endpoint: &StoredEndpoint) -> bool {
+/// Whether the endpoint has an event type that makes sense only for Git.
+fn names_pushes(endpoint: &Endpoint) -> bool {
     let names_push = |name: &String| name != "*" && PUSH_EVENT_TYPES.contains(&name.as_str());
-    endpoint.settings.expect_status.is_some() || endpoint.settings.event_types.iter().flatten().any(names_push)
+    endpoint.event_types.iter().flatten().any(names_push)
 }
 
 async fn causes<'a>(
     session: &impl Sql,
-    endpoints: &[&'a StoredEndpoint],
+    endpoints: &[&'a Endpoint],
 ) -> Result<HashMap<ScopeKey<'a>, Cause>, DatabaseError> {
     let (ids, scopes) = distinct_scopes(endpoints);
     statement!(
@@ -189,10 +188,7 @@ async fn causes<'a>(
 
 /// Finds each [`FormerName`], unless the endpoint's scopes have been set since the rename, or one of `all` selects
 /// the new repository by its id. Either shows that an operator has decided.
-pub async fn former_names<'a>(
-    session: &impl Sql,
-    all: &'a [StoredEndpoint],
-) -> Result<Vec<FormerName<'a>>, DatabaseError> {
+pub async fn former_names<'a>(session: &impl Sql, all: &'a [Endpoint]) -> Result<Vec<FormerName<'a>>, DatabaseError> {
     statement!(
         LIST_FORMER_NAMES = "
         SELECT renamed.repository_id AS renamed_id, renamed.name AS current_name,
@@ -214,7 +210,7 @@ pub async fn former_names<'a>(
         let covering = endpoint_rows::in_scope(session, &successor.to_string(), &former).await?;
         for endpoint in all.iter().filter(|endpoint| endpoint.endpoint_id == endpoint_id) {
             if repository_ids(endpoint).any(|id| id == renamed)
-                && takes_pushes(endpoint.settings.event_types.as_deref())
+                && takes_pushes(endpoint.event_types.as_deref())
                 && !covering.iter().any(|(id, _)| *id == endpoint.endpoint_id)
             {
                 found.push(FormerName {
@@ -254,9 +250,9 @@ pub async fn unmatched_globs(
 /// The name of each repository that these endpoints include or exclude by id, and whether it still exists. The key is the id.
 pub async fn repository_names(
     session: &impl Sql,
-    endpoints: &[StoredEndpoint],
+    endpoints: &[Endpoint],
 ) -> Result<HashMap<String, (String, bool)>, DatabaseError> {
-    let scopes = endpoints.iter().flat_map(|endpoint| &endpoint.settings.scopes);
+    let scopes = endpoints.iter().flat_map(|endpoint| &endpoint.scopes);
     let ids: Vec<Uuid> = scopes.filter_map(|scope| scope.aggregate_id()?.parse().ok()).collect();
     statement!(
         LIST_REPOSITORY_NAMES = "
@@ -270,8 +266,8 @@ pub async fn repository_names(
 }
 
 /// The ids that an endpoint's scopes include, and that can belong to a repository.
-pub fn repository_ids(endpoint: &StoredEndpoint) -> impl Iterator<Item = Uuid> {
-    endpoint.settings.scopes.iter().filter_map(|scope| match scope {
+pub fn repository_ids(endpoint: &Endpoint) -> impl Iterator<Item = Uuid> {
+    endpoint.scopes.iter().filter_map(|scope| match scope {
         Selector::Aggregate(id) => id.parse().ok(),
         Selector::Pattern(_) | Selector::Exclusion(_) => None,
     })
@@ -300,7 +296,7 @@ pub async fn last_event_was_push(session: &impl Sql, ids: &[Uuid]) -> Result<Has
 /// although another branch was updated after the last one was deleted or, if none ever existed, after the endpoint changed.
 pub async fn without_branches(
     session: &impl Sql,
-    endpoints: &[(&StoredEndpoint, Vec<String>)],
+    endpoints: &[(&Endpoint, Vec<String>)],
 ) -> Result<Vec<Uuid>, DatabaseError> {
     let (ids, scopes) = distinct_scopes(&Vec::from_iter(endpoints.iter().map(|(endpoint, _)| *endpoint)));
     let wanted = Value::from_iter(endpoints.iter().map(|(endpoint, branches)| {
@@ -355,21 +351,21 @@ pub fn takes_pushes(event_types: Option<&[String]>) -> bool {
 }
 
 /// An endpoint's scopes without its exclusions. An exclusion that matches nothing is harmless, and is never reported.
-pub(crate) fn inclusions(endpoint: &StoredEndpoint) -> impl Iterator<Item = ScopeKey<'_>> {
-    let included = endpoint.settings.scopes.iter().filter(|scope| !scope.is_exclusion());
+pub(crate) fn inclusions(endpoint: &Endpoint) -> impl Iterator<Item = ScopeKey<'_>> {
+    let included = endpoint.scopes.iter().filter(|scope| !scope.is_exclusion());
     included.map(|scope| (endpoint.endpoint_id, scope))
 }
 
 /// The distinct [`inclusions`] of these endpoints as JSON, and the position of each in its array `scopes`. The field
 /// `except` of a scope is a position in the array `exclusions`, so that a long list is not repeated for each scope.
-pub fn distinct_scopes<'a>(endpoints: &[&'a StoredEndpoint]) -> (HashMap<ScopeKey<'a>, i64>, String) {
+pub fn distinct_scopes<'a>(endpoints: &[&'a Endpoint]) -> (HashMap<ScopeKey<'a>, i64>, String) {
     let mut ids = HashMap::new();
     let mut scopes = Vec::new();
     let mut positions = HashMap::new();
     let mut lists = Vec::new();
     let mut list_positions = HashMap::new();
     for &endpoint in endpoints {
-        let exclusions = Vec::from_iter(endpoint.settings.scopes.iter().filter(|scope| scope.is_exclusion()));
+        let exclusions = Vec::from_iter(endpoint.scopes.iter().filter(|scope| scope.is_exclusion()));
         let mut except = None;
         if !exclusions.is_empty() {
             except = Some(*list_positions.entry(exclusions).or_insert_with_key(|exclusions| {
@@ -392,14 +388,14 @@ pub fn distinct_scopes<'a>(endpoints: &[&'a StoredEndpoint]) -> (HashMap<ScopeKe
     (ids, json!({ "scopes": scopes, "exclusions": lists }).to_string())
 }
 
-fn describe(endpoint: &StoredEndpoint, cause: &Cause, has_other_matches: bool) -> UnmatchedEndpoint {
+fn describe(endpoint: &Endpoint, cause: &Cause, has_other_matches: bool) -> UnmatchedEndpoint {
     let name = &endpoint.name;
-    let is_list = endpoint.settings.scopes.len() > 1;
+    let is_list = endpoint.scopes.len() > 1;
     let set = |scope: &str| match is_list {
         true => format!("surehook endpoint set {name} --repo {scope}, repeating --repo for each scope to keep"),
         false => format!("surehook endpoint set {name} --repo {scope}"),
     };
-    let has_exclusions = endpoint.settings.scopes.iter().any(Selector::is_exclusion);
+    let has_exclusions = endpoint.scopes.iter().any(Selector::is_exclusion);
     let unless_excluded = if has_exclusions { " that it does not exclude" } else { "" };
     let (scope, reason, advice) = match cause {
         Cause::Excluded(scope) => (

@@ -7,7 +7,7 @@ use serde_json::json;
 use surehook_app::builds::sql::forge_statuses;
 use surehook_app::endpoints;
 use surehook_app::pushes::progress::ProgressResult::Success;
-use surehook_outbox::store::monitoring::endpoint_checks::build_deadlines;
+use surehook_store::endpoints::build_policies;
 use surehook_test_app::{TestApp, request};
 use surehook_testkit::forge::{Dialect, Fault, MockForge};
 use surehook_testkit::receiver::{MockResponse, Receiver};
@@ -181,7 +181,7 @@ async fn the_read_that_is_closest_to_an_alert_comes_first() {
     let waiting = push(&test, &forge, &app, "waiting").await;
     assert_eq!(check.states_after(0).await, "expected expected");
 
-    let deadlines = build_deadlines(&test.database).await.unwrap();
+    let policies = build_policies::in_force(&test.database).await.unwrap();
     let set_deadlines = format!(
         "UPDATE expected_builds SET forge_read_at = NULL, counted_from = now() - interval '1 hour'
                 - CASE commit_sha WHEN '{waiting}' THEN interval '40 seconds' ELSE interval '1 second' END"
@@ -189,7 +189,7 @@ async fn the_read_that_is_closest_to_an_alert_comes_first() {
     // A random order would pass once in a million runs.
     for _ in 0..20 {
         test.execute(&set_deadlines).await;
-        let due = forge_statuses::due(&test.database, test.storage.storage_id, &deadlines).await.unwrap();
+        let due = forge_statuses::due(&test.database, test.storage.storage_id, &policies).await.unwrap();
         assert!(due.len() == 2 && due.iter().all(|read| read.is_deciding));
         assert_eq!(due[0].build.push.commit_sha, waiting);
     }

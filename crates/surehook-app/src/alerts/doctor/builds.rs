@@ -2,8 +2,8 @@
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
 use surehook_outbox::model::send_mode::SendMode;
-use surehook_outbox::store::monitoring::endpoint_checks;
 use surehook_runtime::Database;
+use surehook_store::endpoints::build_policies;
 
 use super::Finding;
 use super::overdue::allow_catching_up;
@@ -15,8 +15,8 @@ use crate::wording::count;
 
 /// Every running server checks its build deadlines, and each endpoint with one sees its statuses.
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
-    let deadlines = endpoint_checks::build_deadlines(database).await?;
-    let Some(enabled_at) = deadlines.iter().map(|deadline| deadline.updated_at).min() else { return Ok(Vec::new()) };
+    let policies = build_policies::in_force(database).await?;
+    let Some(enabled_at) = policies.iter().map(|policy| policy.updated_at).min() else { return Ok(Vec::new()) };
     let mut problems = Vec::new();
     for (storage_id, node) in deadline_checks::stalled(database, enabled_at).await? {
         let details = format!("build deadlines are not being checked on {node}, so missing builds go unnoticed");
@@ -25,27 +25,29 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
         problems.push(allow_catching_up(&database.session().await?, problem).await?);
     }
 
-    for deadline in &deadlines {
-        problems.extend(contexts::check(&database.session().await?, deadline, &deadlines).await?);
+    for policy in &policies {
+        problems.extend(contexts::check(&database.session().await?, policy, &policies).await?);
     }
     Ok(problems.into_iter().map(Finding::problem).collect())
 }
 
 pub(super) async fn check_missing(database: &Database) -> Result<Vec<Finding>, AppError> {
-    let deadlines = endpoint_checks::build_deadlines(database).await?;
-    if deadlines.is_empty() {
+    let policies = build_policies::in_force(database).await?;
+    if policies.is_empty() {
         return Ok(Vec::new());
     }
 
-    let problems = missing_problems::find(database, &deadlines).await?;
+    let problems = missing_problems::find(database, &policies).await?;
     let mut findings = Vec::from_iter(problems.into_iter().map(Finding::problem));
     if findings.is_empty() {
-        let endpoints = count(deadlines.len(), "endpoint", "endpoints");
+        let endpoints = count(policies.len(), "endpoint", "endpoints");
         findings.push(Finding::ok("builds", format!("none missing at {endpoints} with a deadline")));
     }
 
-    for deadline in deadlines.iter().filter(|deadline| deadline.send == SendMode::IfMissing) {
-        if let Some(problem) = rescues::check(&database.session().await?, deadline.endpoint_id, &deadline.name).await? {
+    for policy in policies.iter().filter(|policy| policy.send == SendMode::IfMissing) {
+        if let Some(problem) =
+            rescues::check(&database.session().await?, policy.endpoint_id, &policy.endpoint_name).await?
+        {
             findings.push(Finding::problem(problem));
         }
     }

@@ -10,7 +10,7 @@ use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_core::model::endpoints::filter::PushFilter;
 use surehook_core::model::pushes::payload::PushEvent;
 use surehook_outbox::model::client_identity::CertificateSummary;
-use surehook_outbox::model::settings::{APPLICATION_TYPES, StoredEndpoint};
+use surehook_outbox::model::endpoint::{APPLICATION_TYPES, Endpoint};
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns};
 use surehook_outbox::store::monitoring::endpoint_checks;
 use surehook_outbox::store::operate::bodies::inspect_payloads;
@@ -99,7 +99,7 @@ impl Survey {
     ) -> Result<(), AppError> {
         let all = batch.read(database, EndpointColumns::Subscription).await?;
         for endpoint in &all {
-            if endpoint.settings.owner.is_some() {
+            if endpoint.owner.is_some() {
                 self.owned.insert(endpoint.endpoint_id);
             }
             if let Some(at) = endpoint.disabled_at {
@@ -131,7 +131,7 @@ impl Survey {
 }
 
 /// The problems of filters, and notices about the settings of other endpoints that match nothing.
-async fn settings(database: &Database, all: &[StoredEndpoint]) -> Result<Vec<Finding>, DatabaseError> {
+async fn settings(database: &Database, all: &[Endpoint]) -> Result<Vec<Finding>, DatabaseError> {
     let ids = Vec::from_iter(all.iter().map(|endpoint| endpoint.endpoint_id));
     let routings = Routing::load_many(&database.session().await?, &ids).await?;
     let reported = filters(database, all, &routings).await?;
@@ -165,7 +165,7 @@ fn former_name(FormerName { endpoint, former, current, .. }: FormerName<'_>) -> 
     Finding::problem(Problem::new(Kind::EndpointUnmatched, subject, name, details)).with_advice(advice)
 }
 
-fn renamed(departure: &Departure, endpoints: &[StoredEndpoint]) -> Option<Finding> {
+fn renamed(departure: &Departure, endpoints: &[Endpoint]) -> Option<Finding> {
     let Departure { endpoint_id, repositories, name: repository, former_name, renamed_at } = departure;
     let endpoint = endpoints.iter().find(|endpoint| endpoint.endpoint_id == *endpoint_id)?;
     let name = endpoint.name.as_str();
@@ -181,12 +181,11 @@ fn renamed(departure: &Departure, endpoints: &[StoredEndpoint]) -> Option<Findin
          Repeat --repo for each scope to keep."
     );
     let problem = Problem::new(Kind::EndpointUnmatched, format!("{endpoint_id}:(renamed)"), name, details);
-    scopes::takes_pushes(endpoint.settings.event_types.as_deref())
-        .then(|| Finding::problem(problem).with_advice(advice))
+    scopes::takes_pushes(endpoint.event_types.as_deref()).then(|| Finding::problem(problem).with_advice(advice))
 }
 
-fn expiring_certificate(endpoint: &StoredEndpoint, now: Timestamp) -> Option<Problem> {
-    let expires_at = CertificateSummary::of(&endpoint.settings.client_identity.as_ref()?.certificate)?.expires_at;
+fn expiring_certificate(endpoint: &Endpoint, now: Timestamp) -> Option<Problem> {
+    let expires_at = CertificateSummary::of(&endpoint.client_identity.as_ref()?.certificate)?.expires_at;
     let name = endpoint.name.as_str();
     let (verb, cause) =
         if expires_at < now { ("expired", Cause::CertificateExpired) } else { ("expires", Cause::Unspecified) };
@@ -198,7 +197,7 @@ fn expiring_certificate(endpoint: &StoredEndpoint, now: Timestamp) -> Option<Pro
 /// Finds the filters that cannot be read, and those that no longer select the pushes that they used to.
 async fn filters(
     database: &Database,
-    endpoints: &[StoredEndpoint],
+    endpoints: &[Endpoint],
     routings: &[Routing],
 ) -> Result<Vec<Problem>, DatabaseError> {
     let session = database.session().await?;
@@ -211,8 +210,7 @@ async fn filters(
         if let Some(error) = &routing.error {
             let details = format!("endpoint {} receives no pushes: {error}", endpoint.name);
             problems.push(Problem::new(Kind::EndpointInvalid, endpoint.endpoint_id, endpoint.name.as_str(), details));
-        } else if relayed_events(endpoint).is_some() && !scopes::takes_pushes(endpoint.settings.event_types.as_deref())
-        {
+        } else if relayed_events(endpoint).is_some() && !scopes::takes_pushes(endpoint.event_types.as_deref()) {
             // It expects no pushes.
         } else if routing.filter.selects_nothing() || excludes_pushes(endpoint).is_some() {
             void.push(endpoint.endpoint_id);
@@ -249,8 +247,8 @@ async fn filters(
 }
 
 /// Whether it takes only events that an application publishes. Its last delivery may still be a push from before that choice.
-async fn is_for_application(database: &Database, endpoint: &StoredEndpoint) -> Result<bool, DatabaseError> {
-    let types = endpoint.settings.event_types.as_deref();
+async fn is_for_application(database: &Database, endpoint: &Endpoint) -> Result<bool, DatabaseError> {
+    let types = endpoint.event_types.as_deref();
     if scopes::takes_pushes(types) {
         return Ok(false);
     }
@@ -259,11 +257,7 @@ async fn is_for_application(database: &Database, endpoint: &StoredEndpoint) -> R
 }
 
 /// A suspect pattern such as `origin/*` may be meant literally. A delivered push that it selects shows that it is.
-async fn is_misspelled(
-    database: &Database,
-    endpoint: &StoredEndpoint,
-    filter: &PushFilter,
-) -> Result<bool, DatabaseError> {
+async fn is_misspelled(database: &Database, endpoint: &Endpoint, filter: &PushFilter) -> Result<bool, DatabaseError> {
     let recent = DeliveryFilter {
         endpoint_id: Some(endpoint.endpoint_id),
         limit: DELIVERIES_SEARCHED,
@@ -282,10 +276,9 @@ async fn is_misspelled(
 }
 
 /// The option that keeps every push from an endpoint, other than an alert endpoint.
-fn excludes_pushes(endpoint: &StoredEndpoint) -> Option<String> {
-    let settings = &endpoint.settings;
-    let types = settings.event_types.as_deref().filter(|types| !scopes::takes_pushes(Some(*types)));
-    let aggregate = settings.aggregate_id.as_ref().filter(|id| id.parse::<Uuid>().is_err());
+fn excludes_pushes(endpoint: &Endpoint) -> Option<String> {
+    let types = endpoint.event_types.as_deref().filter(|types| !scopes::takes_pushes(Some(*types)));
+    let aggregate = endpoint.aggregate_id.as_ref().filter(|id| id.parse::<Uuid>().is_err());
     let option = types.map(|types| format!("--event-type {}", types.join(" --event-type ")));
     option.or(aggregate.map(|id| format!("--aggregate {id}"))).filter(|_| !is_for_alerts(endpoint))
 }

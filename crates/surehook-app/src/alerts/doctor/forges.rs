@@ -1,7 +1,7 @@
 //! Checks that forge connections are listed on time, follow all their repositories, and receive their inbound hooks.
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
-use surehook_outbox::store::monitoring::endpoint_checks;
+use surehook_store::endpoints::build_policies;
 use surehook_store::forges;
 use surehook_store::forges::remotes::waits::{PUSH_WAITS, WaitingPush};
 
@@ -18,8 +18,8 @@ const SILENT_NAMED_MAX: usize = 10;
 
 pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
     let database = &app.database;
-    let deadlines = endpoint_checks::build_deadlines(database).await?;
-    let undecided = forge_statuses::undecided(database, &deadlines).await?;
+    let policies = build_policies::in_force(database).await?;
+    let undecided = forge_statuses::undecided(database, &policies).await?;
     let session = database.session().await?;
     let all_late = overdue::late_pushes(&session, app.push_wait_max).await?;
 

@@ -49,11 +49,10 @@ pub(super) async fn check_shared(database: &Database) -> Result<Vec<Finding>, Ap
             read => read?,
         };
         for endpoint in &all {
-            let settings = &endpoint.settings;
             // During a rotation, both secrets sign.
-            for secret in settings.secret_next.iter().chain([&settings.secret]) {
+            for secret in endpoint.secret_next.iter().chain([&endpoint.secret]) {
                 let signers = by_secret.entry(Sha256::digest(secret.expose_secret()).into()).or_default();
-                signers.owners.insert(settings.owner.clone());
+                signers.owners.insert(endpoint.owner.clone());
                 signers.endpoints.insert(endpoint.name.clone());
             }
         }

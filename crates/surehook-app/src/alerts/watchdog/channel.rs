@@ -11,8 +11,8 @@ use surehook_outbox::http::direct::Direct;
 use surehook_outbox::http::{Sender, Sent};
 use surehook_outbox::model::clock::DatabaseClock;
 use surehook_outbox::model::delivery::Delivery;
+use surehook_outbox::model::endpoint::PAGERDUTY;
 use surehook_outbox::model::retry::AttemptResponse;
-use surehook_outbox::model::target::PAGERDUTY;
 
 use super::Counts;
 use super::transmission::{SendOutcome, Transmission};
@@ -46,7 +46,7 @@ impl Channel {
     /// Whether the configured destination and this endpoint are the same receiver.
     pub(super) fn is_same(to: &Direct, endpoint: &AlertEndpoint) -> bool {
         let target = &endpoint.target;
-        let mut secrets = target.secrets.iter().flatten();
+        let mut secrets = target.secrets().into_iter().flatten();
         (&to.url, &to.format) == (&target.url, &target.format)
             && (to.format != PAGERDUTY || secrets.any(|secret| secret.expose_text() == to.secret.expose_text()))
     }

@@ -338,7 +338,7 @@ impl Outlet {
             let new = || Recipient::new(Channel::default(), self.markers.of(id), self.context.clock.now());
             let recipient = self.recipients.entry(id).or_insert_with(new);
             recipient.record_enqueued(&enqueued, endpoint.has_pending);
-            endpoint.target.timeout = endpoint.target.timeout.min(SEND_TIMEOUT);
+            endpoint.target.limit_timeout(SEND_TIMEOUT);
             recipient.channel.endpoint = Some(endpoint);
         }
         self.recipients.retain(|id, recipient| *id == CONFIGURED || recipient.channel.endpoint.is_some());

@@ -6,10 +6,9 @@
 use std::time::Instant;
 
 use surehook_core::model::builds::sample::{HeadFacts, SampleFindings, UnbuiltHead};
-use surehook_core::model::builds::{Ending, ExpectationState};
-use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_core::model::builds::{BuildPolicy, Ending, ExpectationState};
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::store::endpoints::{EndpointError, endpoint_rows};
-use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -43,17 +42,16 @@ pub(super) async fn keep(
 pub(in crate::builds) async fn read_due(
     database: &Database,
     storage_id: Uuid,
-    deadlines: &[BuildDeadline],
+    policies: &[BuildPolicy],
     started: Instant,
 ) -> Result<(), DatabaseError> {
-    for due in unbuilt_heads::due(database, storage_id, deadlines).await? {
-        let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == due.head.found.endpoint_id)
-        else {
+    for due in unbuilt_heads::due(database, storage_id, policies).await? {
+        let Some(policy) = policies.iter().find(|policy| policy.endpoint_id == due.head.found.endpoint_id) else {
             continue;
         };
         unbuilt_heads::start_read(database, &due.head).await?;
 
-        match Box::pin(read(database, deadline, &due, DatabaseClock { as_of: due.as_of, started })).await {
+        match Box::pin(read(database, policy, &due, DatabaseClock { as_of: due.as_of, started })).await {
             Ok(Some(change)) => unbuilt_heads::save(database, &due.head, &change).await?,
             // No head becomes missing unread. The listings and polls report a forge that fails.
             Ok(None) | Err(ReadError::Forge(_)) => {}
@@ -92,7 +90,7 @@ fn found_head(run: &CheckRun<'_>, repository: &SampledRepository, head: &Unbuilt
 /// `None` if nothing is known now.
 async fn read(
     database: &Database,
-    deadline: &BuildDeadline,
+    policy: &BuildPolicy,
     due: &DueHead,
     clock: DatabaseClock,
 ) -> Result<Option<HeadChange>, ReadError> {
@@ -112,7 +110,7 @@ async fn read(
     let (mut in_scope, _) = samples::repositories(database, &endpoint, Some(found.repository_id), 1).await?;
     let Some(repository) = in_scope.pop() else { return Ok(Some(HeadChange::Ended(Ending::OutOfScope))) };
 
-    let mut run = CheckRun::new(database, deadline, CheckExtent::Brief, clock).await?;
+    let mut run = CheckRun::new(database, policy, CheckExtent::Brief, clock).await?;
     if repository.is_archived || !run.glob.matches(&found.facts.usual_context) {
         return Ok(Some(HeadChange::Superseded));
     }
@@ -133,11 +131,7 @@ async fn read(
 
 /// Whether the head was recorded while the endpoint existed. Its deadline then starts with its delivery, which may be
 /// waiting for the CI server, and has its own alerts.
-async fn has_own_event(
-    database: &Database,
-    endpoint: &StoredEndpoint,
-    found: &FoundHead,
-) -> Result<bool, DatabaseError> {
+async fn has_own_event(database: &Database, endpoint: &Endpoint, found: &FoundHead) -> Result<bool, DatabaseError> {
     let updates = precedents::updates_naming(database, found.repository_id, &[&found.head_sha]).await?;
     let mut pushes = updates.iter().map(|update| &update.target);
     Ok(pushes.any(|push| push.ref_name == found.ref_name && push.pushed_at >= endpoint.created_at))

@@ -21,12 +21,12 @@ use serde::{Deserialize, Serialize};
 use surehook_capture::routing::Routing;
 use surehook_core::model::builds::demand::BuildRules;
 use surehook_core::model::builds::sample::SampleFindings;
-use surehook_core::model::builds::{ContextGlob, Policy};
+use surehook_core::model::builds::{BuildPolicy, ContextGlob};
 use surehook_core::model::forges::DORMANT_AFTER;
 use surehook_core::model::message::Warning;
 use surehook_forge::Client;
-use surehook_outbox::store::monitoring::endpoint_checks::{BuildDeadline, build_deadlines};
 use surehook_runtime::{Database, DatabaseError};
+use surehook_store::endpoints::build_policies;
 use surehook_store::installation;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -106,7 +106,7 @@ struct CheckRun<'a> {
     database: &'a Database,
     clock: DatabaseClock,
     glob: ContextGlob,
-    policy: Policy,
+    policy: BuildPolicy,
     rules: BuildRules,
     within: SignedDuration,
     result_within: Option<SignedDuration>,
@@ -133,14 +133,14 @@ pub async fn check_to_extent(
 ) -> Result<BuildCheck, AppError> {
     let database = &app.database;
     let endpoint = endpoints::find(app, name).await?;
-    let deadlines = build_deadlines(database).await?;
-    let Some(deadline) = deadlines.into_iter().find(|deadline| deadline.endpoint_id == endpoint.endpoint_id) else {
+    let policies = build_policies::in_force(database).await?;
+    let Some(policy) = policies.into_iter().find(|policy| policy.endpoint_id == endpoint.endpoint_id) else {
         return Err(AppError::conflict(format!("Endpoint {} expects no builds.", endpoint.name)));
     };
 
-    ContextGlob::parse(&deadline.context).map_err(AppError::invalid)?;
+    ContextGlob::parse(policy.context()).map_err(AppError::invalid)?;
     let clock = DatabaseClock { started: Instant::now(), as_of: time::now(app).await? };
-    let run = CheckRun::new(database, &deadline, extent, clock).await?;
+    let run = CheckRun::new(database, &policy, extent, clock).await?;
 
     let limit = if extent == CheckExtent::Brief { BRIEF_REPOSITORIES_MAX } else { i64::MAX };
     let (listed, repositories) = samples::repositories(database, &endpoint, None, limit).await?;
@@ -148,13 +148,13 @@ pub async fn check_to_extent(
     let readings = Box::pin(passes::read_all(&run, &selection, on_progress)).await?;
 
     let mut check = BuildCheck {
-        expect_status: deadline.context.clone(),
+        expect_status: policy.context().to_owned(),
         checked_at: Some(run.clock.as_of),
         repositories,
         archived_repositories: selection.archived,
         dormant_repositories: selection.dormant,
         has_path_filter: !run.rules.filter.paths.is_empty(),
-        expects_only_usual: run.policy.expects_only_usual,
+        expects_only_usual: run.policy.expects_only_usual(),
         ..BuildCheck::default()
     };
     check.add_readings(&run, readings);
@@ -162,7 +162,7 @@ pub async fn check_to_extent(
     if check.has_ended_early {
         check.warnings.push(text::early_end_warning(extent, &endpoint.name));
     }
-    check.warnings.extend(text::setting_warnings(&check.findings, &deadline));
+    check.warnings.extend(text::setting_warnings(&check.findings, &policy));
     Ok(check)
 }
 
@@ -208,20 +208,20 @@ impl BuildCheck {
 impl<'a> CheckRun<'a> {
     async fn new(
         database: &'a Database,
-        deadline: &BuildDeadline,
+        policy: &BuildPolicy,
         extent: CheckExtent,
         clock: DatabaseClock,
     ) -> Result<Self, DatabaseError> {
-        let filter = Routing::load(&database.session().await?, deadline.endpoint_id).await?.filter;
-        let policy = Policy::of(deadline);
+        let filter = Routing::load(&database.session().await?, policy.endpoint_id).await?.filter;
+        let policy = policy.clone();
         let honors_skip_markers = policy.honors_skip_markers() || filter.skip_ci;
         Ok(Self {
             database,
             clock,
             glob: policy.glob(),
-            rules: BuildRules { is_in_scope: true, filter, pull_requests: policy.pull_requests },
-            within: SignedDuration::from_secs(deadline.within_s.into()),
-            result_within: deadline.result_within_s.map(|seconds| SignedDuration::from_secs(seconds.into())),
+            rules: BuildRules { is_in_scope: true, filter, pull_requests: policy.expect_pull_requests },
+            within: SignedDuration::from_secs(policy.within_s().into()),
+            result_within: policy.expect_result_within_s.map(|seconds| SignedDuration::from_secs(seconds.into())),
             policy,
             honors_skip_markers,
             examined_commits: AtomicUsize::new(0),

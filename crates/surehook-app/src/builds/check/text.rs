@@ -2,11 +2,11 @@
 
 use jiff::Timestamp;
 use surehook_core::message;
+use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::builds::sample::{DisabledBy, IdleWorkflow, SampleFindings, UnbuiltAncestor, UnbuiltHead};
 use surehook_core::model::forges::{DORMANT_AFTER, ForgeError};
 use surehook_core::model::message::{Message, Part, Setting, Warning};
 use surehook_outbox::model::send_mode::SendMode;
-use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
 
 use super::sampler::Gap;
 use super::{BuildCheck, CheckExtent};
@@ -223,15 +223,15 @@ fn explain(gap: &Gap) -> String {
 }
 
 /// The settings that do not suit the findings.
-pub(super) fn setting_warnings(findings: &SampleFindings, deadline: &BuildDeadline) -> Vec<Warning> {
-    let glob = &deadline.context;
-    let effect = match deadline.send {
-        _ if deadline.expects_only_usual => "stay unconfirmed, and a lost build will open no alert",
+pub(super) fn setting_warnings(findings: &SampleFindings, policy: &BuildPolicy) -> Vec<Warning> {
+    let glob = policy.context();
+    let effect = match policy.send {
+        _ if policy.expects_only_usual() => "stay unconfirmed, and a lost build will open no alert",
         SendMode::IfMissing => "count as missing, and may be sent again",
         _ => "count as missing",
     };
     let correction = match &findings.suggested_glob {
-        Some(better) => change(deadline, Setting::ExpectStatus, better),
+        Some(better) => change(policy, Setting::ExpectStatus, better),
         None => message!["Name the CI server's contexts in ", Setting::ExpectStatus, "."],
     };
 
@@ -247,18 +247,18 @@ pub(super) fn setting_warnings(findings: &SampleFindings, deadline: &BuildDeadli
     }
 
     let unmatched = findings.without_ci.len() + findings.with_idle_ci.len() + findings.with_other_ci.len();
-    if has_match && unmatched > 0 && !deadline.expects_only_usual {
+    if has_match && unmatched > 0 && !policy.expects_only_usual() {
         let repositories = count(unmatched, "repository", "repositories");
         let problem = format!("Pushes to the {repositories} without a matching build will {effect}. ");
-        warnings.push(message![problem, change(deadline, Setting::ExpectBuilds, "usual")].into());
+        warnings.push(message![problem, change(policy, Setting::ExpectBuilds, "usual")].into());
     }
     warnings
 }
 
 /// `value` has no single quote.
-fn change(deadline: &BuildDeadline, setting: Setting, value: &str) -> Message {
+fn change(policy: &BuildPolicy, setting: Setting, value: &str) -> Message {
     Message::either(
-        format!("Run: surehook endpoint set {} {} '{value}'", deadline.name, setting.flag()),
+        format!("Run: surehook endpoint set {} {} '{value}'", policy.endpoint_name, setting.flag()),
         message!["Use ", Part::Value(setting, value.into()), "."],
     )
 }

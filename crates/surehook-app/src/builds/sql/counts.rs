@@ -4,10 +4,10 @@ use std::collections::HashMap;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_outbox::store::monitoring::endpoint_checks::build_deadlines;
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::postgres::session::Params;
 use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
+use surehook_store::endpoints::build_policies;
 use tokio_postgres::Row;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -95,9 +95,9 @@ pub(crate) async fn read(
     let first_whole_day = period_starts.iter().rev().take_while(|start| start.as_nanosecond() % DAY_NS == 0).last();
     let params: Params<'_> = &[&period_starts, &first_whole_day, &endpoint_id, &i64::from(repositories_max)];
     let rows = fetch_planned(Plan::Custom, database, &COUNT_BUILDS, params).await?;
-    let deadlines = build_deadlines(database).await?;
+    let policies = build_policies::in_force(database).await?;
     let names: HashMap<Uuid, String> =
-        deadlines.into_iter().map(|deadline| (deadline.endpoint_id, deadline.name)).collect();
+        policies.into_iter().map(|policy| (policy.endpoint_id, policy.endpoint_name)).collect();
 
     let mut by_period = vec![BuildCounts::default(); period_starts.len()];
     let mut by_repository = Vec::new();

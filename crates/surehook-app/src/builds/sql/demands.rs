@@ -4,14 +4,23 @@ use std::collections::{BTreeSet, HashMap};
 
 use surehook_core::model::builds::BuildTarget;
 use surehook_core::model::builds::demand::{BuildRules, DeliveredChange, Demand};
-use surehook_outbox::store::monitoring::endpoint_checks::{BuildFilterBatch, build_filter_batches, build_filters};
+use surehook_outbox::model::option_value::{OptionValue, UnknownOptions};
 use surehook_runtime::postgres::reader_plans::fetch_planned;
-use surehook_runtime::{Database, DatabaseError, Plan, admission, statement};
+use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, admission, read_row, statement};
 use surehook_store::forges::reports::bodies::listed_commits;
 use uuid::Uuid;
 
 use super::events::inspect_pushes;
 use super::pull_request_changes;
+
+/// The size of the filters that are read together.
+const BATCH_BYTES: i64 = 1024 * 1024;
+
+/// Endpoints whose filters fit in memory together.
+struct FilterBatch {
+    ids: Vec<Uuid>,
+    are_in_scope: Vec<bool>,
+}
 
 /// By event and endpoint.
 type Demands = HashMap<(Uuid, Uuid), Demand>;
@@ -31,7 +40,7 @@ pub(crate) async fn of_targets(database: &Database, targets: &[&BuildTarget]) ->
 async fn of_batch(
     database: &Database,
     targets: &[&BuildTarget],
-    batch: &BuildFilterBatch,
+    batch: &FilterBatch,
 ) -> Result<Demands, DatabaseError> {
     let mut demands = Demands::new();
     let Some(first) = targets.first() else { return Ok(demands) };
@@ -89,7 +98,7 @@ async fn batches(
     database: &Database,
     repository_id: Uuid,
     event_ids: &[Uuid],
-) -> Result<Vec<BuildFilterBatch>, DatabaseError> {
+) -> Result<Vec<FilterBatch>, DatabaseError> {
     statement!(
         READ_EXPECTING_ENDPOINTS = "
         SELECT name, ARRAY(SELECT DISTINCT endpoint_id FROM expected_builds WHERE event_id = ANY ($2))
@@ -102,16 +111,70 @@ async fn batches(
     };
     let name: String = row.try_get(0)?;
     let expecting: Vec<Uuid> = row.try_get(1)?;
-    build_filter_batches(&database.session().await?, &repository_id.to_string(), &name, &expecting).await
+    divide(database, &repository_id.to_string(), &name, &expecting).await
 }
 
-async fn rules(database: &Database, batch: &BuildFilterBatch) -> Result<Vec<(Uuid, BuildRules)>, DatabaseError> {
+/// Divides the endpoints that expect builds, and whose scopes include an aggregate or that are among `others`.
+async fn divide(
+    database: &Database,
+    aggregate_id: &str,
+    aggregate_name: &str,
+    others: &[Uuid],
+) -> Result<Vec<FilterBatch>, DatabaseError> {
+    statement!(
+        DIVIDE_FILTERS = "
+        WITH scoped AS MATERIALIZED (SELECT endpoint_id FROM outbox_scoped_endpoints($1, $2))
+        SELECT array_agg(endpoint_id) AS ids,
+               array_agg(endpoint_id IN (SELECT endpoint_id FROM scoped)) AS are_in_scope
+          FROM (SELECT endpoint_id,
+                       sum(coalesce(octet_length(routing ->> 'filter'), 0)) OVER (ORDER BY endpoint_id) AS bytes
+                  FROM endpoints
+                 WHERE endpoint_id = ANY (ARRAY(SELECT endpoint_id FROM scoped) || $3::uuid[])
+                   AND expect_status IS NOT NULL) AS e
+         GROUP BY bytes / $4::bigint"
+    );
+    let session = database.session().await?;
+    let rows = session.fetch_all(&DIVIDE_FILTERS, &[&aggregate_id, &aggregate_name, &others, &BATCH_BYTES]).await?;
+    rows.iter().map(|row| Ok(read_row!(row => FilterBatch { ids, are_in_scope }))).collect()
+}
+
+async fn rules(database: &Database, batch: &FilterBatch) -> Result<Vec<(Uuid, BuildRules)>, DatabaseError> {
+    statement!(
+        READ_RULES = "
+        SELECT endpoint_id, is_in_scope, routing ->> 'filter' AS filter, expect_pull_requests
+          FROM unnest($1::uuid[], $2::boolean[]) AS b (endpoint_id, is_in_scope) JOIN endpoints USING (endpoint_id)"
+    );
     let mut rules = Vec::new();
-    for stored in build_filters(&database.session().await?, batch).await? {
-        // An unreadable filter excuses no build.
-        let filter = stored.filter.and_then(|json| serde_json::from_str(&json).ok()).unwrap_or_default();
-        let pull_requests = stored.pull_requests.parse().unwrap_or_default();
-        rules.push((stored.endpoint_id, BuildRules { is_in_scope: stored.is_in_scope, filter, pull_requests }));
+    for row in database.session().await?.fetch_all(&READ_RULES, &[&batch.ids, &batch.are_in_scope]).await? {
+        // An unreadable filter or choice excuses no build.
+        let stored: Option<&str> = row.try_get("filter")?;
+        let filter = stored.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+        let pull_requests = OptionValue::read(&row, "expect_pull_requests", &mut UnknownOptions::default())?;
+        let is_in_scope = row.try_get("is_in_scope")?;
+        rules.push((row.try_get("endpoint_id")?, BuildRules { is_in_scope, filter, pull_requests }));
     }
     Ok(rules)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn large_filters_are_read_in_batches() {
+        let test_database = surehook_testkit::postgres::empty_database().await;
+        let database = Database::connect(test_database.url(), "test", 2).unwrap();
+        surehook_store::prepare(&database).await.unwrap();
+        let add = "INSERT INTO endpoints (name, url, secret, expect_status, routing)
+                   SELECT 'ci-' || n, 'http://receiver.invalid/', 's', '*', jsonb_build_object('filter', repeat('x', 600000))
+                     FROM generate_series(1, 5) AS n";
+        test_database.client().await.batch_execute(add).await.unwrap();
+
+        let mut sizes = Vec::new();
+        for batch in divide(&database, "a", "a", &[]).await.unwrap() {
+            sizes.push(rules(&database, &batch).await.unwrap().len());
+        }
+        sizes.sort_unstable();
+        assert_eq!(sizes, [1, 2, 2]);
+    }
 }

@@ -4,8 +4,9 @@ use std::collections::HashMap;
 
 use jiff::Timestamp;
 use surehook_core::model::builds::rescue::RescueObstacle;
-use surehook_core::model::builds::{BuildTarget, Decision, Ending, Expectation, ExpectationState, StoredBuild};
-use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_core::model::builds::{
+    BuildPolicy, BuildTarget, Decision, Ending, Expectation, ExpectationState, StoredBuild,
+};
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::postgres::session::Params;
 use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, read_row, statement};
@@ -146,7 +147,7 @@ pub(crate) async fn decline(database: &Database, endpoint_id: Uuid, event_id: Uu
 pub(crate) async fn to_examine(
     database: &Database,
     storage_id: Uuid,
-    deadlines: &[BuildDeadline],
+    policies: &[BuildPolicy],
     (since, now): (Timestamp, Timestamp),
 ) -> Result<Vec<ExpectedBuild>, DatabaseError> {
     statement!(
@@ -157,10 +158,10 @@ pub(crate) async fn to_examine(
         IS_OPEN,
         IS_UNFOLLOWED
     );
-    let ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
-    let first = Vec::from_iter(deadlines.iter().map(|deadline| deadline.within_s));
-    let result = Vec::from_iter(deadlines.iter().map(|deadline| deadline.result_within_s));
-    let updated = Vec::from_iter(deadlines.iter().map(|deadline| deadline.updated_at));
+    let ids = Vec::from_iter(policies.iter().map(|policy| policy.endpoint_id));
+    let first = Vec::from_iter(policies.iter().map(|policy| policy.within_s()));
+    let result = Vec::from_iter(policies.iter().map(|policy| policy.expect_result_within_s));
+    let updated = Vec::from_iter(policies.iter().map(|policy| policy.updated_at));
     let params: Params<'_> = &[&storage_id, &since, &now, &ids, &first, &result, &updated];
     fetch_planned(Plan::Custom, database, &LIST_BUILDS_TO_EXAMINE, params).await?.iter().map(from_row).collect()
 }

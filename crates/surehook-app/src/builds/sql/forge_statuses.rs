@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 use surehook_core::model::alerts::problem::Cause;
-use surehook_core::model::builds::BuildTarget;
 use surehook_core::model::builds::status::StatusOrigin;
+use surehook_core::model::builds::{BuildPolicy, BuildTarget};
 use surehook_core::model::forges::ForgeError;
 use surehook_core::model::forges::schedule::Work;
-use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::postgres::session::Params;
 use surehook_runtime::{
@@ -80,7 +79,7 @@ pub struct ReadStatus<'a> {
 pub async fn due(
     database: &Database,
     storage_id: Uuid,
-    deadlines: &[BuildDeadline],
+    policies: &[BuildPolicy],
 ) -> Result<Vec<DueRead>, DatabaseError> {
     statement! {
         fn list_due_reads(work: Work) = include_str!("forge_statuses_due.sql"),
@@ -97,15 +96,12 @@ pub async fn due(
         let source = read_row!(row => ForgeSource { repository_id, connection_id, upstream_id; name });
         Ok(read_row!(row => DueRead { is_deciding, is_evidence_requested, as_of; build, source }))
     };
-    query(database, &list_due_reads(Work::StatusRead), &storage_id, deadlines).await?.iter().map(read).collect()
+    query(database, &list_due_reads(Work::StatusRead), &storage_id, policies).await?.iter().map(read).collect()
 }
 
 /// The connections with builds whose deciding read is overdue, also counted from a change of the connection.
 /// Repositories that a working listing lacks are left out, because they have their own alert.
-pub(crate) async fn undecided(
-    database: &Database,
-    deadlines: &[BuildDeadline],
-) -> Result<Vec<Undecided>, DatabaseError> {
+pub(crate) async fn undecided(database: &Database, policies: &[BuildPolicy]) -> Result<Vec<Undecided>, DatabaseError> {
     let grace_s = Work::StatusRead.rules().overdue_after.as_secs_f64();
     statement!(
         LIST_UNDECIDED = include_str!("forge_statuses_undecided.sql"),
@@ -120,7 +116,7 @@ pub(crate) async fn undecided(
             cause: row.try_get::<_, Option<&str>>("cause")?.map(Cause::parse).unwrap_or_default(),
         }))
     };
-    query(database, &LIST_UNDECIDED, &grace_s, deadlines).await?.iter().map(read).collect()
+    query(database, &LIST_UNDECIDED, &grace_s, policies).await?.iter().map(read).collect()
 }
 
 /// The commits of the newest pushes to the same ref that followed this one, newest first.
@@ -303,11 +299,11 @@ async fn query(
     database: &Database,
     statement: &Statement,
     first: &(dyn tokio_postgres::types::ToSql + Sync),
-    deadlines: &[BuildDeadline],
+    policies: &[BuildPolicy],
 ) -> Result<Vec<Row>, DatabaseError> {
-    let ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
-    let within = Vec::from_iter(deadlines.iter().map(|deadline| deadline.within_s));
-    let result = Vec::from_iter(deadlines.iter().map(|deadline| deadline.result_within_s));
-    let updated = Vec::from_iter(deadlines.iter().map(|deadline| deadline.updated_at));
+    let ids = Vec::from_iter(policies.iter().map(|policy| policy.endpoint_id));
+    let within = Vec::from_iter(policies.iter().map(|policy| policy.within_s()));
+    let result = Vec::from_iter(policies.iter().map(|policy| policy.expect_result_within_s));
+    let updated = Vec::from_iter(policies.iter().map(|policy| policy.updated_at));
     fetch_planned(Plan::Custom, database, statement, &[first, &ids, &within, &result, &updated]).await
 }

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use surehook_core::model::alerts::builds::EarlierBuild;
-use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_core::model::builds::BuildPolicy;
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::postgres::session::Params;
 use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, Sql, read_row, statement};
@@ -35,10 +35,10 @@ pub(crate) struct Misses {
 }
 
 /// The missing builds of these endpoints, by endpoint and newest first.
-pub(crate) async fn list(client: &impl Sql, deadlines: &[BuildDeadline]) -> Result<Vec<Misses>, DatabaseError> {
+pub(crate) async fn list(client: &impl Sql, policies: &[BuildPolicy]) -> Result<Vec<Misses>, DatabaseError> {
     statement!(LIST_MISSES = include_str!("missing.sql"), MISSING_BUILDS, EVENTS_MAX);
-    let ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
-    let needs_no_result = Vec::from_iter(deadlines.iter().map(|deadline| deadline.result_within_s.is_none()));
+    let ids = Vec::from_iter(policies.iter().map(|policy| policy.endpoint_id));
+    let needs_no_result = Vec::from_iter(policies.iter().map(|policy| policy.expect_result_within_s.is_none()));
     let read = |row: &Row| {
         Ok(read_row!(row => Misses {
             endpoint_id, repository_id, repository, has_started, builds, event_ids, newest_delivered_at, worked_at,

@@ -1,7 +1,7 @@
 //! Chooses the repositories against which an endpoint's expected status is checked.
 
 use jiff::Timestamp;
-use surehook_outbox::model::settings::StoredEndpoint;
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 use surehook_store::endpoints::scopes::{MATCHES, distinct_scopes};
 use uuid::Uuid;
@@ -30,7 +30,7 @@ pub(crate) struct SampledRepository {
 /// `only_id` selects one of them.
 pub(crate) async fn repositories(
     database: &Database,
-    endpoint: &StoredEndpoint,
+    endpoint: &Endpoint,
     only_id: Option<Uuid>,
     limit: i64,
 ) -> Result<(Vec<SampledRepository>, i64), DatabaseError> {

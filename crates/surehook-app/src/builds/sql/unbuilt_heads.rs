@@ -3,8 +3,7 @@
 use jiff::Timestamp;
 use surehook_core::model::builds::sample::HeadFacts;
 use surehook_core::model::builds::status::CommitStatus;
-use surehook_core::model::builds::{Ending, ExpectationState};
-use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
+use surehook_core::model::builds::{BuildPolicy, Ending, ExpectationState};
 use surehook_runtime::postgres::session::Params;
 use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 use tokio_postgres::Row;
@@ -150,7 +149,7 @@ pub(crate) async fn with_ids(database: &Database, head_ids: &[Uuid]) -> Result<V
 pub(crate) async fn due(
     database: &Database,
     storage_id: Uuid,
-    deadlines: &[BuildDeadline],
+    policies: &[BuildPolicy],
 ) -> Result<Vec<DueHead>, DatabaseError> {
     statement!(
         LIST_DUE_HEADS = include_str!("unbuilt_heads_due.sql"),
@@ -167,9 +166,9 @@ pub(crate) async fn due(
         Ok(read_row!(row => DueHead { as_of, is_unfollowed, is_stopped, is_superseded; head }))
     };
 
-    let ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
-    let within = Vec::from_iter(deadlines.iter().map(|deadline| deadline.within_s));
-    let updated = Vec::from_iter(deadlines.iter().map(|deadline| deadline.updated_at));
+    let ids = Vec::from_iter(policies.iter().map(|policy| policy.endpoint_id));
+    let within = Vec::from_iter(policies.iter().map(|policy| policy.within_s()));
+    let updated = Vec::from_iter(policies.iter().map(|policy| policy.updated_at));
     let params: Params<'_> = &[&storage_id, &ids, &within, &updated];
     database.session().await?.fetch_all(&LIST_DUE_HEADS, params).await?.iter().map(read).collect()
 }

@@ -5,10 +5,10 @@ use std::collections::{HashMap, HashSet};
 use jiff::Timestamp;
 use surehook_capture::payload::formats::Format;
 use surehook_core::model::builds::status::StatusState;
-use surehook_outbox::store::monitoring::endpoint_checks;
 use surehook_outbox::store::operate::events::find_event;
 use surehook_runtime::admission;
 use surehook_store::pushes::audience;
+use surehook_store::endpoints::build_policies;
 use uuid::Uuid;
 
 use super::{EndpointProgress, ProgressResult};
@@ -72,8 +72,8 @@ async fn withdraw_unjudged_passes(
     if !events.iter().flat_map(|(_, lines)| lines).any(is_unjudged) {
         return Ok(());
     }
-    let deadlines = endpoint_checks::build_deadlines(&app.database).await?;
-    let expecting: HashSet<Uuid> = deadlines.iter().map(|deadline| deadline.endpoint_id).collect();
+    let policies = build_policies::in_force(&app.database).await?;
+    let expecting: HashSet<Uuid> = policies.iter().map(|policy| policy.endpoint_id).collect();
     if expecting.is_empty() {
         return Ok(());
     }

@@ -2,8 +2,8 @@
 
 use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::pushes::payload::PushEvent;
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::routing::Webhook;
-use surehook_outbox::model::settings::StoredEndpoint;
 
 use super::forge_push::{ForgeEvent, Push};
 use super::{gitea, github, gitlab};
@@ -20,7 +20,7 @@ pub(crate) trait ForgeFormat {
     /// Renders one event. `reconstructed` becomes a header, because strict receivers reject unknown fields.
     fn render(self, kind: ForgeEvent, push: &Push) -> Webhook;
     /// The request of `endpoint test`. `push` supplies the repository.
-    fn test_request(self, endpoint: &StoredEndpoint, push: Push) -> Webhook;
+    fn test_request(self, endpoint: &Endpoint, push: Push) -> Webhook;
     /// Adds the headers that name a relayed event.
     fn with_event(self, webhook: Webhook, name: &str, subtype: Option<&str>) -> Webhook;
 }
@@ -61,7 +61,7 @@ impl ForgeFormat for ForgeKind {
         if push.event.reconstructed { webhook.with_header("X-Event-Reconstructed", "true") } else { webhook }
     }
 
-    fn test_request(self, endpoint: &StoredEndpoint, mut push: Push) -> Webhook {
+    fn test_request(self, endpoint: &Endpoint, mut push: Push) -> Webhook {
         match self {
             Self::Github => github::ping(endpoint, &push),
             Self::Gitea | Self::Gitlab => {

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 use surehook_core::model::pushes::payload::{Commit, Person};
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::routing::Webhook;
-use surehook_outbox::model::settings::StoredEndpoint;
 
 use super::forge_push::{ForgeEvent, Push, fill, rfc3339};
 use super::url_encode;
@@ -26,7 +26,7 @@ pub(super) fn render(kind: ForgeEvent, push: &Push) -> Webhook {
 }
 
 /// The `ping` event for an endpoint. `push` supplies the repository.
-pub(super) fn ping(endpoint: &StoredEndpoint, push: &Push) -> Webhook {
+pub(super) fn ping(endpoint: &Endpoint, push: &Push) -> Webhook {
     let hook_id = endpoint.endpoint_id.as_fields().1;
     let url = format!("{}/hooks/{hook_id}", api_url(push));
     let body = json!({
@@ -37,8 +37,8 @@ pub(super) fn ping(endpoint: &StoredEndpoint, push: &Push) -> Webhook {
             "id": hook_id,
             "name": "web",
             "active": true,
-            "events": endpoint.settings.event_types.as_deref().unwrap_or_default(),
-            "config": { "content_type": "json", "insecure_ssl": "0", "url": endpoint.settings.url },
+            "events": endpoint.event_types.as_deref().unwrap_or_default(),
+            "config": { "content_type": "json", "insecure_ssl": "0", "url": endpoint.url },
             "created_at": rfc3339(endpoint.created_at),
             "updated_at": rfc3339(endpoint.updated_at),
             "url": url,

@@ -40,11 +40,11 @@ impl Format {
     /// The name on the command line and in the database.
     pub fn as_str(self) -> &'static str {
         match self {
-            Self::Native => surehook_outbox::model::target::NATIVE,
+            Self::Native => surehook_outbox::model::endpoint::NATIVE,
             Self::Forge(forge) => forge.as_str(),
             Self::Slack => "slack",
             Self::Template => "template",
-            Self::PagerDuty => surehook_outbox::model::target::PAGERDUTY,
+            Self::PagerDuty => surehook_outbox::model::endpoint::PAGERDUTY,
         }
     }
 

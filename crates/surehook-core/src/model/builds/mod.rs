@@ -9,7 +9,7 @@
 //! | Step | Module | Content |
 //! |---|---|---|
 //! | 1 | `facts` | Updates and statuses, as the store gathers them for any endpoint |
-//! | 2 | `policy` | The endpoint's settings, and what follows from them |
+//! | 2 | `policy` | The endpoint's options about builds, and what follows from them |
 //! | 3 | `usual` | What has been learned about a repository's CI servers |
 //! | 4 | `labels` | The role and the owner of each status, and the evidence of a build that they give |
 //! | 5 | `decision` | [`step`], the one sequence of the rules, and [`judge`], the one definition of "passed" |
@@ -52,7 +52,9 @@ pub use self::facts::{demand, keys, pull_request, status, triggers};
 pub use self::labels::coverage::Coverage;
 pub use self::labels::recorded::FormerHead;
 pub use self::labels::roles::LabeledFacts;
-pub use self::policy::Policy;
+pub use self::policy::{
+    BuildPer, BuildPolicy, BuildPolicyChange, DEFAULT_WITHIN_S, ExpectedBuilds, build_options, default_result_within_s,
+};
 pub use self::usual::due::Due;
 pub use self::usual::memories::UsualBuilds;
 pub use self::usual::recorded_update::RecordedUpdate;

@@ -1,69 +1,183 @@
-//! The settings of an endpoint that decide about its builds, and what follows from them.
+//! An endpoint's policy about builds: the table of its options, how they change, and what follows from them.
 
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use strum::{Display, EnumString, IntoStaticStr, VariantNames};
+use surehook_outbox::model::invalid_setting::{InvalidSetting, invalid};
+use surehook_outbox::model::option_value::{Choice, UnknownOptions, optional_limit, parsed};
 use surehook_outbox::model::send_mode::SendMode;
-use surehook_outbox::store::monitoring::endpoint_checks::BuildDeadline;
 use uuid::Uuid;
 
 use crate::model::builds::facts::context_glob::{ANY_CONTEXT, ContextGlob};
 use crate::model::builds::facts::demand::ExpectedPullRequests;
 
+/// The seconds allowed for a build's first status, unless the endpoint has its own deadline.
+pub const DEFAULT_WITHIN_S: i32 = 300;
+
+const DEADLINE_MAX_S: i32 = 604_800;
+
+/// Calls the macro `$generate` with any further arguments, and then with the options about builds in brackets. The rows
+/// have the form of the outbox's `delivery_options`.
+///
+/// The outbox acts on `send` too, and stores it first, because the table ties it to the URL.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __build_options {
+    ($generate:ident $($arguments:tt)*) => {
+        $generate! { $($arguments)* [
+            /// A glob for the context of the commit status that each delivered push must get. `none` removes it and its deadlines.
+            expect_status(String) -> Option<String> { default: None, check: context_glob }
+            /// The deadline for the first such status, from the delivery. Unset or 0 means 5 minutes.
+            expect_within_s(i32) -> Option<i32> { default: None, check: optional_limit(DEADLINE_MAX_S) }
+            /// The deadline for a final status, from the delivery. It becomes one hour when `expect_status` is first set.
+            /// Setting 0 removes it.
+            expect_result_within_s(i32) -> Option<i32> { default: None, check: optional_limit(DEADLINE_MAX_S) }
+            /// The updates that must get that status: `all`, or the `usual` kinds, which their repository's CI server has built.
+            expect_builds(String) -> $crate::model::builds::ExpectedBuilds as String {
+                default: ExpectedBuilds::All, check: Ok
+            }
+            /// The delivered pull requests that must get that status too: `all`, `no-forks` or `none`.
+            expect_pull_requests(String) -> $crate::model::builds::demand::ExpectedPullRequests as String {
+                default: ExpectedPullRequests::All, check: Ok
+            }
+            /// Whether refs that are pushed to one commit together need a build for each `ref`, or one for the `commit`.
+            expect_build_per(String) -> $crate::model::builds::BuildPer as String { default: BuildPer::Ref, check: Ok }
+            /// When webhooks are sent: `always`, `if-missing` (for a build that has not started by its deadline) or `never`.
+            /// The last two need `expect_status`. A new endpoint without a URL gets `never`.
+            send(String) -> surehook_outbox::model::send_mode::SendMode as String {
+                default: SendMode::default(), check: Ok
+            }
+        ] }
+    };
+}
+pub use __build_options as build_options;
+
+/// The values of `--expect-builds`.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Display, EnumString, IntoStaticStr, VariantNames,
+)]
+#[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
+pub enum ExpectedBuilds {
+    All,
+    /// A build can be missing only if the CI server has built that kind of update.
+    Usual,
+}
+
+impl Choice for ExpectedBuilds {
+    const STRICTEST: Self = Self::All;
+}
+
+/// The values of `--expect-build-per`.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Display, EnumString, IntoStaticStr, VariantNames,
+)]
+#[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
+pub enum BuildPer {
+    Ref,
+    /// The CI server builds a commit only once, so no other push competes for its builds.
+    Commit,
+}
+
+impl Choice for BuildPer {
+    const STRICTEST: Self = Self::Ref;
+}
+
 /// The seconds allowed for a first status, and for a result.
 pub(crate) type Limits = (i32, Option<i32>);
 
-/// How one endpoint judges builds. The default accepts any status, as an endpoint that expects no build does.
-#[derive(Clone, Debug)]
-pub struct Policy {
-    pub endpoint_id: Uuid,
+macro_rules! define_policy {
+    ([$(
+        $(#[$doc:meta])*
+        $name:ident($input:ty) -> $type:ty $(as $shown:ty)? { default: $default:expr, check: $check:expr }
+    )*]) => {
+        /// How one endpoint judges builds. Without `expect_status`, as by default, it expects none and accepts any status.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub struct BuildPolicy {
+            pub endpoint_id: Uuid,
+            pub endpoint_name: String,
+            /// The host and port of its URL, or its id if it has no URL. Endpoints with the same one share a CI server.
+            pub host: String,
+            pub format: String,
+            pub has_url: bool,
+            /// When any setting of the endpoint last changed.
+            pub updated_at: Timestamp,
+            $($(#[$doc])* pub $name: $type,)*
+            pub unknown_options: UnknownOptions,
+        }
+
+        /// A change of the options in a [`BuildPolicy`]. `None` keeps a value.
+        #[derive(Clone, Debug, Default)]
+        pub struct BuildPolicyChange {
+            $(pub $name: Option<$type>,)*
+        }
+
+        impl Default for BuildPolicy {
+            fn default() -> Self {
+                Self {
+                    endpoint_id: Uuid::nil(),
+                    endpoint_name: String::new(),
+                    host: String::new(),
+                    format: String::new(),
+                    has_url: false,
+                    updated_at: Timestamp::UNIX_EPOCH,
+                    $($name: $default,)*
+                    unknown_options: UnknownOptions::default(),
+                }
+            }
+        }
+
+        impl BuildPolicyChange {
+            fn apply_options(self, policy: &mut BuildPolicy) -> Result<(), InvalidSetting> {
+                $(if let Some(value) = parsed(stringify!($name), self.$name, $check)? {
+                    policy.$name = value;
+                    policy.unknown_options.remove(stringify!($name));
+                })*
+                Ok(())
+            }
+        }
+    };
+}
+build_options!(define_policy);
+
+impl BuildPolicy {
     /// The glob for the contexts that count.
-    pub context: String,
-    pub limits: Limits,
-    pub pull_requests: ExpectedPullRequests,
-    /// A build can be missing only if the CI server has built that kind of update.
-    pub expects_only_usual: bool,
-    /// The CI server builds a commit only once, so no other push competes for its builds.
-    pub shares_builds: bool,
-    pub send: SendMode,
-}
-
-impl Default for Policy {
-    fn default() -> Self {
-        Self {
-            endpoint_id: Uuid::nil(),
-            context: ANY_CONTEXT.to_owned(),
-            limits: (0, None),
-            pull_requests: ExpectedPullRequests::All,
-            expects_only_usual: false,
-            shares_builds: false,
-            send: SendMode::Always,
-        }
-    }
-}
-
-impl Policy {
-    pub fn of(deadline: &BuildDeadline) -> Self {
-        Self {
-            endpoint_id: deadline.endpoint_id,
-            context: deadline.context.clone(),
-            limits: (deadline.within_s, deadline.result_within_s),
-            pull_requests: deadline.pull_requests.parse().unwrap_or_default(),
-            expects_only_usual: deadline.expects_only_usual,
-            shares_builds: deadline.shares_builds,
-            send: deadline.send,
-        }
+    pub fn context(&self) -> &str {
+        self.expect_status.as_deref().unwrap_or(ANY_CONTEXT)
     }
 
     pub fn glob(&self) -> ContextGlob {
-        ContextGlob::parse(&self.context).unwrap_or(ContextGlob::Invalid)
+        ContextGlob::parse(self.context()).unwrap_or(ContextGlob::Invalid)
+    }
+
+    /// The seconds allowed for the first status. An endpoint that expects no build waits for none.
+    pub fn within_s(&self) -> i32 {
+        let default_s = if self.expect_status.is_some() { DEFAULT_WITHIN_S } else { 0 };
+        self.expect_within_s.unwrap_or(default_s)
+    }
+
+    pub(crate) fn limits(&self) -> Limits {
+        (self.within_s(), self.expect_result_within_s)
+    }
+
+    pub fn expects_only_usual(&self) -> bool {
+        self.expect_builds == ExpectedBuilds::Usual
+    }
+
+    /// Whether one build counts for all refs that are pushed to its commit together.
+    pub fn shares_builds(&self) -> bool {
+        self.expect_build_per == BuildPer::Commit
     }
 
     /// Whether an operator has named the CI server's contexts.
     pub fn is_glob_chosen(&self) -> bool {
-        self.context != ANY_CONTEXT
+        self.context() != ANY_CONTEXT
     }
 
     /// Whether surehook tells the CI server's statuses from those of bots, previews and other services.
     pub fn chooses_contexts(&self) -> bool {
-        self.expects_only_usual && !self.is_glob_chosen()
+        self.expects_only_usual() && !self.is_glob_chosen()
     }
 
     /// Whether the CI server keeps the forge's webhook, so that a build can start before surehook learns of its update.
@@ -73,12 +187,71 @@ impl Policy {
 
     /// Whether a marker such as `[skip ci]` can excuse a build, even if the endpoint's filters ignore it.
     pub fn honors_skip_markers(&self) -> bool {
-        self.expects_only_usual || self.send == SendMode::IfMissing
+        self.expects_only_usual() || self.send == SendMode::IfMissing
     }
 
     /// Whether the endpoint may send a webhook that it has not sent yet. That includes `--send always`, because a webhook
-    /// can have been withheld before the option was set.
+    /// can have been withheld before the option was set. An unknown option may have excused the build.
     pub fn may_rescue(&self) -> bool {
-        self.send != SendMode::Never
+        self.send != SendMode::Never && self.unknown_options.check().is_ok()
+    }
+
+    /// The policy after a change, if that is valid.
+    pub fn changed(mut self, change: BuildPolicyChange) -> Result<Self, InvalidSetting> {
+        // The deadlines go with the status that they wait for.
+        if change.expect_status.clone().map(context_glob) == Some(Ok(None)) {
+            self.expect_within_s = None;
+            self.expect_result_within_s = None;
+        }
+
+        // A default deadline for the result follows the other options.
+        let has_default_result_deadline =
+            change.expect_result_within_s.is_none() && self.expect_result_within_s == self.default_result_within_s();
+        change.apply_options(&mut self)?;
+        if has_default_result_deadline {
+            self.expect_result_within_s = self.default_result_within_s();
+        }
+
+        self.check()?;
+        Ok(self)
+    }
+
+    fn default_result_within_s(&self) -> Option<i32> {
+        self.expect_status.is_some().then(|| default_result_within_s(self.expect_within_s))
+    }
+
+    fn check(&self) -> Result<(), InvalidSetting> {
+        self.unknown_options.check()?;
+        if self.expect_status.is_some() {
+            return Ok(());
+        }
+        if self.send != SendMode::Always {
+            let problem = "an endpoint that does not always send needs the context to wait for; * matches any";
+            return Err(invalid("expect_status", problem));
+        }
+        if self.expect_within_s.or(self.expect_result_within_s).is_some() {
+            return Err(invalid("expect_status", "a build deadline needs the context to wait for; * matches any"));
+        }
+        Ok(())
+    }
+}
+
+/// The default deadline for a build's result: one hour. A job without a runner stays pending, which only this deadline
+/// detects. It applies to a build without a status too, so it follows a deadline for the first status that is as long.
+pub fn default_result_within_s(expect_within_s: Option<i32>) -> i32 {
+    const HOUR_S: i32 = 3600;
+    match expect_within_s {
+        Some(within_s) if within_s >= HOUR_S => within_s.saturating_add(HOUR_S).min(DEADLINE_MAX_S),
+        _ => HOUR_S,
+    }
+}
+
+fn context_glob(glob: Option<String>) -> Result<Option<String>, String> {
+    match glob.unwrap_or_default().trim() {
+        "" | "none" => Ok(None),
+        glob if glob.chars().count() > 255 || glob.contains(char::is_control) => {
+            Err("it must be one line of at most 255 characters".into())
+        }
+        glob => Ok(Some(glob.into())),
     }
 }

@@ -1,15 +1,12 @@
 //! Removes an endpoint's credentials from its responses. Error pages and redirects often repeat parts of the request, and
 //! responses are stored, logged and displayed.
 
-use std::borrow::Cow;
 use std::cmp::Reverse;
 
 use secrecy::{ExposeSecret as _, SecretString};
 
-use super::Target;
-use super::route::stored_path;
 use crate::model::credentials;
-use crate::model::delivery::Delivery;
+use crate::model::endpoint::Endpoint;
 use crate::model::mask::{self, HIDDEN};
 
 /// Shorter values would match ordinary text.
@@ -22,27 +19,17 @@ const ESCAPED: [char; 8] = ['"', '\'', '\\', '&', '<', '>', '+', '='];
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Redactor(Vec<SecretString>);
 
-impl Target {
-    pub(crate) fn redactor(&self, delivery: &Delivery) -> Cow<'_, Redactor> {
-        let mut redactor = Cow::Borrowed(self.route.redactor.get_or_init(|| Redactor::new(self)));
-        if let Some(Ok(path)) = stored_path(delivery).map(|path| self.route.path_keys.decrypt(&path)) {
-            redactor.to_mut().add(mask::hidden_parts(&format!("{}{path}", self.url.trim_end_matches('/'))));
-        }
-        redactor
-    }
-}
-
 impl Redactor {
-    fn new(target: &Target) -> Self {
+    pub(super) fn new(endpoint: &Endpoint) -> Self {
         let mut redactor = Self::default();
-        let (url, in_url) = credentials::split(&target.url);
+        let (url, in_url) = credentials::split(&endpoint.url);
         redactor.add(mask::hidden_parts(&url));
-        redactor.add(target.secrets.iter().flatten().map(surehook_webhook::Secret::expose_text));
-        for (_, value) in target.headers.iter().filter(|(name, _)| !mask::is_public_header(name)) {
+        redactor.add(endpoint.secrets().iter().flatten().map(surehook_webhook::Secret::expose_text));
+        for (_, value) in endpoint.headers.iter().filter(|(name, _)| !mask::is_public_header(name)) {
             // The last word is the token of a scheme such as Bearer.
             redactor.add(value.rsplit(' ').take(1).chain([value.as_str()]));
         }
-        if let Some(userinfo) = in_url.as_ref().or(target.settings().url_credentials.as_ref()) {
+        if let Some(userinfo) = in_url.as_ref().or(endpoint.url_credentials.as_ref()) {
             redactor.add(userinfo.expose_secret().splitn(2, ':'));
             redactor.add(credentials::basic_auth(userinfo).strip_prefix("Basic "));
         }
@@ -50,7 +37,7 @@ impl Redactor {
     }
 
     /// Also adds the forms in which URLs and JSON repeat a value, and its parts between characters that may be escaped.
-    fn add<'a>(&mut self, values: impl IntoIterator<Item = &'a str>) {
+    pub(super) fn add<'a>(&mut self, values: impl IntoIterator<Item = &'a str>) {
         for value in values {
             let decoded = percent_encoding::percent_decode_str(value).decode_utf8_lossy().into_owned();
             let encoded: String = url::form_urlencoded::byte_serialize(value.as_bytes()).collect();

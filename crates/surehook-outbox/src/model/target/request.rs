@@ -16,9 +16,10 @@
 
 use bytes::Bytes;
 
+use super::Target;
 use super::route::{rendering_error, stored_path};
-use super::{TEMPLATE, Target};
 use crate::model::delivery::Delivery;
+use crate::model::endpoint::TEMPLATE;
 use crate::model::settings_version::rendered_for;
 
 /// A delivery with its body, and the settings with which it may be sent.
@@ -59,7 +60,7 @@ impl<'a> CheckedRequest<'a> {
         if target.path_state(delivery) == PathState::Outdated {
             return Err(Obstacle::OutdatedPath);
         }
-        if stored_path(delivery).is_some_and(|path| target.route.path_keys.are_older_than(&path)) {
+        if stored_path(delivery).is_some_and(|path| target.path_keys.are_older_than(&path)) {
             return Err(Obstacle::OutdatedSettings);
         }
         Ok(Self { target, delivery, body })

@@ -9,13 +9,14 @@ use http_body_util::Full;
 use surehook_webhook::secret::Secrets;
 use surehook_webhook::{Forge, envelope};
 
-use super::{PAGERDUTY, Target, event_headers};
+use super::event_headers;
 use crate::model::client_identity::ClientIdentity;
 use crate::model::credentials;
 use crate::model::delivery::{Delivery, parse_headers};
+use crate::model::endpoint::{Endpoint, PAGERDUTY};
 use crate::model::path_keys::PathKeys;
 use crate::model::ranges::AddressRanges;
-use crate::model::settings_version::rendered_for;
+use crate::model::settings_version::{SettingsVersion, rendered_for};
 
 /// Sent with every delivery.
 const USER_AGENT: &str = concat!("surehook/", env!("CARGO_PKG_VERSION"));
@@ -99,10 +100,9 @@ pub(crate) struct Route {
 
 impl Route {
     /// The error describes the invalid setting.
-    pub(crate) fn new(target: &Target) -> Result<Self, String> {
-        let settings = target.settings();
-        let forge = Forge::from_format(&target.format);
-        let (url, url_credentials) = credentials::split(&target.url);
+    pub(crate) fn new(endpoint: &Endpoint, version: SettingsVersion, path_keys: &PathKeys) -> Result<Self, String> {
+        let forge = Forge::from_format(&endpoint.format);
+        let (url, url_credentials) = credentials::split(&endpoint.url);
         let uri: Uri = url.parse().map_err(|error| format!("invalid URL: {error}"))?;
         let parts = uri.into_parts();
         let (Some(scheme), Some(authority)) = (parts.scheme, parts.authority) else {
@@ -119,34 +119,34 @@ impl Route {
             _ => USER_AGENT,
         };
         headers.insert(header::USER_AGENT, HeaderValue::from_static(user_agent));
-        if let Some(credentials) = url_credentials.as_ref().or(settings.url_credentials.as_ref()) {
+        if let Some(credentials) = url_credentials.as_ref().or(endpoint.url_credentials.as_ref()) {
             let mut value = HeaderValue::try_from(credentials::basic_auth(credentials))
                 .map_err(|error| format!("invalid credentials in the URL: {error}"))?;
             value.set_sensitive(true);
             headers.insert(header::AUTHORIZATION, value);
         }
-        for (name, value) in &target.headers {
+        for (name, value) in &endpoint.headers {
             insert(&mut headers, name, value)?;
         }
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(envelope::APPLICATION_JSON));
         Ok(Self {
             origin: Origin {
                 uri: origin.map_err(|error| format!("invalid URL: {error}"))?,
-                allow_private: target.allow_private,
-                allowed_ranges: settings.allowed_ranges.clone(),
+                allow_private: endpoint.allow_private,
+                allowed_ranges: endpoint.allowed_ranges.clone(),
                 tls: TlsSettings {
-                    ca_certificates: settings.ca_certificates.as_deref().map(Arc::from),
-                    client_identity: settings.client_identity.clone().map(Arc::new),
+                    ca_certificates: endpoint.ca_certificates.as_deref().map(Arc::from),
+                    client_identity: endpoint.client_identity.clone().map(Arc::new),
                 },
             },
             path: Uri::from(path),
-            url_number: target.version().url_number(),
-            path_keys: target.route.path_keys.clone(),
+            url_number: version.url_number(),
+            path_keys: path_keys.clone(),
             headers,
-            secrets: secrets(target)?,
-            is_pagerduty: target.format == PAGERDUTY,
+            secrets: secrets(endpoint)?,
+            is_pagerduty: endpoint.format == PAGERDUTY,
             forge,
-            signature_prefix: settings.signature_prefix.clone(),
+            signature_prefix: endpoint.signature_prefix.clone(),
         })
     }
 
@@ -230,15 +230,11 @@ fn host_header(scheme: &str, authority: &http::uri::Authority) -> Result<HeaderV
     host.parse().map_err(|error| format!("invalid URL: {error}"))
 }
 
-fn secrets(target: &Target) -> Result<Secrets, String> {
-    match &target.secrets {
-        Err(error) => Err(format!("the endpoint's secret is invalid: {error}")),
-        Ok(secrets) => {
-            let mut secrets = secrets.iter().cloned();
-            let primary = secrets.next().ok_or("the endpoint has no secret")?;
-            Ok(Secrets { primary, next: secrets.next() })
-        }
-    }
+fn secrets(endpoint: &Endpoint) -> Result<Secrets, String> {
+    let secrets = endpoint.secrets().map_err(|error| format!("the endpoint's secret is invalid: {error}"))?;
+    let mut secrets = secrets.into_iter();
+    let primary = secrets.next().ok_or("the endpoint has no secret")?;
+    Ok(Secrets { primary, next: secrets.next() })
 }
 
 /// Whether a forge names its installation in this header. An administrator who has set it knows the name that the

@@ -3,7 +3,7 @@
 use surehook_runtime::{DatabaseError, Fragment, fragment};
 use tokio_postgres::Row;
 
-use crate::model::settings::endpoint_options;
+use crate::model::delivery_options::{DEFAULT_TIMEOUT_MS, delivery_options};
 use crate::model::settings_version::SettingsVersion;
 
 /// Whether the timeout of endpoint `e` was chosen. Release 0.11.0 stores the default as 10000. Any value other than a
@@ -15,13 +15,14 @@ pub(crate) const TIMEOUT_MS: Fragment = fragment!(
     "
     CASE WHEN {TIMEOUT_IS_FIXED} THEN e.timeout_ms
          WHEN e.event_types = ARRAY['surehook.alert'] THEN 10000
-         ELSE 60000 END",
-    TIMEOUT_IS_FIXED
+         ELSE {DEFAULT_TIMEOUT_MS} END",
+    TIMEOUT_IS_FIXED,
+    DEFAULT_TIMEOUT_MS
 );
 
-/// The names in `endpoint_options` as columns of `e`, each after a comma.
+/// The names in `delivery_options` as columns of `e`, each after a comma.
 macro_rules! option_columns {
-    ($($(#[$doc:meta])* $name:ident($input:ty) -> $stored:ty { $($rules:tt)* })*) => {
+    ([$($(#[$doc:meta])* $name:ident($input:ty) -> $type:ty $(as $shown:ty)? { $($rules:tt)* })*]) => {
         concat!($(", e.", stringify!($name)),*)
     };
 }
@@ -30,11 +31,12 @@ macro_rules! option_columns {
 pub(crate) const SETTINGS_TEMPLATE: Fragment = fragment!(
     "e.endpoint_id, e.name, e.format, e.updated_at, e.url_changed_at, e.key_id, e.template_secrets, e.url,
      e.url_credentials, e.secret, e.secret_next, e.aggregate_id, e.aggregate_group,
+     e.state, e.disabled_at, e.created_at, e.send,
      e.allowed_ranges::text[] AS allowed_ranges, {TIMEOUT_IS_FIXED} AS timeout_fixed,
      {TIMEOUT_MS} AS timeout_in_force_ms, {LARGE_SETTINGS}{OPTIONS}",
     TIMEOUT_IS_FIXED,
     TIMEOUT_MS,
-    OPTIONS = endpoint_options!(option_columns),
+    OPTIONS = delivery_options!(option_columns),
 );
 
 /// The identity and the settings of endpoint `e`.

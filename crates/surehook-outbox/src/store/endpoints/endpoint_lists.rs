@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::endpoint_columns::{COLUMNS_WITHOUT_AUTHORITIES, SETTINGS_COLUMNS, SUBSCRIPTION_COLUMNS};
 use super::endpoint_rows::{OTHER_COLUMNS, from_row};
-use crate::model::settings::StoredEndpoint;
+use crate::model::endpoint::Endpoint;
 
 /// A batch ends with the endpoint that reaches this size.
 const BATCH_BYTES: i64 = 4 * 1024 * 1024;
@@ -113,11 +113,7 @@ pub async fn batches(
 
 impl EndpointBatch {
     /// Reads its endpoints, in order.
-    pub async fn read(
-        &self,
-        database: &Database,
-        columns: EndpointColumns,
-    ) -> Result<Vec<StoredEndpoint>, DatabaseError> {
+    pub async fn read(&self, database: &Database, columns: EndpointColumns) -> Result<Vec<Endpoint>, DatabaseError> {
         const BATCH: &str = "
             SELECT {SETTINGS}, {OTHER_COLUMNS}
               FROM endpoints AS e JOIN unnest($1::uuid[]) WITH ORDINALITY AS p (endpoint_id, n) USING (endpoint_id)

@@ -1,4 +1,5 @@
-//! Reads and writes the table `endpoints`. Every write is validated by [`crate::model::settings`] first.
+//! Reads and writes the table `endpoints`. Every write is validated by [`crate::model::endpoint`] first, and leaves
+//! the columns of the routing and of the policy about builds alone.
 
 use std::time::Duration;
 
@@ -14,15 +15,17 @@ use super::endpoint_columns::SETTINGS_COLUMNS;
 use super::purge_conditions;
 use crate::model::client_identity::ClientIdentity;
 use crate::model::delivery::parse_headers;
-use crate::model::endpoint::{EndpointState, InvalidSetting, invalid};
+use crate::model::delivery_options::delivery_options;
+use crate::model::endpoint::{Endpoint, EndpointChange, EndpointState};
+use crate::model::invalid_setting::{InvalidSetting, invalid};
+use crate::model::option_value::{ColumnValue, OptionValue, UnknownOptions};
 use crate::model::ranges::AddressRanges;
-use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};
 use crate::model::{credentials, mask, scope};
 use crate::store::column;
 use crate::store::installation::encryption::{Cipher, EndpointSecrets, new_secret};
 
-/// The columns of a [`StoredEndpoint`] that workers do not read. They need `endpoints AS e`.
-pub(super) const OTHER_COLUMNS: &str = "e.state, e.state_reason, e.disabled_at, e.created_at, e.scopes::text AS scopes,
+/// The columns of an [`Endpoint`] that workers do not read. They need `endpoints AS e`.
+pub(super) const OTHER_COLUMNS: &str = "e.state_reason, e.scopes::text AS scopes,
     e.excluded_scopes::text AS excluded_scopes,
     e.has_default_scope AND (e.aggregate_group = e.owner) IS TRUE AS has_default_scope,
     (SELECT s.last_success_at FROM endpoint_successes AS s WHERE s.endpoint_id = e.endpoint_id) AS last_success_at";
@@ -59,22 +62,28 @@ pub async fn add(
     client: &impl Sql,
     name: &str,
     format: &str,
-    mut change: SettingsChange,
-) -> Result<StoredEndpoint, EndpointError> {
+    mut change: EndpointChange,
+) -> Result<Endpoint, EndpointError> {
     change.use_default_scope = change.scope.is_none() && change.scopes.is_none();
-    let settings = Settings { secret: new_secret()?, ..Settings::default() };
-    save(client, (Uuid::new_v4(), name, format), settings, change).await
+    let endpoint = Endpoint {
+        endpoint_id: Uuid::new_v4(),
+        name: name.into(),
+        format: format.into(),
+        secret: new_secret()?,
+        ..Endpoint::default()
+    };
+    save(client, endpoint, change).await
 }
 
 /// Changes settings, and locks the endpoint until the transaction ends. Workers apply them within two seconds.
 pub async fn update(
     transaction: &impl Sql,
     name_or_id: &str,
-    change: SettingsChange,
-) -> Result<StoredEndpoint, EndpointError> {
+    change: EndpointChange,
+) -> Result<Endpoint, EndpointError> {
     statement!(LOCK_ENDPOINT = BY_NAME_OR_ID, SETTINGS_COLUMNS, OTHER_COLUMNS, LOCK = "FOR UPDATE");
     let stored = select(transaction, name_or_id, &LOCK_ENDPOINT).await?;
-    save(transaction, (stored.endpoint_id, &stored.name, &stored.format), stored.settings, change).await
+    save(transaction, stored, change).await
 }
 
 /// Subscribes the endpoints of the aggregates `from` to the aggregate `to` instead, and returns their names. An endpoint
@@ -111,14 +120,14 @@ pub async fn in_scope(
 }
 
 /// One endpoint by its name or id. A removed one is found by its id only.
-pub async fn find(client: &impl Sql, name_or_id: &str) -> Result<StoredEndpoint, EndpointError> {
+pub async fn find(client: &impl Sql, name_or_id: &str) -> Result<Endpoint, EndpointError> {
     statement!(FIND_ENDPOINT = BY_NAME_OR_ID, SETTINGS_COLUMNS, OTHER_COLUMNS, LOCK = "");
     select(client, name_or_id, &FIND_ENDPOINT).await
 }
 
 /// Lists endpoints by name. With `with_removed`, removed endpoints follow the others. It holds every setting of all of
 /// them, so surehook itself uses [`super::endpoint_lists`].
-pub(crate) async fn list(database: &Database, with_removed: bool) -> Result<Vec<StoredEndpoint>, DatabaseError> {
+pub(crate) async fn list(database: &Database, with_removed: bool) -> Result<Vec<Endpoint>, DatabaseError> {
     let session = database.session().await?;
     statement!(
         LIST_ENDPOINTS = "
@@ -131,7 +140,7 @@ pub(crate) async fn list(database: &Database, with_removed: bool) -> Result<Vec<
 }
 
 /// Finds an endpoint, including a removed one. Unlike [`find`], it ignores another endpoint that is named like the id.
-pub async fn find_by_id(client: &impl Sql, endpoint_id: Uuid) -> Result<StoredEndpoint, EndpointError> {
+pub async fn find_by_id(client: &impl Sql, endpoint_id: Uuid) -> Result<Endpoint, EndpointError> {
     statement!(
         FIND_BY_ID = "SELECT {SETTINGS_COLUMNS}, {OTHER_COLUMNS} FROM endpoints AS e WHERE endpoint_id = $1",
         SETTINGS_COLUMNS,
@@ -146,14 +155,14 @@ pub async fn set_paused(
     database: &Database,
     name_or_id: &str,
     reason: Option<&str>,
-) -> Result<StoredEndpoint, EndpointError> {
+) -> Result<Endpoint, EndpointError> {
     let state = if reason.is_some() { EndpointState::Paused } else { EndpointState::Active };
     set_state(&database.session().await?, name_or_id, state, reason).await
 }
 
 /// Removes an endpoint, and returns it with the number of pending deliveries that were cancelled. A trigger blanks its
 /// credentials.
-pub async fn remove(database: &Database, name_or_id: &str) -> Result<(StoredEndpoint, i64), EndpointError> {
+pub async fn remove(database: &Database, name_or_id: &str) -> Result<(Endpoint, i64), EndpointError> {
     let session = database.session().await?;
     let mut endpoint = set_state(&session, name_or_id, EndpointState::Removed, None).await?;
     // If this fails, the sweep cancels them later.
@@ -171,10 +180,10 @@ pub async fn remove(database: &Database, name_or_id: &str) -> Result<(StoredEndp
         tokio::time::sleep(CANCEL_RETRIES.1).await;
     }
     // A chat service or a customer chooses the path, so even a short one can be the secret.
-    let is_path_secret = endpoint.format == "slack" || endpoint.settings.owner.is_some();
+    let is_path_secret = endpoint.format == "slack" || endpoint.owner.is_some();
     let hide = if is_path_secret { mask::origin_only } else { mask::stored_url };
     hide_url_tokens(&session, endpoint.endpoint_id, hide).await?;
-    endpoint.settings.url = hide(&endpoint.settings.url);
+    endpoint.url = hide(&endpoint.url);
     Ok((endpoint, cancelled))
 }
 
@@ -204,7 +213,7 @@ pub(crate) async fn set_state(
     name_or_id: &str,
     state: EndpointState,
     reason: Option<&str>,
-) -> Result<StoredEndpoint, EndpointError> {
+) -> Result<Endpoint, EndpointError> {
     let endpoint_id = find(client, name_or_id).await?.endpoint_id;
     statement!(
         SET_STATE = "
@@ -223,47 +232,38 @@ const BY_NAME_OR_ID: &str = "
      WHERE (name = $1 AND state <> 'removed') OR endpoint_id = $2
      ORDER BY (name = $1 AND state <> 'removed') DESC LIMIT 1 {LOCK}";
 
-async fn select(client: &impl Sql, name_or_id: &str, statement: &Statement) -> Result<StoredEndpoint, EndpointError> {
+async fn select(client: &impl Sql, name_or_id: &str, statement: &Statement) -> Result<Endpoint, EndpointError> {
     let row = client.fetch_optional(statement, &[&name_or_id, &Uuid::parse_str(name_or_id).ok()]).await?;
     Ok(from_row(client, &row.ok_or_else(|| EndpointError::NotFound(name_or_id.into()))?)?)
 }
 
 /// Applies, validates and stores a change.
-async fn save(
-    client: &impl Sql,
-    (endpoint_id, name, format): (Uuid, &str, &str),
-    mut settings: Settings,
-    change: SettingsChange,
-) -> Result<StoredEndpoint, EndpointError> {
-    let old_url = settings.url.clone();
-    change.apply(&mut settings)?;
-    settings.check(name, format)?;
-    let is_new_url = credentials::split(&settings.url).0 != old_url;
-    if let Some(owner) = &settings.owner {
-        check_owned(client, owner, name, endpoint_id).await?;
+async fn save(client: &impl Sql, mut endpoint: Endpoint, change: EndpointChange) -> Result<Endpoint, EndpointError> {
+    let old_url = endpoint.url.clone();
+    change.apply(&mut endpoint)?;
+    endpoint.check()?;
+    let is_new_url = credentials::split(&endpoint.url).0 != old_url;
+    let Endpoint { endpoint_id, name, format, .. } = &endpoint;
+    if let Some(owner) = &endpoint.owner {
+        check_owned(client, owner, name, *endpoint_id).await?;
     }
-    let cipher = Cipher::current(client).await?;
-    let (secrets, ciphertext) = secrets_of(&settings).into_stored(&cipher, endpoint_id)?;
-    let key_id = cipher.key_id().to_owned();
-    let ranges = settings.allowed_ranges.to_strings();
-    let (scopes, excluded_scopes) =
-        scope::to_columns(&settings.scopes).map_err(|problem| invalid("scopes", problem))?;
-    let certificate = settings.client_identity.as_ref().map(|identity| identity.certificate.clone());
-    let client_key_id = certificate.is_some().then(|| key_id.clone());
-    let values = ColumnValues {
-        settings,
-        secrets,
-        key_id,
-        ciphertext,
-        scopes,
-        excluded_scopes,
-        certificate,
-        client_key_id,
-        ranges,
-    };
 
-    let mut parameters: Vec<&(dyn ToSql + Sync)> = vec![&endpoint_id, &name, &format, &is_new_url];
-    parameters.extend(written_columns().map(|(_, _, value)| value(&values)));
+    let cipher = Cipher::current(client).await?;
+    let (secrets, ciphertext) = secrets_of(&endpoint).into_stored(&cipher, *endpoint_id)?;
+    let key_id = cipher.key_id().to_owned();
+    let (scopes, excluded_scopes) =
+        scope::to_columns(&endpoint.scopes).map_err(|problem| invalid("scopes", problem))?;
+    let certificate = endpoint.client_identity.as_ref().map(|identity| identity.certificate.clone());
+    let client_key_id = certificate.is_some().then(|| key_id.clone());
+    let ranges = endpoint.allowed_ranges.to_strings();
+    let derived =
+        DerivedColumns { secrets, key_id, ciphertext, scopes, excluded_scopes, certificate, client_key_id, ranges };
+    let values = Vec::from_iter(written_columns().map(|(_, _, value)| value(&endpoint, &derived)));
+
+    let mut parameters: Vec<&(dyn ToSql + Sync)> = vec![endpoint_id, name, format, &is_new_url];
+    for value in &values {
+        parameters.push(value.as_ref());
+    }
     statement! {
         fn save_endpoint() = "
         INSERT INTO endpoints AS e (endpoint_id, name, format, {names}) VALUES ($1, $2, $3, {values})
@@ -276,7 +276,7 @@ async fn save(
     }
     match client.fetch_one(&save_endpoint(), &parameters).await {
         Ok(row) => Ok(from_row(client, &row)?),
-        Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => Err(EndpointError::NameTaken(name.into())),
+        Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => Err(EndpointError::NameTaken(name.clone())),
         Err(error) => Err(error.into()),
     }
 }
@@ -301,48 +301,37 @@ async fn is_id_of_another_endpoint(client: &impl Sql, name: &str, own_id: Uuid) 
 }
 
 /// Credentials are stored apart from the URL, which is displayed in many places.
-fn secrets_of(settings: &Settings) -> EndpointSecrets {
+fn secrets_of(endpoint: &Endpoint) -> EndpointSecrets {
     let expose = |secret: &SecretString| secret.expose_secret().to_owned();
-    let (url, credentials) = credentials::split(&settings.url);
+    let (url, credentials) = credentials::split(&endpoint.url);
     EndpointSecrets {
         url,
-        url_credentials: credentials.as_ref().or(settings.url_credentials.as_ref()).map(expose),
-        headers: serde_json::json!(settings.headers).to_string(),
-        secret: Some(expose(&settings.secret)),
-        secret_next: settings.secret_next.as_ref().map(expose),
-        client_key: settings.client_identity.as_ref().map(|identity| expose(&identity.key)),
+        url_credentials: credentials.as_ref().or(endpoint.url_credentials.as_ref()).map(expose),
+        headers: serde_json::json!(endpoint.headers).to_string(),
+        secret: Some(expose(&endpoint.secret)),
+        secret_next: endpoint.secret_next.as_ref().map(expose),
+        client_key: endpoint.client_identity.as_ref().map(|identity| expose(&identity.key)),
     }
 }
 
-pub(crate) fn from_row(client: &impl Sql, row: &Row) -> Result<StoredEndpoint, DatabaseError> {
+pub(crate) fn from_row(client: &impl Sql, row: &Row) -> Result<Endpoint, DatabaseError> {
     let scopes = scope::from_columns(
         row.try_get("aggregate_id")?,
         row.try_get("aggregate_group")?,
         row.try_get("scopes")?,
         row.try_get("excluded_scopes")?,
     );
-    let has_default_scope = row.try_get("has_default_scope")?;
-    Ok(StoredEndpoint {
-        endpoint_id: row.try_get("endpoint_id")?,
-        name: row.try_get("name")?,
-        format: row.try_get("format")?,
-        state: row.try_get("state")?,
+    Ok(Endpoint {
+        scopes,
+        has_default_scope: row.try_get("has_default_scope")?,
         state_reason: row.try_get("state_reason")?,
-        disabled_at: row.try_get("disabled_at")?,
-        settings: Settings {
-            scopes,
-            has_default_scope,
-            ..read_settings(EndpointSecrets::from_row(client, row)?, row)?
-        },
         last_success_at: row.try_get("last_success_at")?,
-        created_at: row.try_get("created_at")?,
-        updated_at: row.try_get("updated_at")?,
+        ..read_settings(EndpointSecrets::from_row(client, row)?, row)?
     })
 }
 
-/// The settings of an endpoint, and the values that are derived from them for storage.
-struct ColumnValues {
-    settings: Settings,
+/// The values that are stored in another form than an [`Endpoint`] has them.
+struct DerivedColumns {
     secrets: EndpointSecrets,
     key_id: String,
     ciphertext: Option<String>,
@@ -354,29 +343,30 @@ struct ColumnValues {
 }
 
 /// A column's name, the cast of its parameter, and its value.
-type Column = (&'static str, &'static str, fn(&ColumnValues) -> &(dyn ToSql + Sync));
+type Column = (&'static str, &'static str, fn(&Endpoint, &DerivedColumns) -> ColumnValue);
 
-/// The written columns that are not in `endpoint_options`.
+/// The written columns that are not in `delivery_options`.
 const BASE_COLUMNS: &[Column] = &[
-    ("url", "", |row| &row.secrets.url),
-    ("url_credentials", "", |row| &row.secrets.url_credentials),
-    ("headers", "::text::jsonb", |row| &row.secrets.headers),
-    ("secret", "", |row| &row.secrets.secret),
-    ("secret_next", "", |row| &row.secrets.secret_next),
-    ("key_id", "", |row| &row.key_id),
-    ("ciphertext", "", |row| &row.ciphertext),
-    ("aggregate_id", "", |row| &row.settings.aggregate_id),
-    ("aggregate_group", "", |row| &row.settings.aggregate_group),
-    ("scopes", "::text::jsonb", |row| &row.scopes),
-    ("has_default_scope", "", |row| &row.settings.has_default_scope),
-    ("excluded_scopes", "::text::jsonb", |row| &row.excluded_scopes),
-    ("client_certificate", "", |row| &row.certificate),
-    ("client_key", "", |row| &row.secrets.client_key),
-    ("client_key_id", "", |row| &row.client_key_id),
-    ("event_types", "", |row| &row.settings.event_types),
-    ("ca_certificates", "", |row| &row.settings.ca_certificates),
-    ("allowed_ranges", "::text[]::cidr[]", |row| &row.ranges),
-    ("timeout_fixed", "", |row| &row.settings.timeout_fixed),
+    ("url", "", |_, derived| Box::new(derived.secrets.url.clone())),
+    ("url_credentials", "", |_, derived| Box::new(derived.secrets.url_credentials.clone())),
+    ("headers", "::text::jsonb", |_, derived| Box::new(derived.secrets.headers.clone())),
+    ("secret", "", |_, derived| Box::new(derived.secrets.secret.clone())),
+    ("secret_next", "", |_, derived| Box::new(derived.secrets.secret_next.clone())),
+    ("key_id", "", |_, derived| Box::new(derived.key_id.clone())),
+    ("ciphertext", "", |_, derived| Box::new(derived.ciphertext.clone())),
+    ("aggregate_id", "", |endpoint, _| Box::new(endpoint.aggregate_id.clone())),
+    ("aggregate_group", "", |endpoint, _| Box::new(endpoint.aggregate_group.clone())),
+    ("scopes", "::text::jsonb", |_, derived| Box::new(derived.scopes.clone())),
+    ("has_default_scope", "", |endpoint, _| Box::new(endpoint.has_default_scope)),
+    ("excluded_scopes", "::text::jsonb", |_, derived| Box::new(derived.excluded_scopes.clone())),
+    ("client_certificate", "", |_, derived| Box::new(derived.certificate.clone())),
+    ("client_key", "", |_, derived| Box::new(derived.secrets.client_key.clone())),
+    ("client_key_id", "", |_, derived| Box::new(derived.client_key_id.clone())),
+    ("event_types", "", |endpoint, _| Box::new(endpoint.event_types.clone())),
+    ("ca_certificates", "", |endpoint, _| Box::new(endpoint.ca_certificates.clone())),
+    ("allowed_ranges", "::text[]::cidr[]", |_, derived| Box::new(derived.ranges.clone())),
+    ("send", "", |endpoint, _| endpoint.send.to_column()),
+    ("timeout_fixed", "", |endpoint, _| Box::new(endpoint.timeout_fixed)),
 ];
 
 fn written_columns() -> impl Iterator<Item = &'static Column> {
@@ -393,32 +383,45 @@ fn column_parameters() -> String {
 }
 
 macro_rules! define_columns {
-    ($($(#[$doc:meta])* $name:ident($input:ty) -> $stored:ty { $($rules:tt)* })*) => {
-        const OPTION_COLUMNS: &[Column] = &[$((stringify!($name), "", |row| &row.settings.$name)),*];
+    ([$($(#[$doc:meta])* $name:ident($input:ty) -> $type:ty $(as $shown:ty)? { $($rules:tt)* })*]) => {
+        const OPTION_COLUMNS: &[Column] = &[$((stringify!($name), "", |endpoint, _| endpoint.$name.to_column())),*];
 
         /// Reads a row that includes [`SETTINGS_COLUMNS`]. Ranges that were made invalid through SQL allow nothing.
-        pub(in crate::store) fn read_settings(secrets: EndpointSecrets, row: &Row) -> Result<Settings, DatabaseError> {
+        pub(in crate::store) fn read_settings(secrets: EndpointSecrets, row: &Row) -> Result<Endpoint, DatabaseError> {
             let ranges: Vec<&str> = row.try_get("allowed_ranges").unwrap_or_default();
             let identity = row.try_get::<_, Option<String>>("client_certificate")?.zip(secrets.client_key);
-            let stored = Settings {
+            let mut unknown_options = UnknownOptions::default();
+            let stored = Endpoint {
+                endpoint_id: row.try_get("endpoint_id")?,
+                name: row.try_get("name")?,
                 url: secrets.url,
                 url_credentials: secrets.url_credentials.map(Into::into),
                 aggregate_id: row.try_get("aggregate_id")?,
                 aggregate_group: row.try_get("aggregate_group")?,
-                scopes: Vec::new(),
-                has_default_scope: false,
                 event_types: row.try_get("event_types")?,
+                format: row.try_get("format")?,
                 headers: parse_headers(&secrets.headers).into_iter().collect(),
                 secret: secrets.secret.unwrap_or_default().into(),
                 secret_next: secrets.secret_next.map(Into::into),
                 ca_certificates: row.try_get("ca_certificates")?,
                 client_identity: identity.map(|(certificate, key)| ClientIdentity { certificate, key: key.into() }),
                 allowed_ranges: AddressRanges::parse(&ranges).unwrap_or_default(),
+                state: row.try_get("state")?,
+                disabled_at: row.try_get("disabled_at")?,
+                send: OptionValue::read(row, "send", &mut unknown_options)?,
+                $($name: OptionValue::read(row, stringify!($name), &mut unknown_options)?,)*
                 timeout_fixed: row.try_get("timeout_fixed")?,
-                $($name: row.try_get(stringify!($name))?,)*
+                unknown_options,
+                created_at: row.try_get("created_at")?,
+                updated_at: row.try_get("updated_at")?,
+                // These are in `OTHER_COLUMNS`.
+                scopes: Vec::new(),
+                has_default_scope: false,
+                state_reason: None,
+                last_success_at: None,
             };
-            Ok(Settings { timeout_ms: row.try_get("timeout_in_force_ms")?, ..stored })
+            Ok(Endpoint { timeout_ms: row.try_get("timeout_in_force_ms")?, ..stored })
         }
     };
 }
-endpoint_options!(define_columns);
+delivery_options!(define_columns);

@@ -1,13 +1,12 @@
 //! Endpoints: the receivers of events, with their settings.
 //!
-//! - `endpoint_rows` reads and writes them, with the `endpoint_columns`. `endpoint_lists` reads many at once, and `options`
-//!   has the delivery options.
+//! - `endpoint_rows` reads and writes them, with the `endpoint_columns`. `endpoint_lists` reads many at once.
 //! - `undelivered` applies a changed setting to pending work, and `cancellation` ends the work of a removed endpoint.
 //! - `endpoint_failures` tracks failing endpoints, and can disable them.
 //! - `scoped_events` finds the events in an endpoint's scopes, `overlaps` the scopes that two owners share, and
 //!   `purge_conditions` the events that a purge may erase.
 //!
-//! This file has the functions for library users, which convert to and from the public types. `resume` can start a job, so
+//! This file has the functions for library users. `resume` can start a job, so
 //! it is only re-exported here.
 
 pub(crate) mod cancellation;
@@ -19,54 +18,19 @@ pub mod endpoint_lists;
 #[doc(hidden)]
 pub mod endpoint_rows;
 pub mod event_kinds;
-pub mod options;
 #[doc(hidden)]
 pub mod overlaps;
 pub(super) mod purge_conditions;
 pub(super) mod scoped_events;
 pub mod undelivered;
 
-use secrecy::SecretString;
 use surehook_runtime::{Database, DatabaseError, Sql};
 
 use self::endpoint_rows as rows;
 pub use self::endpoint_rows::EndpointError;
-use self::options::DeliveryOptionsChange;
 pub use super::jobs::catch_up::resume_endpoint as resume;
-use crate::model::endpoint::{Endpoint, EndpointChange, Scope};
-use crate::model::settings::SettingsChange;
-use crate::model::target::NATIVE;
-
-/// An endpoint to add. Unset settings take their defaults.
-#[derive(Clone, Debug)]
-pub struct NewEndpoint {
-    /// A unique name.
-    pub name: String,
-    /// Where webhooks are POSTed.
-    pub url: String,
-    /// The aggregates whose events it receives.
-    pub scope: Scope,
-    /// The payload format.
-    pub format: String,
-    /// The primary secret. `None` generates one from 256 random bits.
-    pub secret: Option<SecretString>,
-    /// Other settings. The fields above override its `url`, `scope` and `secret`.
-    pub settings: EndpointChange,
-}
-
-impl NewEndpoint {
-    /// An endpoint of the native format with every default.
-    pub fn new(name: impl Into<String>, url: impl Into<String>, scope: Scope) -> Self {
-        Self {
-            name: name.into(),
-            url: url.into(),
-            scope,
-            format: NATIVE.into(),
-            secret: None,
-            settings: EndpointChange::default(),
-        }
-    }
-}
+use crate::model::endpoint::{Endpoint, EndpointChange, NATIVE};
+use crate::model::scope::Scope;
 
 /// The result of [`remove`].
 #[derive(Clone, Debug, serde::Serialize)]
@@ -77,26 +41,17 @@ pub struct Removed {
     pub cancelled: i64,
 }
 
-/// Adds an endpoint, which receives events from now on. The result includes its secret, which may have been generated.
-/// If a call committed but its response was lost, repeating it returns `NameTaken`.
-pub async fn add(database: &Database, new: NewEndpoint) -> Result<Endpoint, EndpointError> {
-    add_in(&database.session().await?, new).await
-}
-
-/// Like [`add`], within a transaction that the caller commits.
-pub async fn add_in(client: &impl Sql, new: NewEndpoint) -> Result<Endpoint, EndpointError> {
-    add_with_options(client, new, &DeliveryOptionsChange::default()).await
-}
-
-/// Like [`add_in`], and also sets the delivery options. The URL may be an address in their allowed ranges.
-pub async fn add_with_options(
-    transaction: &impl Sql,
-    new: NewEndpoint,
-    change: &DeliveryOptionsChange,
+/// Adds an endpoint in a payload format, such as `native`, which receives events from now on. The settings need a `url`.
+///
+/// The result includes its secret, which may have been generated. If a call committed but its response was lost,
+/// repeating it returns `NameTaken`.
+pub async fn add(
+    database: &Database,
+    name: &str,
+    format: &str,
+    settings: EndpointChange,
 ) -> Result<Endpoint, EndpointError> {
-    let settings = EndpointChange { url: Some(new.url), scope: Some(new.scope), secret: new.secret, ..new.settings };
-    let change = change.added_to(SettingsChange::from(settings));
-    Ok(rows::add(transaction, &new.name, &new.format, change).await?.into())
+    rows::add(&database.session().await?, name, format, settings).await
 }
 
 /// Creates the endpoint of an in-process subscriber if it is missing. Its events are queued until a worker with that
@@ -107,8 +62,9 @@ pub async fn subscribe(
     scope: Scope,
     settings: EndpointChange,
 ) -> Result<Endpoint, EndpointError> {
-    let url = format!("{}{name}", crate::model::endpoint::SUBSCRIBER_SCHEME);
-    match add(database, NewEndpoint { settings, ..NewEndpoint::new(name, &*url, scope) }).await {
+    let url = format!("{}{name}", crate::model::endpoint_url::SUBSCRIBER_SCHEME);
+    let settings = EndpointChange { url: Some(url.clone()), scope: Some(scope), ..settings };
+    match add(database, name, NATIVE, settings).await {
         Err(EndpointError::NameTaken(taken)) => {
             let found = find(database, name).await?;
             if found.url == url { Ok(found) } else { Err(EndpointError::NameTaken(taken)) }
@@ -119,12 +75,12 @@ pub async fn subscribe(
 
 /// One endpoint by its name or id. A removed one is found by its id only.
 pub async fn find(database: &Database, name_or_id: &str) -> Result<Endpoint, EndpointError> {
-    Ok(rows::find(&database.session().await?, name_or_id).await?.into())
+    rows::find(&database.session().await?, name_or_id).await
 }
 
 /// Lists endpoints by name. With `with_removed`, removed endpoints follow the others.
 pub async fn list(database: &Database, with_removed: bool) -> Result<Vec<Endpoint>, DatabaseError> {
-    Ok(rows::list(database, with_removed).await?.into_iter().map(Into::into).collect())
+    rows::list(database, with_removed).await
 }
 
 /// Changes settings and returns the updated endpoint. Workers apply them from their next claim; deliveries in flight
@@ -145,12 +101,12 @@ pub async fn set_in(
     name_or_id: &str,
     change: EndpointChange,
 ) -> Result<Endpoint, EndpointError> {
-    Ok(rows::update(transaction, name_or_id, change.into()).await?.into())
+    rows::update(transaction, name_or_id, change).await
 }
 
 /// Pauses deliveries to an endpoint. Updates one row, whatever the size of the backlog. May be repeated.
 pub async fn pause(database: &Database, name_or_id: &str, reason: &str) -> Result<Endpoint, EndpointError> {
-    Ok(rows::set_paused(database, name_or_id, Some(reason)).await?.into())
+    rows::set_paused(database, name_or_id, Some(reason)).await
 }
 
 /// Removes an endpoint, erases its credentials and cancels its pending deliveries. Responses to requests in flight are
@@ -160,5 +116,5 @@ pub async fn pause(database: &Database, name_or_id: &str, reason: &str) -> Resul
 /// and the sweep cancels the rest. After a `Database` error the removal may have committed; repeat it by id.
 pub async fn remove(database: &Database, name_or_id: &str) -> Result<Removed, EndpointError> {
     let (endpoint, cancelled) = rows::remove(database, name_or_id).await?;
-    Ok(Removed { endpoint: endpoint.into(), cancelled })
+    Ok(Removed { endpoint, cancelled })
 }

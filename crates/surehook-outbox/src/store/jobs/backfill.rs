@@ -154,7 +154,7 @@ pub async fn create(
 }
 
 async fn alive(client: &impl Sql, endpoint_id: Uuid) -> Result<Endpoint, BackfillError> {
-    let endpoint = Endpoint::from(endpoint_rows::find(client, &endpoint_id.to_string()).await?);
+    let endpoint = endpoint_rows::find(client, &endpoint_id.to_string()).await?;
     match endpoint.state {
         EndpointState::Removed => Err(BackfillError::EndpointRemoved { name: endpoint.name }),
         EndpointState::Active | EndpointState::Paused => Ok(endpoint),

@@ -11,7 +11,6 @@ use uuid::Uuid;
 use super::outdated::OutdatedPushes;
 use super::{Backfill, BackfillError, DEFAULT_RATE, Job, backfill};
 use crate::model::endpoint::{Endpoint, EndpointState};
-use crate::model::settings::StoredEndpoint;
 use crate::model::subject::subject_of;
 use crate::store::column;
 use crate::store::endpoints::scoped_events::IS_BUILT_IN;
@@ -24,7 +23,7 @@ use crate::store::operate::{ReplaySettings, SubjectOf, replay_placed};
 #[derive(Debug)]
 pub struct CaughtUp {
     /// The endpoint, which is now active.
-    pub endpoint: StoredEndpoint,
+    pub endpoint: Endpoint,
     /// The number of dead letters that were queued.
     pub replayed: u64,
     /// The job that sends the events since the endpoint was disabled. `None` if it was not disabled.
@@ -37,7 +36,7 @@ pub struct CaughtUp {
 #[derive(Debug)]
 pub enum Resumed {
     /// The endpoint was not disabled, so it has missed nothing.
-    Unpaused(Box<StoredEndpoint>),
+    Unpaused(Box<Endpoint>),
     /// The endpoint was disabled.
     CaughtUp(Box<CaughtUp>),
 }
@@ -56,12 +55,12 @@ struct Gaps {
 pub async fn resume_endpoint(database: &Database, name_or_id: &str) -> Result<Endpoint, EndpointError> {
     let Endpoint { endpoint_id, name, .. } = endpoints::find(database, name_or_id).await?;
     match Box::pin(resume(database, endpoint_id, subject_of, DEFAULT_RATE)).await {
-        Ok(Resumed::Unpaused(endpoint)) => Ok((*endpoint).into()),
+        Ok(Resumed::Unpaused(endpoint)) => Ok(*endpoint),
         Ok(Resumed::CaughtUp(caught_up)) => {
             if let Some(oldest) = caught_up.expired_before {
                 tracing::warn!(endpoint = name, %oldest, "retention has deleted the missed events before this time");
             }
-            Ok(caught_up.endpoint.into())
+            Ok(caught_up.endpoint)
         }
         Err(BackfillError::Endpoint(error)) => Err(error),
         Err(BackfillError::Database(error)) => Err(error.into()),
@@ -123,7 +122,7 @@ async fn lock_endpoint(transaction: &Transaction<'_>, endpoint_id: Uuid) -> Resu
     Ok(Gaps { disabled_at: past(row.try_get("disabled_at")?), declined_since: past(row.try_get("missed_since")?) })
 }
 
-async fn activate(transaction: &Transaction<'_>, endpoint_id: Uuid) -> Result<StoredEndpoint, BackfillError> {
+async fn activate(transaction: &Transaction<'_>, endpoint_id: Uuid) -> Result<Endpoint, BackfillError> {
     Ok(endpoint_rows::set_state(transaction, &endpoint_id.to_string(), EndpointState::Active, None).await?)
 }
 
@@ -144,7 +143,7 @@ async fn catch_up_since(
 
     let mut caught_up = CaughtUp { endpoint, replayed, backfill: None, expired_before: None };
     if let Some(since) = missed_since {
-        if caught_up.endpoint.settings.ordered {
+        if caught_up.endpoint.ordered {
             // Until this transaction commits, events still miss the endpoint, in any lane. The backfill releases the
             // other lanes once it has seen those events.
             statement!(
@@ -155,7 +154,7 @@ async fn catch_up_since(
             );
             transaction.run(&HOLD_ALL_LANES, &[&endpoint_id]).await?;
         }
-        let endpoint = Endpoint::from(caught_up.endpoint.clone());
+        let endpoint = caught_up.endpoint.clone();
         let mut wanted = Backfill { since, rate };
         let mut created = backfill::create_in(transaction, &endpoint, &wanted, OutdatedPushes::Skip).await;
         if let Err(BackfillError::Removed { oldest }) = created {

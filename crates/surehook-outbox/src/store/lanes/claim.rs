@@ -20,9 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jiff::Timestamp;
-use secrecy::ExposeSecret as _;
 use surehook_runtime::{DatabaseError, RunStatement as _, Session, Sql, Statement, statement};
-use surehook_webhook::secret::Secret;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -32,8 +30,9 @@ use super::claim_statements::{
 };
 use crate::model::clock::milliseconds;
 use crate::model::delivery;
-use crate::model::retry::{Conflict, Head, Policy};
-use crate::model::target::{NATIVE, Prepared, Target};
+use crate::model::endpoint::NATIVE;
+use crate::model::retry::Head;
+use crate::model::target::Target;
 use crate::store::column;
 use crate::store::endpoints::endpoint_columns::read_version;
 use crate::store::endpoints::endpoint_rows::read_settings;
@@ -98,10 +97,10 @@ pub struct ActiveEndpoint {
 
 /// The result of a poll.
 pub(crate) struct Polled {
-    /// Without the endpoints that cannot be decrypted.
+    /// Without the endpoints whose settings cannot be read.
     pub(crate) due: DueEndpoints,
     /// The error of one of those.
-    pub(crate) decrypted: Result<(), DatabaseError>,
+    pub(crate) readable: Result<(), DatabaseError>,
     /// The size of the settings of each endpoint whose settings are large.
     pub(crate) large_bytes: HashMap<Uuid, usize>,
 }
@@ -111,7 +110,7 @@ pub(crate) async fn poll_readable_endpoints(session: &Session, known: &[Uuid]) -
     let rows = session.fetch_all(&POLL_DUE_ENDPOINTS, &[&known]).await?;
 
     let mut endpoints = Vec::with_capacity(rows.len());
-    let mut decrypted = Ok(());
+    let mut readable = Ok(());
     let mut large_bytes = HashMap::new();
     for row in &rows {
         if let Some(bytes) = row.get::<_, Option<i32>>("large_bytes") {
@@ -124,12 +123,12 @@ pub(crate) async fn poll_readable_endpoints(session: &Session, known: &[Uuid]) -
                 due_since: row.get("due_since"),
                 has_suspect: row.get("has_suspect"),
             }),
-            Err(error) => decrypted = Err(error),
+            Err(error) => readable = Err(error),
         }
     }
 
     let now = rows.first().map(|row| row.get("now"));
-    Ok(Polled { due: DueEndpoints { now, endpoints }, decrypted, large_bytes })
+    Ok(Polled { due: DueEndpoints { now, endpoints }, readable, large_bytes })
 }
 
 /// An endpoint as a worker would see it, even while it is paused. `None` if it is unknown or removed.
@@ -361,37 +360,11 @@ fn delivery(row: &Row) -> Option<delivery::Delivery> {
     })
 }
 
+/// Fails if the settings cannot be decrypted, or have a value that only a later release knows.
 pub(crate) fn target(session: &impl Sql, row: &Row) -> Result<Target, DatabaseError> {
-    let settings = read_settings(EndpointSecrets::from_row(session, row)?, row)?;
-    let count = |value: i32| value.unsigned_abs();
-    let milliseconds = |value: i32| Duration::from_millis(count(value).into());
-    let conflict = match settings.conflict.as_str() {
-        "success" => Conflict::Success,
-        "strike" => Conflict::Strike,
-        _ => Conflict::SuccessIfMayHaveArrived,
-    };
-    let secrets = std::iter::once(&settings.secret).chain(&settings.secret_next);
-
-    Ok(Target {
-        endpoint_id: row.get("endpoint_id"),
-        name: row.get("name"),
-        url: settings.url.clone(),
-        secrets: secrets.map(|text| Secret::parse(text.expose_secret()).map_err(|error| error.to_string())).collect(),
-        headers: settings.headers.clone().into_iter().collect(),
-        format: row.get("format"),
-        allow_private: settings.allow_private,
-        timeout: milliseconds(settings.timeout_ms),
-        in_flight_max: usize::try_from(settings.in_flight_max).unwrap_or(1),
-        rate_max_per_s: settings.rate_max_per_s.map(count),
-        block_on_dead: settings.on_dead == "block",
-        policy: Policy {
-            max_attempts: count(settings.max_attempts),
-            max_unanswered: count(settings.max_unanswered),
-            count_every_silence: settings.count_every_silence,
-            max_age: Duration::from_secs(count(settings.max_age_s).into()),
-            retry_max_delay: milliseconds(settings.retry_max_delay_ms),
-            conflict,
-        },
-        route: Prepared::with(settings, read_version(row)?, TemplateSecrets::from_row(session, row)?.path_keys),
-    })
+    let endpoint = read_settings(EndpointSecrets::from_row(session, row)?, row)?;
+    if let Err(error) = endpoint.unknown_options.check() {
+        return Err(DatabaseError::Unsuitable(format!("the deliveries of endpoint {} wait: {error}", endpoint.name)));
+    }
+    Ok(Target::new(endpoint, read_version(row)?, TemplateSecrets::from_row(session, row)?.path_keys))
 }

@@ -8,9 +8,9 @@ use surehook_webhook::Secret;
 use uuid::Uuid;
 
 use crate::model::delivery::Delivery;
+use crate::model::endpoint::{EndpointChange, NATIVE};
 use crate::model::scope::Selector;
-use crate::model::settings::SettingsChange;
-use crate::model::target::{NATIVE, Target};
+use crate::model::target::Target;
 use crate::store::endpoints::endpoint_rows;
 use crate::store::lanes::claim::{self, Quota, Reading};
 use crate::store::lanes::claim_statements;
@@ -39,13 +39,13 @@ impl TemporaryEndpoint {
         aggregate_id: Uuid,
         secret: &Secret,
     ) -> Result<Self, DatabaseError> {
-        let change = SettingsChange {
+        let change = EndpointChange {
             url: Some("http://localhost/".into()),
             allow_private: Some(true),
             scopes: Some(vec![Selector::Aggregate(aggregate_id.to_string())]),
             event_types: Some(Some(vec![EVENT_TYPE.into()])),
             secret: Some(secret.expose_text().into()),
-            ..SettingsChange::default()
+            ..EndpointChange::default()
         };
         let stored = endpoint_rows::add(transaction, &format!("self-check-{aggregate_id}"), NATIVE, change).await;
         let stored = stored.map_err(|error| {

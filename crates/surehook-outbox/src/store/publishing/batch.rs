@@ -9,8 +9,8 @@ use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, statement}
 
 use super::enqueue::{Caller, Enqueued, NewEvent, Rendering, fan_out};
 use super::routing::{COLUMNS, Router, read_subscription};
+use crate::model::endpoint::NATIVE;
 use crate::model::routing::{Decision, Event, Subscription, storable};
-use crate::model::target::NATIVE;
 
 /// The routing settings that one decision loads, the smallest first. The job service routes the events of the remaining
 /// endpoints, one endpoint at a time.

@@ -6,8 +6,8 @@ use surehook_runtime::{DatabaseError, RunStatement as _, Sql, Transaction, read_
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use crate::model::endpoint::TEMPLATE;
 use crate::model::routing::{Decision, Event, Subscription};
-use crate::model::target::TEMPLATE;
 use crate::store::endpoints::endpoint_columns::read_version;
 use crate::store::installation::encryption::Cipher;
 use crate::store::installation::encryption::template::{self, TemplateSecrets};

@@ -16,6 +16,7 @@ use surehook_runtime::error::error_chain;
 use super::sending::Turn;
 use super::{Attempted, LaneRun, Step};
 use crate::model::delivery::Delivery;
+use crate::model::delivery_options::OnDead;
 use crate::model::retry::{Head, Next};
 use crate::store::lanes::claim::Range;
 use crate::store::lanes::failing_lanes::{self, Overtaker, Passing};
@@ -28,7 +29,7 @@ impl LaneRun {
     /// Reports the failed attempt of the lane's head, after letting later deliveries pass.
     pub(super) async fn conclude_or_overtake(&mut self, head: Delivery, mut failed: Attempted) -> Step {
         // An unrecorded report would refer to the numbers before the move.
-        if self.target.block_on_dead || head.seq >= self.lane.last_seq || !self.unrecorded.is_empty() {
+        if self.target.on_dead == OnDead::Block || head.seq >= self.lane.last_seq || !self.unrecorded.is_empty() {
             return self.conclude(head, failed);
         }
 

@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::{LaneRun, Step, jitter};
 use crate::http::{Details, Sent};
 use crate::model::delivery::Delivery;
+use crate::model::delivery_options::OnDead;
 use crate::model::failure::FailureCause;
 use crate::model::retry::{AttemptOutcome, DeathReason, Head, Next, Verdict};
 use crate::model::send_mode::{WITHHELD, WITHHELD_CODE};
@@ -125,7 +126,7 @@ impl LaneRun {
             Next::Retry(delay) => (None, Some(Release::After(delay))),
             Next::PauseEndpoint => (None, Some(Release::Now)),
             // A blocking dead letter stays at the head until an operator replays or skips it.
-            Next::Dead(_) if self.target.block_on_dead => (Some(Ends::Failed), Some(Release::Blocked)),
+            Next::Dead(_) if self.target.on_dead == OnDead::Block => (Some(Ends::Failed), Some(Release::Blocked)),
             Next::Dead(_) => (Some(Ends::Failed), None),
         }
     }
@@ -212,7 +213,7 @@ impl LaneRun {
             ..Report::default()
         };
 
-        if self.target.block_on_dead {
+        if self.target.on_dead == OnDead::Block {
             self.report(seq - 1, head, Some(message.to_owned()), report, Some(Release::Blocked));
             return Step::Released;
         }
@@ -247,7 +248,7 @@ impl LaneRun {
             first_tried_at,
             last_error,
             release,
-            lease: claim::lease(self.target.timeout, self.shared.settings.deliveries_per_read),
+            lease: claim::lease(self.target.timeout(), self.shared.settings.deliveries_per_read),
         });
 
         report.charges = vec![self.shared.unrecorded.charge(&self.unrecorded, report.content_bytes())];

@@ -20,7 +20,7 @@ use surehook_runtime::crash::point;
 use super::LaneRun;
 use crate::http::{Details, Sent};
 use crate::model::delivery::{DATABASE_IS_SLOW, Delivery};
-use crate::model::endpoint::subscriber_name;
+use crate::model::endpoint_url::subscriber_name;
 use crate::model::retry::{AttemptResponse, DeathReason, Head};
 use crate::model::target::request::{CheckedRequest, Obstacle, PathState};
 use crate::store::lanes::record::Release;
@@ -149,7 +149,7 @@ impl LaneRun {
         }
 
         self.settings_state() == SettingsState::Current
-            && Instant::now() + self.target.timeout < self.lease.lease_ends()
+            && Instant::now() + self.target.timeout() < self.lease.lease_ends()
             && self.shared.fence.generation() == Some(self.generation)
     }
 
@@ -177,7 +177,7 @@ async fn exchange(shared: &Shared, request: CheckedRequest<'_>, mut head: Head) 
     let (target, delivery, body) = request.into_parts();
     if let Some(name) = subscriber_name(&target.url) {
         head.may_have_arrived |= delivery.replay;
-        let sent = shared.settings.subscribers.call(name, delivery, body, &head, target.timeout).await;
+        let sent = shared.settings.subscribers.call(name, delivery, body, &head, target.timeout()).await;
         return (sent, Details::default());
     }
     shared.sender.attempt(target, delivery, body, shared.clock.now().as_second()).await

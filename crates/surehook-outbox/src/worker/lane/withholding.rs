@@ -16,12 +16,12 @@ impl LaneRun {
     /// Replays and redeliveries are requested explicitly, so they are never withheld.
     pub(super) fn is_withheld(&self, delivery: &Delivery) -> bool {
         let is_requested = delivery.replay || delivery.has_new_id;
-        !is_requested && self.target.settings().send_mode().withholds(&delivery.event_type)
+        !is_requested && self.target.send.withholds(&delivery.event_type)
     }
 
     /// The first deliveries behind the lane's head that will be withheld.
     pub(super) async fn withheld_behind(&self, head: &Delivery) -> Vec<OrdinaryDelivery> {
-        let mode = self.target.settings().send_mode();
+        let mode = self.target.send;
         if mode == SendMode::Always {
             return Vec::new();
         }

@@ -40,7 +40,7 @@ impl Sampler<'_> {
 
         self.heads[0].result_within = self.run.result_within;
         self.heads[0].due_at = Box::pin(self.read_unbuilt_head()).await?;
-        if self.run.policy.expects_only_usual && self.run.extent != CheckExtent::Brief {
+        if self.run.policy.expects_only_usual() && self.run.extent != CheckExtent::Brief {
             Box::pin(self.search_stopped_workflows()).await?;
         }
         Ok(())
@@ -55,7 +55,7 @@ impl Sampler<'_> {
         if !self.lacks_usual_build(0, &usual) || self.read_end_of_builds().await? {
             return Ok(None);
         }
-        if self.run.policy.expects_only_usual {
+        if self.run.policy.expects_only_usual() {
             Box::pin(self.read_excuses()).await?;
         }
 

@@ -123,7 +123,7 @@ pub(super) async fn read(
 
     let others = facts::latest_statuses(run.database, repository.repository_id).await?;
     let mut sample = RepositorySample::new(&repository.name, &heads, &others, &known, &run.glob);
-    if run.policy.expects_only_usual {
+    if run.policy.expects_only_usual() {
         sample.find_stopped_workflows(&heads, &known);
     }
     sample.workflows = workflows;
@@ -166,7 +166,7 @@ async fn known_builds(run: &CheckRun<'_>, repository: &SampledRepository) -> Res
     let excuses = excuses::of_repository(&session, run.policy.endpoint_id, repository.repository_id).await?;
     let record = records::find_summary(&session, run.policy.endpoint_id, repository.repository_id).await?;
 
-    let record = record.for_glob(&run.policy.context);
+    let record = record.for_glob(run.policy.context());
     if run.policy.chooses_contexts() {
         precedents = record.usual_ci().own_precedents(precedents);
     }

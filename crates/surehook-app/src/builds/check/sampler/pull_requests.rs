@@ -144,7 +144,7 @@ impl Sampler<'_> {
 
         let head = &mut self.heads[index];
         head.has_skip_marker = self.run.honors_skip_markers && commit.is_some_and(|commit| commit.has_skip_marker);
-        if self.run.policy.expects_only_usual && !head.has_skip_marker {
+        if self.run.policy.expects_only_usual() && !head.has_skip_marker {
             let change = ChangeSet::PullRequest(pull.number);
             head.paths = client.changed_paths(source.upstream_id, &source.name, change).await?;
             if let Some(target) = pull.facts.base_branch.clone() {

@@ -45,7 +45,7 @@ impl Sampler<'_> {
             let CheckRun { database, policy, .. } = self.run;
             let record =
                 records::find(&database.session().await?, policy.endpoint_id, self.repository.repository_id).await?;
-            let known = UsualBuilds { record: record.for_glob(&policy.context), ..UsualBuilds::default() };
+            let known = UsualBuilds { record: record.for_glob(policy.context()), ..UsualBuilds::default() };
             outlook = self.outlook(&known, index, &input).await?;
         }
         self.heads[index].actions = outlook;

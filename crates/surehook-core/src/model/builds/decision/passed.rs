@@ -76,7 +76,7 @@ pub fn judge<'a>(labeled: &'a LabeledFacts, update: &Update, due: &Due, now: Tim
     // A survey asks the forge for its disabled workflows only after the deadline, and needs time for that.
     let deadlines = if due.is_provisional && matches!(lack, Lack::Workflows(_)) { 2 } else { 1 };
     let latest = build.jobs.iter().map(|job| job.report.status.created_at).max().unwrap_or(status.created_at);
-    let wait = SignedDuration::from_secs(deadlines * i64::from(labeled.policy.limits.0));
+    let wait = SignedDuration::from_secs(deadlines * i64::from(labeled.policy.within_s()));
     let until = latest.checked_add(wait).unwrap_or(Timestamp::MAX);
 
     match lack {

@@ -105,7 +105,7 @@ pub fn show<'a>(
         covered_by: None,
         lack: None,
         ignored_context: None,
-        due_at: awaited.and_then(|stored| stored.due_at(all.policy.limits)),
+        due_at: awaited.and_then(|stored| stored.due_at(all.policy.limits())),
         assumed_for: any.assumed_for,
         is_optional: any.is_optional,
     };

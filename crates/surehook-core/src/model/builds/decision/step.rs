@@ -18,7 +18,7 @@ use crate::model::builds::facts::keys::{EventKeys, MissedUpdate};
 use crate::model::builds::facts::update::{BuildTarget, Update};
 use crate::model::builds::labels::coverage::{Coverage, Question};
 use crate::model::builds::labels::roles::LabeledFacts;
-use crate::model::builds::policy::Policy;
+use crate::model::builds::policy::BuildPolicy;
 use crate::model::builds::usual::actions::ActionsOutlook;
 use crate::model::builds::usual::memories::UsualBuilds;
 
@@ -101,7 +101,7 @@ pub fn step<'a>(
     let coverage =
         labeled.coverage_for(build.push, if has_paged_unstarted { Question::LateStart } else { Question::Wait });
 
-    let next = stored.advance(coverage, policy.limits, build.known_until);
+    let next = stored.advance(coverage, policy.limits(), build.known_until);
     let mut decision = Decision::new(next, coverage);
 
     if stored.becomes_missing(next) {
@@ -113,7 +113,7 @@ pub fn step<'a>(
         }
     }
 
-    if policy.expects_only_usual && coverage.own.is_some() && decision.next != stored {
+    if policy.expects_only_usual() && coverage.own.is_some() && decision.next != stored {
         let is_unaided = stored.state == ExpectationState::Expected && !build.is_rescued;
         decision.lessons.push(if is_unaided { Lesson::Built } else { Lesson::BuiltLate });
     }
@@ -148,7 +148,7 @@ impl Overdue<'_> {
         let Self { labeled, build, .. } = *self;
         let policy = &labeled.policy;
         let usual =
-            if policy.expects_only_usual { Some(requested.usual.as_ref().ok_or(NeededFact::Usual)?) } else { None };
+            if policy.expects_only_usual() { Some(requested.usual.as_ref().ok_or(NeededFact::Usual)?) } else { None };
 
         let mut overdue = OverdueBuild {
             start: BuildStart::of(labeled, build.push, decision.next, decision.coverage),
@@ -160,10 +160,10 @@ impl Overdue<'_> {
             has_doubtful_build: labeled.has_doubtful_build(build.push),
             rescue: None,
             age: build.now.duration_since(build.delivered_at),
-            within_s: policy.limits.0,
+            within_s: policy.within_s(),
         };
         if policy.may_rescue() && !build.is_sent && overdue.seems_lost() {
-            let needed = NeededFact::Rescue { due_at: decision.next.due_at(policy.limits) };
+            let needed = NeededFact::Rescue { due_at: decision.next.due_at(policy.limits()) };
             overdue.rescue = Some(self.refuted_rescue(decision.coverage).or(requested.rescue).ok_or(needed)?);
         }
 
@@ -265,9 +265,9 @@ impl<'a> StoredBuild<'a> {
     }
 
     /// The build as a member of its CI server's queue.
-    pub fn awaited(self, policy: &Policy) -> AwaitedBuild<'a> {
+    pub fn awaited(self, policy: &BuildPolicy) -> AwaitedBuild<'a> {
         let Self { push, delivered_at, expectation, .. } = self;
-        AwaitedBuild { endpoint_id: policy.endpoint_id, push, delivered_at, expectation, limits: policy.limits }
+        AwaitedBuild { endpoint_id: policy.endpoint_id, push, delivered_at, expectation, limits: policy.limits() }
     }
 
     /// Whether it is dismissed instead of getting the state `next`. A fork does not excuse a build that hangs.

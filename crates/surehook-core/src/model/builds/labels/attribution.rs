@@ -16,7 +16,7 @@ use crate::model::builds::facts::context_glob::ContextGlob;
 use crate::model::builds::facts::sightings::{PUSHED_TOGETHER_WITHIN, SharedPush, Sighting, SightingKind};
 use crate::model::builds::facts::status::{StatusState, Trigger};
 use crate::model::builds::facts::update::{MERGE_QUEUE, Update, UpdateKind, short_ref_name};
-use crate::model::builds::policy::Policy;
+use crate::model::builds::policy::BuildPolicy;
 use crate::model::builds::usual::precedent::Precedents;
 
 /// One update, seen by one endpoint, with the other sightings of its commit.
@@ -24,7 +24,7 @@ pub(super) struct Attribution<'u, 'a> {
     pub(super) update: &'u Update,
     pub(super) sightings: &'a [Sighting],
     pub(super) shared: &'a [SharedPush],
-    pub(super) policy: &'a Policy,
+    pub(super) policy: &'a BuildPolicy,
     pub(super) glob: &'a ContextGlob,
     /// The repository's precedents, if the endpoint expects only usual builds.
     pub(super) all_precedents: Option<&'a Precedents>,
@@ -36,7 +36,7 @@ impl<'a> Attribution<'_, 'a> {
     /// Whether the update is satisfied by a build that was made for another one.
     pub(super) fn accepts_any_build(&self, all: &[Dated<'_>]) -> bool {
         match self.update.kind {
-            UpdateKind::Advance => self.policy.shares_builds && self.was_in_merge_queue(all),
+            UpdateKind::Advance => self.policy.shares_builds() && self.was_in_merge_queue(all),
             UpdateKind::Tag => false,
             UpdateKind::Reset => !self.is_commit_new(),
             UpdateKind::NoCommits => true,
@@ -90,7 +90,7 @@ impl<'a> Attribution<'_, 'a> {
 
         let pushed_at = self.update.target.pushed_at;
         let is_late = |dated: &Dated<'_>| dated.started_at.duration_since(pushed_at) > PUSHED_TOGETHER_WITHIN;
-        self.all_precedents.is_some() && !self.policy.shares_builds && statuses.iter().all(is_late)
+        self.all_precedents.is_some() && !self.policy.shares_builds() && statuses.iter().all(is_late)
     }
 
     /// Whether each status names another kind of update as its trigger, such as a tag where the update is a branch's.
@@ -114,7 +114,7 @@ impl<'a> Attribution<'_, 'a> {
                 && other.at.duration_since(dated.started_at).abs() <= PUSHED_TOGETHER_WITHIN
         };
         update.class.is_tag()
-            && !self.policy.shares_builds
+            && !self.policy.shares_builds()
             && dated.report.trigger() == Some(Trigger::Branch)
             && !update.is_directly_followed_by(dated.started_at)
             && self.others().any(is_cause)

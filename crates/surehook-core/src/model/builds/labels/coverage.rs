@@ -129,7 +129,7 @@ impl LabeledFacts {
         } else if let Some(own) = self.proven_progress(update, &earlier, Question::Result) {
             (own, self.proofs_among(update, &earlier), false)
         } else {
-            (builds.accepted.filter(|_| !update.needs_rebuild(self.policy.shares_builds))?, of_head, true)
+            (builds.accepted.filter(|_| !update.needs_rebuild(self.policy.shares_builds()))?, of_head, true)
         };
         let mut build = self.commit_build(update, progress, proofs);
         build.is_accepted = is_accepted;
@@ -158,7 +158,7 @@ impl LabeledFacts {
         let own =
             builds.own.or_else(|| self.proven_progress(update, &self.statuses_of_earlier_commit(update), question));
 
-        let needs_rebuild = update.needs_rebuild(self.policy.shares_builds);
+        let needs_rebuild = update.needs_rebuild(self.policy.shares_builds());
         let accepted = if needs_rebuild { None } else { builds.accepted };
         let has_nothing_new = accepted.is_some() || (update.kind == UpdateKind::NoCommits && !needs_rebuild);
         let of_commit = own.or(accepted);
@@ -255,7 +255,7 @@ impl LabeledFacts {
         }
 
         let reported = self.builds_among(update, &all);
-        let accepts_old_build = proven.accepted.is_none() && !update.needs_rebuild(self.policy.shares_builds);
+        let accepts_old_build = proven.accepted.is_none() && !update.needs_rebuild(self.policy.shares_builds());
         let unproven = reported.own.or(reported.accepted.filter(|_| accepts_old_build));
         Builds {
             own: proven.own.map(|own| question.choose(own, reported.own.unwrap_or(own))),

@@ -142,7 +142,7 @@ impl LabeledFacts {
         // If the endpoint chooses its contexts, the precedents have decided this.
         if !self.policy.chooses_contexts() && known.any(|name| !is_auxiliary(name)) {
             Reporter::CiServer
-        } else if is_auxiliary(&self.policy.context) {
+        } else if is_auxiliary(self.policy.context()) {
             Reporter::Bot
         } else {
             Reporter::Preview

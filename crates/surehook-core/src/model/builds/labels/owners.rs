@@ -50,7 +50,7 @@ impl LabeledFacts {
 
     pub(super) fn attribution<'u>(&self, update: &'u Update) -> Attribution<'u, '_> {
         let sightings = self.facts.sightings.get(&update.target.commit_sha);
-        let shared = if self.policy.shares_builds { None } else { self.facts.shared.get(&update.target.event_id) };
+        let shared = if self.policy.shares_builds() { None } else { self.facts.shared.get(&update.target.event_id) };
 
         Attribution {
             update,

@@ -14,7 +14,7 @@ use crate::model::builds::facts::keys::UpdateKeys;
 use crate::model::builds::facts::reporter::is_github_workflow;
 use crate::model::builds::facts::status::{Report, StartFailure, Trigger};
 use crate::model::builds::facts::update::{BuildTarget, SkipRequest, Update};
-use crate::model::builds::policy::Policy;
+use crate::model::builds::policy::{BuildPolicy, ExpectedBuilds};
 use crate::model::builds::usual::memories::UsualBuilds;
 use crate::model::builds::usual::record::BuildRecord;
 use crate::model::builds::usual::recorded_update::{RecordedUpdate, RunSource, recorded_name};
@@ -64,7 +64,12 @@ impl BuildRecord {
         let update = head.update(class, statuses.iter().map(|report| report.status.created_at).min()?);
         let target = update.target.clone();
 
-        let policy = Policy { context: self.glob().to_owned(), expects_only_usual: true, ..Policy::default() };
+        let policy = BuildPolicy {
+            expect_status: Some(self.glob().to_owned()),
+            expect_within_s: Some(0),
+            expect_builds: ExpectedBuilds::Usual,
+            ..BuildPolicy::default()
+        };
         let mut usual = UsualBuilds::default();
         usual.record.usual_ci.accepted.clone_from(&self.usual_ci.accepted);
         Some((BuildFacts::of_update(update, statuses.to_vec()).label(policy, &usual), target))

@@ -188,7 +188,7 @@ impl SharedPush {
 
 /// A push does not compete if any build of its commit satisfies it, as when it creates a branch at an old commit.
 fn competes_for_builds(update: &Update, attribution: &Attribution<'_, '_>) -> bool {
-    if update.needs_rebuild(attribution.policy.shares_builds) {
+    if update.needs_rebuild(attribution.policy.shares_builds()) {
         return true;
     }
 

@@ -8,7 +8,7 @@
 //! | An unknown context, or a run of `pull_request_target` or a review, where the class has a [`UsualCi`] | Bystander | No | Delays and fails the build |
 //! | Anything else | Proof | Yes | |
 //!
-//! Only an endpoint that [chooses its contexts](Policy::chooses_contexts) has auxiliary statuses and bystanders. An
+//! Only an endpoint that [chooses its contexts](BuildPolicy::chooses_contexts) has auxiliary statuses and bystanders. An
 //! unknown context may be the team's real CI server, so the build waits for it. No failure but that of a proof ends the
 //! wait for a pending proof.
 
@@ -20,7 +20,7 @@ use crate::model::builds::facts::context_glob::ContextGlob;
 use crate::model::builds::facts::gathered::BuildFacts;
 use crate::model::builds::facts::reporter::{CiKind, Reporter};
 use crate::model::builds::facts::status::{self, Report, StatusState, Trigger};
-use crate::model::builds::policy::Policy;
+use crate::model::builds::policy::BuildPolicy;
 use crate::model::builds::usual::memories::UsualBuilds;
 use crate::model::builds::usual::precedent::Precedents;
 use crate::model::builds::usual::retirements::Retirements;
@@ -44,7 +44,7 @@ pub(crate) enum Role {
 #[derive(Clone)]
 pub struct LabeledFacts {
     pub facts: BuildFacts,
-    pub policy: Policy,
+    pub policy: BuildPolicy,
     /// The CI server's precedents, if the endpoint expects only usual builds.
     pub precedents: Option<Precedents>,
     /// Empty unless the endpoint chooses its contexts.
@@ -66,7 +66,7 @@ impl Role {
 
 impl BuildFacts {
     /// The precedents in `usual` matter only if the endpoint expects only usual builds.
-    pub fn label(mut self, policy: Policy, usual: &UsualBuilds) -> LabeledFacts {
+    pub fn label(mut self, policy: BuildPolicy, usual: &UsualBuilds) -> LabeledFacts {
         let glob = policy.glob();
         let usual_builder = policy.chooses_contexts().then(|| usual.precedents.builder());
 
@@ -76,7 +76,7 @@ impl BuildFacts {
             fixed_roles.extend(fixed_roles_of(reports, &glob, usual_builder));
         }
 
-        let precedents = policy.expects_only_usual.then(|| usual.precedents.clone());
+        let precedents = policy.expects_only_usual().then(|| usual.precedents.clone());
         let learned_ci = usual.record.usual_ci().clone();
         let usual_ci = if policy.chooses_contexts() { learned_ci.clone() } else { UsualCi::default() };
         let retirements = usual.record.retirements.clone();

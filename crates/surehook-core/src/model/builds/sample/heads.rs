@@ -20,7 +20,7 @@ use crate::model::builds::facts::status::{CommitStatus, Report};
 use crate::model::builds::facts::update::{BuildTarget, SkipRequest, Update};
 use crate::model::builds::labels::recorded::FormerHead;
 use crate::model::builds::labels::roles::LabeledFacts;
-use crate::model::builds::policy::Policy;
+use crate::model::builds::policy::{BuildPolicy, ExpectedBuilds};
 use crate::model::builds::usual::actions::ActionsOutlook;
 use crate::model::builds::usual::memories::UsualBuilds;
 use crate::model::builds::usual::precedent::BuildCause;
@@ -221,7 +221,8 @@ impl UsualBuilds {
             ..head.former().update(&head.class(), Timestamp::UNIX_EPOCH)
         };
         let push = update.target.clone();
-        let policy = Policy { expects_only_usual: true, send: SendMode::Never, ..Policy::default() };
+        let policy =
+            BuildPolicy { expect_builds: ExpectedBuilds::Usual, send: SendMode::Never, ..BuildPolicy::default() };
         let labeled = BuildFacts::of_update(update, Vec::new()).label(policy, &Self::default());
 
         match self.decide_overdue(&labeled, &push, head) {

@@ -11,7 +11,7 @@ use super::SampledHead;
 use crate::model::builds::decision::deadlines::ExpectationState;
 use crate::model::builds::facts::reporter::Reporter;
 use crate::model::builds::facts::status::{CommitStatus, Report, StatusState};
-use crate::model::builds::policy::Policy;
+use crate::model::builds::policy::BuildPolicy;
 use crate::model::builds::usual::memories::UsualBuilds;
 
 /// What a check has read about a head, beyond its report. It spares later reads the search through older commits.
@@ -40,7 +40,7 @@ impl UsualBuilds {
         &self,
         chain: &[SampledHead],
         facts: &HeadFacts,
-        policy: &Policy,
+        policy: &BuildPolicy,
         now: Timestamp,
     ) -> Option<(ExpectationState, Option<CommitStatus>)> {
         let mut pending = None;
@@ -55,7 +55,7 @@ impl UsualBuilds {
         let Some(status) = pending else {
             return chain.iter().all(|commit| !commit.is_partial).then_some((ExpectationState::Missing, None));
         };
-        let (_, result_within_s) = policy.limits;
+        let result_within_s = policy.expect_result_within_s;
         let waited = now.duration_since(status.created_at);
         let is_stuck = result_within_s.is_some_and(|limit_s| waited >= SignedDuration::from_secs(limit_s.into()));
         Some((if is_stuck { ExpectationState::Missing } else { ExpectationState::Running }, Some(status)))
@@ -63,7 +63,7 @@ impl UsualBuilds {
 }
 
 /// Of the last statuses of the contexts that count, a failure or else the latest. `None` if no build has started.
-fn result_of<'a>(commit: &'a SampledHead, facts: &HeadFacts, policy: &Policy) -> Option<&'a CommitStatus> {
+fn result_of<'a>(commit: &'a SampledHead, facts: &HeadFacts, policy: &BuildPolicy) -> Option<&'a CommitStatus> {
     let glob = policy.glob();
     // A preview counts where it is the usual build.
     let is_builder = |report: &Report| Reporter::of(report) >= Reporter::named_in(&facts.usual_context);

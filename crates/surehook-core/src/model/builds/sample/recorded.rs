@@ -93,7 +93,8 @@ impl UsualBuilds {
     /// The status for which the alert would wait. `None` if the build has a result, or waits for a person.
     pub(super) fn pending_status(&self, head: &SampledHead) -> Option<CommitStatus> {
         let (mut labeled, push) = self.record.label_former_head(&head.class(), &head.former(), &head.reports)?;
-        labeled.policy.limits = (0, Some(0));
+        labeled.policy.expect_within_s = Some(0);
+        labeled.policy.expect_result_within_s = Some(0);
         if !head.bystander_ids.is_empty() {
             labeled.usual_ci.classes.insert(head.class().to_key());
         }

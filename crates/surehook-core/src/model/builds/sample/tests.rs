@@ -3,9 +3,9 @@
 use jiff::SignedDuration;
 
 use super::*;
-use crate::model::builds::Policy;
 use crate::model::builds::record::BuildRecord;
 use crate::model::builds::status::{AWAITS_APPROVAL, CommitStatus, StartFailure, StatusOrigin, StatusState};
+use crate::model::builds::{BuildPolicy, ExpectedBuilds};
 
 const NOW: Timestamp = Timestamp::UNIX_EPOCH;
 
@@ -292,7 +292,12 @@ fn a_workflow_that_a_person_has_disabled_is_named_only_beside_a_lack_of_builds()
 
 #[test]
 fn a_kept_head_is_built_only_by_what_usually_builds_it() {
-    let policy = Policy { expects_only_usual: true, limits: (300, Some(3600)), ..Policy::default() };
+    let policy = BuildPolicy {
+        expect_builds: ExpectedBuilds::Usual,
+        expect_within_s: Some(300),
+        expect_result_within_s: Some(3600),
+        ..BuildPolicy::default()
+    };
     for (chain, usual_context, expected) in [
         ("main", "ci/test", "missing"),
         ("main review deploy-preview", "ci/test", "missing"),

@@ -3,7 +3,7 @@
 use super::excuses::Excuses;
 use super::precedent::Precedents;
 use super::record::BuildRecord;
-use crate::model::builds::policy::Policy;
+use crate::model::builds::policy::BuildPolicy;
 
 /// Each part is stored separately.
 #[derive(Clone, Debug, Default)]
@@ -17,9 +17,9 @@ pub struct UsualBuilds {
 
 impl UsualBuilds {
     /// Keeps those of a repository's precedents that count for an endpoint.
-    pub fn new(policy: &Policy, precedents: Precedents, record: BuildRecord) -> Self {
-        let record = record.for_glob(&policy.context);
-        let mut precedents = precedents.matching(&policy.context);
+    pub fn new(policy: &BuildPolicy, precedents: Precedents, record: BuildRecord) -> Self {
+        let record = record.for_glob(policy.context());
+        let mut precedents = precedents.matching(policy.context());
         if policy.chooses_contexts() {
             precedents = record.usual_ci().own_precedents(precedents);
         }

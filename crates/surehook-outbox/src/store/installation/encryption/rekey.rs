@@ -12,10 +12,10 @@ use super::cipher::{Cipher, NO_KEY};
 use super::endpoint::{COLUMNS, EndpointSecrets};
 use super::template::TemplateSecrets;
 use super::{new_secret, renderings};
+use crate::model::endpoint::TEMPLATE;
 use crate::model::mask;
 use crate::model::path_keys::PathKeys;
 use crate::model::routing::private_name;
-use crate::model::target::TEMPLATE;
 use crate::store::column;
 
 /// The waits between checks for transactions that overlapped a change: 30 s in all.

@@ -8,9 +8,9 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::cipher::{Cipher, NO_KEY, damaged};
+use crate::model::endpoint::TEMPLATE;
 use crate::model::path_keys::PathKeys;
 use crate::model::routing::HIDDEN_TEMPLATE;
-use crate::model::target::TEMPLATE;
 use crate::store::installation::clock;
 
 const POINTER: &str = "/template/path";

@@ -140,7 +140,7 @@ pub(crate) async fn fan_out(
 
     let endpoints = column(offer.targets, |(target, _)| target.endpoint_id);
     let versions = column(offer.targets, |(_, version)| *version);
-    let leases_ms = column(offer.targets, |(target, _)| milliseconds(lease(target.timeout, 1)));
+    let leases_ms = column(offer.targets, |(target, _)| milliseconds(lease(target.timeout(), 1)));
 
     let params: Params<'_> = &[
         &from_id,
@@ -222,7 +222,7 @@ fn claimed(row: &Row, offer: Offer<'_>) -> Option<ClaimedLane> {
         last_seq: row.get("last_seq"),
         head: Head { others_got_through: row.get("others"), ..Head::default() },
         crashes: 0,
-        lease: lease(target.timeout, 1),
+        lease: lease(target.timeout(), 1),
         deliveries: vec![head],
     })
 }

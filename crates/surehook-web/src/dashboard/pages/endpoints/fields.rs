@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use surehook_app::AppError;
 use surehook_app::endpoints::{EndpointPatch, EndpointView};
 use surehook_app::views::mask::HIDDEN;
-use surehook_outbox::model::settings;
+use surehook_core::model::builds;
 
 use super::event_types;
 use crate::dashboard::params::Params;
@@ -78,7 +78,7 @@ fn field_text(value: &Value) -> String {
 /// The value of an emptied field for the result's deadline.
 fn default_result_within_s(form: &Params) -> Option<i32> {
     let within_s = form.text("expect_within_s").parse().ok();
-    form.has("expect_status").then(|| settings::default_result_within_s(within_s))
+    form.has("expect_status").then(|| builds::default_result_within_s(within_s))
 }
 
 /// The settings that differ from the form's `original` values. Lists every field, so that a forgotten one does not compile.
@@ -268,11 +268,13 @@ pub(super) fn build_rules(values: &Params) -> Markup {
     let pull_requests = Field::new("expect_pull_requests", "Pull requests that need a build");
     let expected = Field::new("expect_builds", "Updates that need a build")
         .hint("Other updates without a build are listed as unconfirmed, and open no alert.");
+    let within_hint = format!("From the delivery. Leave empty for {}.", builds::DEFAULT_WITHIN_S);
+    let within = Field::new("expect_within_s", "Seconds until the first status").hint(&within_hint);
     let build_per = Field::new("expect_build_per", "Refs pushed together need");
     html! {
         (expected.select(values.text("expect_builds"), EXPECTED_BUILDS))
         div.fields {
-            (number("expect_within_s", "Seconds until the first status", "From the delivery. Leave empty for 300."))
+            (within.number(values.text("expect_within_s")))
             (number("expect_result_within_s", "Seconds until the result", "Leave empty for an hour. 0 is no limit."))
             (pull_requests.select(values.text("expect_pull_requests"), PULL_REQUESTS))
             (build_per.select(values.text("expect_build_per"), BUILD_PER))
@@ -339,7 +341,7 @@ pub(super) fn retries(values: &Params) -> Markup {
 mod tests {
     use surehook_core::model::message::Setting;
     use surehook_outbox::InvalidSetting;
-    use surehook_outbox::model::invalid_reason::InvalidReason;
+    use surehook_outbox::model::invalid_setting::InvalidReason;
     use utoipa::PartialSchema as _;
 
     use super::*;

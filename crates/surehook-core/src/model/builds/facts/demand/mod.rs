@@ -6,7 +6,9 @@
 #[cfg(test)]
 mod tests;
 
-use strum::EnumString;
+use serde::{Deserialize, Serialize};
+use strum::{Display, EnumString, IntoStaticStr, VariantNames};
+use surehook_outbox::model::option_value::Choice;
 
 use super::ending::Ending;
 use super::update::{SkipRequest, Update, changed_paths};
@@ -23,13 +25,19 @@ pub struct BuildRules {
 }
 
 /// The values of `--expect-pull-requests`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, EnumString)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Display, EnumString, IntoStaticStr, VariantNames,
+)]
+#[serde(rename_all = "kebab-case")]
 #[strum(serialize_all = "kebab-case")]
 pub enum ExpectedPullRequests {
-    #[default]
     All,
     NoForks,
     None,
+}
+
+impl Choice for ExpectedPullRequests {
+    const STRICTEST: Self = Self::All;
 }
 
 impl ExpectedPullRequests {

@@ -11,8 +11,9 @@ use crate::model::builds::precedent::Precedents;
 use crate::model::builds::rescue::{AuthorHistory, RescueEvidence, RescueObstacle};
 use crate::model::builds::status::{CommitStatus, StatusOrigin, StatusState, Trigger};
 use crate::model::builds::{
-    AwaitedBuild, BuildFacts, BuildTarget, Ending, Expectation, ExpectationState, LabeledFacts, Policy, Queue,
-    QueueEntry, Report, SharedPush, Sighting, SightingKind, Update, UpdateClass, UpdateKind, UsualBuilds,
+    AwaitedBuild, BuildFacts, BuildPer, BuildPolicy, BuildTarget, Ending, Expectation, ExpectationState,
+    ExpectedBuilds, LabeledFacts, Queue, QueueEntry, Report, SharedPush, Sighting, SightingKind, Update, UpdateClass,
+    UpdateKind, UsualBuilds,
 };
 use crate::model::pushes::payload::Commit;
 
@@ -22,7 +23,7 @@ const ENDPOINT_ID: Uuid = Uuid::from_u128(1);
 pub(super) struct Timeline {
     name: &'static str,
     pub(super) update: Update,
-    policy: Policy,
+    policy: BuildPolicy,
     pub(super) usual: UsualBuilds,
     /// The facts other than the update and the statuses.
     facts: BuildFacts,
@@ -42,7 +43,7 @@ pub(super) fn row(name: &'static str) -> Timeline {
     Timeline {
         name,
         update: update(0, 1, "a", UpdateKind::Advance),
-        policy: Policy { endpoint_id: ENDPOINT_ID, limits: (300, None), ..Policy::default() },
+        policy: BuildPolicy { endpoint_id: ENDPOINT_ID, expect_within_s: Some(300), ..BuildPolicy::default() },
         usual: UsualBuilds::default(),
         facts: BuildFacts::default(),
         statuses: Vec::new(),
@@ -60,13 +61,13 @@ pub(super) fn row(name: &'static str) -> Timeline {
 impl Timeline {
     /// `--expect-status`
     pub(super) fn glob(mut self, glob: &str) -> Self {
-        self.policy.context = glob.into();
+        self.policy.expect_status = Some(glob.into());
         self
     }
 
     /// `--expect-result-within`
     pub(super) fn result_within(mut self, seconds: i32) -> Self {
-        self.policy.limits.1 = Some(seconds);
+        self.policy.expect_result_within_s = Some(seconds);
         self
     }
 
@@ -162,13 +163,13 @@ impl Timeline {
 
     /// `--expect-build-per commit`
     pub(super) fn per_commit(mut self) -> Self {
-        self.policy.shares_builds = true;
+        self.policy.expect_build_per = BuildPer::Commit;
         self
     }
 
     /// `--expect-builds usual`
     pub(super) fn with_precedents(mut self, classes: &[UpdateClass]) -> Self {
-        self.policy.expects_only_usual = true;
+        self.policy.expect_builds = ExpectedBuilds::Usual;
         self.usual.precedents = Precedents(classes.iter().map(|class| (class.clone(), "ci".into())).collect());
         self
     }
@@ -241,7 +242,7 @@ impl Timeline {
             has_unread_source: self.has_unread_source,
             sibling_rescued_at: self.sibling_rescued_at,
         };
-        let found = evidence.obstacle(&self.policy.context, "ci.internal");
+        let found = evidence.obstacle(self.policy.context(), "ci.internal");
         if found != expected {
             self.failures.push(format!("{}: expected {expected:?}, got {found:?}", self.name));
         }
@@ -393,7 +394,7 @@ impl Timeline {
 
     fn awaited(&self) -> AwaitedBuild<'_> {
         let Self { delivered_at, expectation, .. } = *self;
-        let limits = self.policy.limits;
+        let limits = self.policy.limits();
         AwaitedBuild { endpoint_id: ENDPOINT_ID, push: &self.update.target, delivered_at, expectation, limits }
     }
 

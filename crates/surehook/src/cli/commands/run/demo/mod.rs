@@ -23,8 +23,8 @@ use surehook_app::{App, AppError, ErrorKind};
 use surehook_capture::repository::hosted::Storage;
 use surehook_core::config::file::Config;
 use surehook_core::model::endpoints::filter::RefFilter;
-use surehook_outbox::model::endpoint::Scope;
-use surehook_outbox::model::settings::SettingsChange;
+use surehook_outbox::model::endpoint::EndpointChange;
+use surehook_outbox::model::scope::Scope;
 use surehook_outbox::store::endpoints::endpoint_rows;
 use surehook_outbox::store::operate::database_time;
 use surehook_receiver::reports::{CONTEXT, ReportSettings};
@@ -149,7 +149,7 @@ impl Demo {
         let names = [name.clone(), format!("{name}-flaky"), format!("{name}-silent")];
         let [building, flaky, silent] =
             add_endpoints(database, &names, repository_id, [receiver.address(), faulty], secret_text).await?;
-        select_branches(&app, &names).await?;
+        select_branches_and_builds(&app, &names).await?;
         let demo = Self {
             server,
             receiver: Some(receiver),
@@ -311,24 +311,16 @@ async fn add_endpoints(
     [building, faulty]: [SocketAddr; 2],
     secret: SecretString,
 ) -> Result<[Uuid; 3], CliError> {
-    let to = |url: String| SettingsChange {
+    let to = |url: String| EndpointChange {
         url: Some(url),
         scope: Some(Scope::Aggregate(repository_id.to_string())),
         allow_private: Some(true),
-        ..SettingsChange::default()
+        ..EndpointChange::default()
     };
     let changes = [
-        SettingsChange {
-            secret: Some(secret),
-            expect_status: Some(CONTEXT.into()),
-            ..to(format!("http://{building}/"))
-        },
+        EndpointChange { secret: Some(secret), ..to(format!("http://{building}/")) },
         to(format!("http://{faulty}/flaky")),
-        SettingsChange {
-            expect_status: Some("ci/silent".into()),
-            expect_within_s: Some(1),
-            ..to(format!("http://{faulty}/silent"))
-        },
+        to(format!("http://{faulty}/silent")),
     ];
     let roles = [
         "builds a push, and reports its status".to_owned(),
@@ -345,10 +337,15 @@ async fn add_endpoints(
 }
 
 /// Sends one branch only to the silent receiver, so that other pushes can pass.
-async fn select_branches(app: &App, names: &[String; 3]) -> Result<(), CliError> {
+async fn select_branches_and_builds(app: &App, names: &[String; 3]) -> Result<(), CliError> {
     let patterns = [format!("!{SILENT_BRANCH}"), "main".to_owned(), SILENT_BRANCH.to_owned()];
-    for (name, pattern) in names.iter().zip(patterns) {
-        let patch = EndpointPatch { branches: Some(vec![pattern]), ..EndpointPatch::default() };
+    let builds = [
+        EndpointPatch { expect_status: Some(CONTEXT.into()), ..EndpointPatch::default() },
+        EndpointPatch::default(),
+        EndpointPatch { expect_status: Some("ci/silent".into()), expect_within_s: Some(1), ..EndpointPatch::default() },
+    ];
+    for ((name, pattern), builds) in names.iter().zip(patterns).zip(builds) {
+        let patch = EndpointPatch { branches: Some(vec![pattern]), ..builds };
         Box::pin(surehook_app::endpoints::update(app, name, patch)).await?;
     }
     Ok(())

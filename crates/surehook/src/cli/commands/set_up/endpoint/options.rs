@@ -6,10 +6,12 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use surehook_app::endpoints::{EndpointPatch, OptionsView};
 use surehook_core::config::input::{displayed_secret_path, read_text};
+use surehook_core::model::builds::demand::ExpectedPullRequests;
+use surehook_core::model::builds::{BuildPer, DEFAULT_WITHIN_S, ExpectedBuilds, default_result_within_s};
 use surehook_core::model::endpoints::filter::Pattern;
-use surehook_outbox::model::endpoint::OnDead;
+use surehook_outbox::model::delivery_options::{Conflict, NotFound, OnDead};
+use surehook_outbox::model::option_value::Choice;
 use surehook_outbox::model::send_mode::SendMode;
-use surehook_outbox::model::settings::default_result_within_s;
 
 use crate::cli::arguments::filter::RefFilterArgs;
 use crate::cli::arguments::inline_values;
@@ -48,13 +50,13 @@ pub(crate) struct OptionArgs {
     #[arg(long, value_name = "N", help_heading = "Requests and responses")]
     rate_max: Option<i32>,
     /// After a dead letter, skip to the next delivery or block until an operator acts [default: skip]
-    #[arg(long, value_name = "MODE", value_parser = OnDead::WORDS.to_vec(), help_heading = "Retries and order")]
+    #[arg(long, value_name = "MODE", value_parser = OnDead::OFFERED.to_vec(), help_heading = "Retries and order")]
     on_dead: Option<String>,
     /// How a 409 response counts. auto accepts it if it is marked as a duplicate, or an earlier request may have been accepted [default: auto]
-    #[arg(long, value_name = "MODE", value_parser = ["auto", "success", "reject"], help_heading = "Requests and responses")]
+    #[arg(long, value_name = "MODE", value_parser = Conflict::OFFERED.to_vec(), help_heading = "Requests and responses")]
     conflict: Option<String>,
     /// How a 404 counts: auto retries it as an outage if the URL has worked, and reject never does [default: auto]
-    #[arg(long, value_name = "MODE", value_parser = ["auto", "reject"], help_heading = "Requests and responses")]
+    #[arg(long, value_name = "MODE", value_parser = NotFound::OFFERED.to_vec(), help_heading = "Requests and responses")]
     not_found: Option<String>,
     /// A custom request header, "Name: value". May be repeated; replaces all existing headers, but "Name: ***" keeps one
     #[arg(long = "header", value_name = "HEADER", value_parser = parse_header, help_heading = "Requests and responses")]
@@ -107,24 +109,27 @@ pub(crate) struct OptionArgs {
     /// The updates that need that status; usual: only the kinds that a repository's CI is known to build [default: all]
     ///
     /// With usual, another update without a build is listed as unconfirmed. It opens no alert, and if-missing does not send it
-    #[arg(long, value_name = "WHICH", value_parser = ["all", "usual"], help_heading = "Builds")]
+    #[arg(long, value_name = "WHICH", value_parser = ExpectedBuilds::OFFERED.to_vec(), help_heading = "Builds")]
     expect_builds: Option<String>,
     /// When to send webhooks; if-missing and never need --expect-status [default: always, or never without a URL]
     ///
     /// With if-missing and never, the CI server keeps the forge's own webhook. never only alerts. if-missing sends a ref's newest push or pull request once if its build has not started by the deadline and nobody has moved on, and alerts after a second deadline. A CI server that reports late can then build twice
-    #[arg(long, value_name = "WHEN", value_parser = SendMode::WORDS.to_vec(), help_heading = "Builds")]
+    #[arg(long, value_name = "WHEN", value_parser = SendMode::OFFERED.to_vec(), help_heading = "Builds")]
     send: Option<String>,
-    /// The time allowed for the first status, from the delivery; a queue that moves postpones it [default: 5m]
     #[arg(long, value_name = "TIME", value_parser = parse_deadline, help_heading = "Builds")]
+    #[arg(help = format!(
+        "The time allowed for the first status, from the delivery; a queue that moves postpones it [default: {}m]",
+        DEFAULT_WITHIN_S / 60
+    ))]
     expect_within: Option<i32>,
     /// The time allowed for the build's result, from the delivery, or none; a queue that moves postpones it [default: 1h]
     #[arg(long, value_name = "TIME", value_parser = parse_deadline, help_heading = "Builds")]
     expect_result_within: Option<i32>,
     /// The delivered pull requests that need that status too; drafts never do [default: all]
-    #[arg(long, value_name = "WHICH", value_parser = ["all", "no-forks", "none"], help_heading = "Builds")]
+    #[arg(long, value_name = "WHICH", value_parser = ExpectedPullRequests::OFFERED.to_vec(), help_heading = "Builds")]
     expect_pull_requests: Option<String>,
     /// Whether a branch and its tag need a build each, or one for their commit [default: ref]
-    #[arg(long, value_name = "UNIT", value_parser = ["ref", "commit"], help_heading = "Builds")]
+    #[arg(long, value_name = "UNIT", value_parser = BuildPer::OFFERED.to_vec(), help_heading = "Builds")]
     expect_build_per: Option<String>,
     /// A Jinja template for the request body, such as '{"commit": "{{ after }}"}'
     #[arg(long, value_name = "TEXT", help_heading = "Templates")]
@@ -241,12 +246,12 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     let seconds = |seconds: i32| span_words(seconds.unsigned_abs().into());
     let milliseconds = |ms: i32| if ms % 1_000 == 0 { seconds(ms / 1_000) } else { format!("{ms} ms") };
     let yes_no = |value: bool| if value { "yes" } else { "no" }.to_owned();
-    let expect_within = expect_status.as_ref().map(|_| expect_within_s.map_or("5 min".into(), seconds));
+    let expect_within = expect_status.as_ref().map(|_| seconds(expect_within_s.unwrap_or(DEFAULT_WITHIN_S)));
     let expect_result_within = expect_status.as_ref().map(|_| expect_result_within_s.map_or("none".into(), seconds));
-    let expect_pull_requests = expect_status.as_ref().map(|_| expect_pull_requests);
-    let expect_builds = expect_status.as_ref().map(|_| expect_builds);
-    let expect_build_per = expect_status.as_ref().map(|_| expect_build_per);
-    let send = expect_status.as_ref().map(|_| send);
+    let expect_pull_requests = expect_status.as_ref().map(|_| expect_pull_requests.to_string());
+    let expect_builds = expect_status.as_ref().map(|_| expect_builds.to_string());
+    let expect_build_per = expect_status.as_ref().map(|_| expect_build_per.to_string());
+    let send = expect_status.as_ref().map(|_| send.to_string());
     let alerts = if owner.is_some() { "off, because it has an owner" } else { "" };
     vec![
         ("owner", cell(&owner.unwrap_or_default(), 255)),
@@ -262,9 +267,9 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         ("disable after", disable_after_s.map(seconds).unwrap_or_default()),
         ("in-flight max", in_flight_max.to_string()),
         ("rate max", rate_max_per_s.map_or("no limit".into(), |rate| format!("{rate} per second"))),
-        ("on dead", on_dead),
-        ("conflict (409)", conflict.replace("strike", "reject")),
-        ("not found (404)", not_found),
+        ("on dead", on_dead.to_string()),
+        ("conflict (409)", conflict.offered_word().into()),
+        ("not found (404)", not_found.to_string()),
         ("allowed ranges", allowed_ranges.join(", ")),
         ("accepted statuses", Vec::from_iter(accept_statuses.iter().map(i32::to_string)).join(", ")),
         ("signature prefix", signature_prefix.unwrap_or_default()),

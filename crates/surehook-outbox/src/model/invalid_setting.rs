@@ -1,6 +1,21 @@
-//! The reasons for an [`InvalidSetting`] of which the product needs more than the text and the column.
+//! The error for an invalid endpoint setting, with the reasons of which the product needs more than the text.
 
-use super::endpoint::{InvalidSetting, invalid};
+/// An invalid endpoint setting.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{setting}: {problem}")]
+pub struct InvalidSetting {
+    /// The column.
+    pub setting: &'static str,
+    /// Why the value is invalid.
+    pub problem: String,
+    /// The same as a value, for the problems that have one.
+    pub reason: Option<InvalidReason>,
+}
+
+/// The error for a column, without a reason that a program can recognize.
+pub fn invalid(setting: &'static str, problem: impl Into<String>) -> InvalidSetting {
+    InvalidSetting { setting, problem: problem.into(), reason: None }
+}
 
 /// A reason for an [`InvalidSetting`] that a program can recognize.
 #[derive(Clone, Debug, PartialEq, Eq)]
