@@ -7,7 +7,7 @@ use crate::common::{DEADLINE, Outbox};
 use jiff::Timestamp;
 use surehook_outbox::admin::jobs::{self, JobSettings};
 use surehook_outbox::store::jobs::{
-    Backfill, Job, JobOutcome, JobState, NewReplay, Stepped, cancel, create_replay, find, list, resume, step,
+    Backfill, Job, JobGroup, JobOutcome, JobState, NewReplay, Stepped, cancel, create_replay, find, list, resume, step,
 };
 use surehook_outbox::store::operate::{DeadLetterFilter, DeadLetterReason, ReplaySettings, Replayed, replay};
 use surehook_testkit::receiver::{MockResponse, Receiver};
@@ -308,7 +308,7 @@ async fn cancelled_job_resumes_at_its_position() {
     assert!(matches!(cancel(&outbox.database, job.job_id).await.unwrap(), JobOutcome::AlreadySo(_)));
     assert!(matches!(step_once(&outbox, &job).await, Stepped::Nothing { due_in: None }));
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_dlq WHERE state = 'dead'").await, 3);
-    assert_eq!(list(&outbox.database, Some(JobState::Running), 10, None).await.unwrap().len(), 0);
+    assert_eq!(list(&outbox.database, JobGroup::Sending, Some(JobState::Running), 10, None).await.unwrap().len(), 0);
 
     assert!(matches!(resume(&outbox.database, job.job_id).await.unwrap(), JobOutcome::Done(_)));
     let job = run_to_completion(&outbox, &job).await;

@@ -1,8 +1,7 @@
 //! Endpoints and what an operator does, against a real PostgreSQL.
 
-use surehook_app::diagnosis::sql::states::{LaneStatus, explain};
-use surehook_outbox::model::endpoint::{EndpointState, EndpointChange};
 use surehook_outbox::model::delivery_options::OnDead;
+use surehook_outbox::model::endpoint::EndpointChange;
 use surehook_outbox::store::endpoints;
 use surehook_outbox::store::operate::{
     DeadLetterFilter, DeadLetterReason, DeadLetterState, DeliveryFilter, DeliveryStatus, Dismissed, EventFilter,
@@ -117,6 +116,12 @@ impl World {
     async fn status(&self, delivery: Uuid) -> DeliveryStatus {
         show_delivery(&self.database, delivery).await.unwrap().unwrap().status
     }
+
+    async fn assert_lane(&self, lane: i64, condition: &str) {
+        let sql = format!("SELECT ({condition}) IS TRUE, to_json(l)::text FROM outbox_lanes AS l WHERE lane_id = $1");
+        let row = self.session.query_one(&sql, &[&lane]).await.unwrap();
+        assert!(row.get::<_, bool>(0), "{condition} is false of {}", row.get::<_, &str>(1));
+    }
 }
 
 fn ref_of(payload: &[u8]) -> Option<String> {
@@ -126,6 +131,7 @@ fn ref_of(payload: &[u8]) -> Option<String> {
 
 const UNLESS_OUTDATED: ReplaySettings = ReplaySettings { subject_of: Some(ref_of), new_id: false };
 
+const IS_DUE: &str = "owner IS NULL AND ready_at <= clock_timestamp()";
 const LEASE: &str = "UPDATE outbox_lanes SET owner = gen_random_uuid(), leased_until = now() + interval '1 min',
     ready_at = now() + interval '1 min', epoch = epoch + 1 WHERE lane_id = $1";
 const BACK_OFF: &str =
@@ -201,47 +207,6 @@ async fn lists_are_filtered_limited_and_newest_first() {
 }
 
 #[tokio::test]
-async fn explain_reports_why_a_delivery_waits() {
-    let world = world().await;
-    world.endpoint("ci").await;
-    let (first, second) = (world.sent("app", "1").await, world.sent("app", "2").await);
-    let lane = world.lane(first).await;
-    let explained = async |delivery| explain(&world.database, delivery).await.unwrap().unwrap();
-
-    let now = explained(first).await;
-    assert!(matches!(now.lane, LaneStatus::Due { .. }));
-    assert_eq!((now.ahead, now.head_delivery_id, now.attempts.len()), (0, None, 0));
-    let behind = explained(second).await;
-    assert_eq!((behind.ahead, behind.head_delivery_id), (1, Some(first)));
-
-    world.sql(BACK_OFF, lane).await;
-    let waiting = explained(first).await;
-    assert!(matches!(waiting.lane, LaneStatus::BackingOff { until } if until > waiting.as_of));
-    assert_eq!((waiting.head_strikes, waiting.max_attempts), (2, 5));
-    world.sql(LEASE, lane).await;
-    assert!(matches!(explained(first).await.lane, LaneStatus::Leased { .. }));
-    world
-        .sql("UPDATE outbox_lanes SET leased_until = now() - interval '1 s', ready_at = now() WHERE lane_id = $1", lane)
-        .await;
-    assert!(matches!(explained(first).await.lane, LaneStatus::LeaseExpired { .. }));
-    world
-        .sql(
-            "UPDATE outbox_lanes SET owner = NULL, leased_until = NULL, ready_at = 'infinity' WHERE lane_id = $1",
-            lane,
-        )
-        .await;
-    let blocked = explained(first).await;
-    assert_eq!((blocked.lane, blocked.delivery.next_attempt_at), (LaneStatus::Blocked, None));
-    endpoints::pause(&world.database, "ci", "moving").await.unwrap();
-    let paused = explained(second).await;
-    assert_eq!(
-        (paused.endpoint_state, paused.endpoint_state_reason.as_deref()),
-        (EndpointState::Paused, Some("moving"))
-    );
-    assert!(explain(&world.database, Uuid::new_v4()).await.unwrap().is_none());
-}
-
-#[tokio::test]
 async fn retry_now_moves_the_head_only() {
     let world = world().await;
     world.endpoint("ci").await;
@@ -250,9 +215,7 @@ async fn retry_now_moves_the_head_only() {
     world.sql(BACK_OFF, lane).await;
     assert_eq!(retry_now(&world.database, second).await.unwrap(), HeadOutcome::Behind { head: Some(first), ahead: 1 });
     assert_eq!(retry_now(&world.database, first).await.unwrap(), HeadOutcome::Done);
-    let now = explain(&world.database, first).await.unwrap().unwrap();
-    assert!(matches!(now.lane, LaneStatus::Due { .. }));
-    assert_eq!((now.head_attempts, now.head_strikes), (2, 2), "its counts stay");
+    world.assert_lane(lane, &format!("{IS_DUE} AND attempts = 2 AND strikes = 2")).await;
     world.sql(LEASE, lane).await;
     assert!(matches!(retry_now(&world.database, first).await.unwrap(), HeadOutcome::Leased { .. }));
     world.end_head(lane, "published", false).await;
@@ -279,11 +242,9 @@ async fn skip_ends_the_head_and_the_lane_continues() {
     assert_eq!(world.status(first).await, DeliveryStatus::Skipped);
     let tried = attempts(&world.database, first).await.unwrap();
     assert_eq!((tried.len(), tried[0].outcome.as_str(), tried[0].attempt), (1, "not_sent", 2));
-    let next = explain(&world.database, second).await.unwrap().unwrap();
-    assert!(matches!(next.lane, LaneStatus::Due { .. }));
-    assert_eq!((next.ahead, next.head_attempts, next.head_strikes), (0, 0, 0));
+    world.assert_lane(lane, &format!("{IS_DUE} AND done_seq = 1 AND attempts = 0 AND strikes = 0")).await;
     assert_eq!(skip(&world.database, second, false).await.unwrap(), HeadOutcome::Done);
-    assert_eq!(explain(&world.database, second).await.unwrap().unwrap().lane, LaneStatus::Idle);
+    world.assert_lane(lane, "done_seq = last_seq AND ready_at IS NULL").await;
     assert_eq!(skip(&world.database, second, false).await.unwrap(), HeadOutcome::Ended(DeliveryStatus::Skipped));
 }
 
@@ -466,13 +427,14 @@ async fn retry_replay_and_skip_each_unblock_a_lane() {
             _ => assert_eq!(skip(&world.database, first, false).await.unwrap(), HeadOutcome::Done),
         }
         let (letter, _) = show_dead_letter(&world.database, first).await.unwrap().unwrap();
-        let next = explain(&world.database, second).await.unwrap().unwrap();
-        assert!(matches!(next.lane, LaneStatus::Due { .. }));
+        world.assert_lane(lane, IS_DUE).await;
         if act == "skip" {
-            assert_eq!((world.status(first).await, next.ahead), (DeliveryStatus::Failed, 0));
+            assert_eq!(world.status(first).await, DeliveryStatus::Failed);
+            world.assert_lane(lane, "done_seq = 1").await;
             assert_eq!(letter.state, DeadLetterState::Dead);
         } else {
-            assert_eq!((world.status(first).await, next.ahead), (DeliveryStatus::Pending, 1));
+            assert_eq!(world.status(first).await, DeliveryStatus::Pending);
+            world.assert_lane(lane, "done_seq = 0").await;
             assert_eq!(letter.state, DeadLetterState::Replaying);
             world.end_head(lane, "published", false).await;
             assert_eq!(world.status(first).await, DeliveryStatus::Published);

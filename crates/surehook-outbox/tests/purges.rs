@@ -1,10 +1,9 @@
 //! Which payloads a purge erases, what it waits for, and how it continues.
 
-use surehook_app::alerts::sql::jobs::job_problems;
 use surehook_outbox::Database;
 use surehook_outbox::store::endpoints;
 use surehook_outbox::store::installation::encryption::{IfUnreadable, Rekey};
-use surehook_outbox::store::jobs::{purges, self, Job, JobOutcome, JobState, Stepped};
+use surehook_outbox::store::jobs::{self, Job, JobOutcome, JobState, Stepped, purges};
 use surehook_outbox::store::operate::{ReplaySettings, Replayed, redeliver};
 use surehook_runtime::{ConnectionSettings, MasterKeys};
 use surehook_testkit::eventually;
@@ -245,12 +244,9 @@ async fn an_owner_without_endpoints_is_erased_and_an_awaited_event_follows() {
     let job_id = start_for_acme(&outbox).await;
     until_waiting_for(&outbox, job_id, "endpoint team").await;
     assert_eq!(outbox.count(KEPT_PAYLOADS).await, 8);
-    for (age, problems) in [("6 days", 0), ("8 days", 1)] {
-        execute(&outbox, &format!("UPDATE outbox_purges SET created_at = now() - interval '{age}'")).await;
-        assert_eq!(job_problems(&outbox.database.session().await.unwrap()).await.unwrap().len(), problems, "{age}");
-    }
+    assert_eq!(outbox.count("SELECT count(*) FROM outbox_purges WHERE awaited_by = 'team'").await, 1);
 
-    execute(&outbox, "UPDATE outbox_purges SET created_at = now(); UPDATE endpoints SET state = 'active'").await;
+    execute(&outbox, "UPDATE endpoints SET state = 'active'").await;
     let _worker = outbox.worker();
     assert_eq!(finish(&outbox, job_id).await, [251, 0, 0]);
     assert_eq!(receiver.requests()[0].text(), "awaited");

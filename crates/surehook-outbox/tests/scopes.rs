@@ -1,10 +1,7 @@
 //! Which aggregates a list of scopes includes, and what it costs to find its endpoint.
 
-use std::time::Duration;
-
-use surehook_app::health::sql::monitor;
-use surehook_outbox::model::scope::{Selector, Scope};
 use surehook_outbox::model::endpoint::EndpointChange;
+use surehook_outbox::model::scope::{Scope, Selector};
 use surehook_outbox::store::endpoints::endpoint_rows;
 
 use crate::common::Outbox;
@@ -102,21 +99,4 @@ async fn the_cost_of_a_match_does_not_grow_with_the_endpoints() {
         costs.push(buffer_accesses(&plan));
     }
     assert!(costs[1] <= 2 * costs[0] && costs[1] < 100 * 100, "buffer accesses for 100 events: {costs:?}");
-}
-
-#[tokio::test]
-async fn the_periodic_checks_do_not_visit_idle_endpoints() {
-    let outbox = Outbox::isolated().await;
-    let setup = "INSERT INTO endpoints (name, url, secret, aggregate_group)
-                 SELECT 'e' || n, 'http://receiver.invalid/', 's', 'c' || n FROM generate_series(1, 1000) AS n;
-                 SELECT outbox_enqueue('T', 'c7/a', '1')";
-    outbox.sql.batch_execute(setup).await.unwrap();
-    let mut session = outbox.database.session().await.unwrap();
-    let transaction = session.transaction().await.unwrap();
-    let sql = "SELECT sum(pg_stat_get_xact_numscans(oid))::bigint FROM pg_class WHERE relnamespace = current_schema()::regnamespace";
-    let before: i64 = transaction.query_one(sql, &[]).await.unwrap().get(0);
-    let problems = monitor::problems(&transaction, Duration::ZERO, Duration::ZERO).await.unwrap();
-    let scans = transaction.query_one(sql, &[]).await.unwrap().get::<_, i64>(0) - before;
-    assert!(problems.iter().any(|problem| problem.kind == "oldest_pending" && problem.name == "e7"), "{problems:?}");
-    assert!((1..200).contains(&scans), "{scans} scans");
 }

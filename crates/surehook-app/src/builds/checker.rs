@@ -13,7 +13,7 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::builds::{BuildTarget, QueueEntry, BuildPolicy};
+use surehook_core::model::builds::{BuildPolicy, BuildTarget, QueueEntry};
 use surehook_runtime::{Database, DatabaseError};
 use surehook_store::endpoints::build_policies;
 use uuid::Uuid;

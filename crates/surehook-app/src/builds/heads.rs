@@ -6,8 +6,8 @@ use surehook_capture::repository::pull_request;
 use surehook_core::blocking;
 use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::endpoints::filter::has_skip_marker;
-use surehook_outbox::store::monitoring::endpoint_checks::with_filters;
 use surehook_runtime::{Database, DatabaseError};
+use surehook_store::endpoints::endpoint_checks::with_filters;
 use surehook_store::installation::storages;
 use uuid::Uuid;
 

@@ -3,7 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::rescue::RescueObstacle;
 use surehook_core::model::builds::verdict::{RescueFacts, RescueProof, WebhookState};
-use surehook_core::model::builds::{ExpectationState, BuildPolicy};
+use surehook_core::model::builds::{BuildPolicy, ExpectationState};
 use surehook_outbox::store::operate::event_webhooks;
 use surehook_outbox::store::operate::outdated::{rule, tags};
 use surehook_outbox::store::operate::{DeliveryStatus, ReplaySettings, Replayed, redeliver};

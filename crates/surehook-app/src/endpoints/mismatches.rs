@@ -5,8 +5,8 @@ use surehook_core::message;
 use surehook_core::model::message::{Message, Part, Setting};
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::model::scope::Selector;
-use surehook_outbox::store::monitoring::endpoint_checks::recent_aggregates;
 use surehook_runtime::{DatabaseError, Sql};
+use surehook_store::endpoints::endpoint_checks::recent_aggregates;
 use surehook_store::endpoints::{branches, scopes};
 use uuid::Uuid;
 

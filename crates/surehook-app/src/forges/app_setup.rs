@@ -6,9 +6,9 @@ use std::time::Duration;
 use surehook_capture::payload::relayed::Relayed;
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_forge::{AppNeeds, AppSetup, Client, ReceivedHooks};
-use surehook_outbox::store::monitoring::endpoint_checks;
 use surehook_runtime::{DatabaseError, Sql};
 use surehook_store::endpoints::build_policies;
+use surehook_store::endpoints::endpoint_checks;
 use surehook_store::forges::{Forge, access, app_setup};
 
 use super::ForgeView;

@@ -8,7 +8,6 @@ use surehook_core::model::forges::comparison::{HookVerdict, PullSource, judge_ho
 use surehook_core::model::forges::{ForgeKind, name_in};
 use surehook_forge::Profile;
 use surehook_forge::hooks::{Change, HookError, PullHook, ReceivedHook, Subject};
-use surehook_outbox::store::publishing::batch::enqueue_routed;
 use surehook_runtime::{DatabaseError, Sql, Transaction};
 use surehook_store::forges::pull_requests::{self, PullKey};
 use surehook_store::forges::relay::{self, ID_BYTES_MAX};

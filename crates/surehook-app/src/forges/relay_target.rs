@@ -3,8 +3,9 @@
 use serde_json::Value;
 use surehook_capture::payload::relayed::Relayed;
 use surehook_capture::routing::EventRouter;
+use surehook_outbox::store::publishing::batch::enqueue_routed;
 use surehook_outbox::store::publishing::enqueue::NewEvent;
-use surehook_outbox::store::publishing::routing::{Router, enqueue_routed};
+use surehook_outbox::store::publishing::routing::Router;
 use surehook_runtime::{DatabaseError, Transaction};
 use surehook_store::forges::reports::UpstreamKey;
 use surehook_store::forges::{self, Forge, waiting_events};

@@ -3,7 +3,7 @@
 //! An omitted key always means its default. The author of an older manifest cannot know of such a value, so the
 //! resource's table must name its key once. That apply deletes the record of the value.
 
-use surehook_outbox::store::monitoring::endpoint_checks;
+use surehook_store::endpoints::endpoint_checks;
 use surehook_store::forges as connections;
 
 use super::document::Entry;

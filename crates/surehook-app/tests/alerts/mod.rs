@@ -8,6 +8,7 @@ mod detection;
 mod endpoints;
 mod heartbeat;
 mod members;
+mod outbox_facts;
 mod pager;
 mod paging;
 mod problem_causes;

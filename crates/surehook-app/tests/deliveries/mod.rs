@@ -3,6 +3,7 @@
 mod deleted_repositories;
 mod guarantees;
 mod history;
+mod lane_states;
 mod lost_history;
 mod outdated_tags;
 mod parked_lanes;

@@ -5,8 +5,8 @@
 
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_core::model::repositories::cursor::{HighWater, Position};
+use surehook_outbox::store::lanes::rehearsal;
 use surehook_outbox::store::lanes::repeats::note_restored;
-use surehook_outbox::store::monitoring::rehearsal;
 use surehook_outbox::store::operate::parking;
 use surehook_outbox::store::publishing::batch::RoutedBatch;
 use surehook_outbox::store::publishing::enqueue::NewEvent;

@@ -6,9 +6,9 @@ use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::message::{Message, Part, Setting};
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::model::send_mode::SendMode;
-use surehook_outbox::store::monitoring::endpoint_checks::has_application_events;
 use surehook_outbox::store::publishing::routing::subscription;
 use surehook_runtime::{DatabaseError, Sql};
+use surehook_store::endpoints::endpoint_checks::has_application_events;
 use surehook_store::endpoints::{routes, scopes};
 use surehook_store::forges::relay;
 

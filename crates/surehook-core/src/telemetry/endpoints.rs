@@ -32,7 +32,6 @@ pub fn append_to(
 
 /// The current state of one endpoint.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct EndpointGauges {
     /// The endpoint's name.
     pub name: String,

@@ -6,7 +6,7 @@ mod error;
 mod event;
 pub(crate) mod worker;
 
-use surehook_app::health::sql::gauges;
+use crate::store::lanes;
 use surehook_runtime::{Database, migrate};
 use uuid::Uuid;
 
@@ -15,8 +15,8 @@ pub use self::endpoint::EndpointBuilder;
 pub use self::error::Error;
 pub use self::event::{Event, TransactionRef, publish};
 pub use self::worker::{WorkerBuilder, WorkerHandle};
-use crate::store::installation::access;
 use crate::model::endpoint_url::SUBSCRIBER_SCHEME;
+use crate::store::installation::access;
 use crate::store::installation::migrate::OUTBOX;
 
 /// An outbox in a PostgreSQL database. Clones share its connection pool.
@@ -75,7 +75,7 @@ impl Outbox {
     /// The number of unfinished deliveries, plus committed events that no worker has picked up yet. Dead letters do not
     /// count.
     pub async fn pending(&self) -> Result<u64, Error> {
-        Ok(gauges::gauges(&self.database.session().await?).await?.pending.unsigned_abs())
+        Ok(lanes::count_pending(&self.database.session().await?).await?.unsigned_abs())
     }
 
     /// The connection pool, for your own transactions.

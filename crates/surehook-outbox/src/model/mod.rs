@@ -18,7 +18,8 @@ pub mod pace;
 pub(crate) mod path_keys;
 pub mod random;
 pub mod ranges;
-pub(crate) mod redirect;
+#[doc(hidden)]
+pub mod redirect;
 pub mod retry;
 pub mod routing;
 pub mod scope;

@@ -10,8 +10,8 @@ pub(crate) fn location(status: StatusCode, headers: &HeaderMap) -> Option<String
     Some(masked(&String::from_utf8_lossy(value.as_bytes())))
 }
 
-/// Like [`location`], for a recorded attempt. `headers` has one `name: value` in each line.
-pub(crate) fn recorded_location(status_code: Option<i32>, headers: Option<&[u8]>, error: &str) -> Option<String> {
+/// Like `location`, for a recorded attempt. `headers` has one `name: value` in each line.
+pub fn recorded_location(status_code: Option<i32>, headers: Option<&[u8]>, error: &str) -> Option<String> {
     if !matches!(status_code, Some(300..=399)) {
         return None;
     }

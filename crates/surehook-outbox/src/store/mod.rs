@@ -1,4 +1,5 @@
-//! The outbox's SQL. No other module of this crate may query PostgreSQL.
+//! The outbox's SQL. No other module of this crate may query PostgreSQL, and no other crate may write lanes or
+//! deliveries.
 //!
 //! An event enters through [`publishing`], waits in [`lanes`] until a worker has sent it, and leaves through
 //! [`retention`]. Each directory imports only those below it:
@@ -6,9 +7,8 @@
 //! | Directory | Holds |
 //! |---|---|
 //! | [`jobs`] | Long operations in steps: bulk replays, backfills, catch-ups, purges |
-//! | [`monitoring`] | The facts behind metrics, health checks and alerts |
 //! | [`retention`] | Creating and removing partitions |
-//! | [`operate`] | An operator's lists and actions: explain, retry, replay, dismiss |
+//! | [`operate`] | An operator's lists and actions: retry, replay, dismiss |
 //! | [`publishing`] | Publishing an event, and its fan-out to deliveries |
 //! | [`lanes`] | Claiming deliveries, recording attempts, the workers' heartbeats |
 //! | [`endpoints`] | Receivers and their settings |
@@ -21,8 +21,6 @@ pub mod installation;
 pub mod jobs;
 #[doc(hidden)]
 pub mod lanes;
-#[doc(hidden)]
-pub mod monitoring;
 pub mod operate;
 #[doc(hidden)]
 pub mod publishing;

@@ -14,8 +14,8 @@ use super::fence::Generation;
 use super::lane::HeldLane;
 use super::reports::{Report, Reports, WeakReports};
 use super::workload::PolledEndpoint;
-use crate::model::target::Target;
 use crate::model::endpoint::NATIVE;
+use crate::model::target::Target;
 use crate::store::lanes::claim::ClaimedLane;
 use crate::store::publishing::staged::Offer;
 

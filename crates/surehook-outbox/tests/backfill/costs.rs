@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use surehook_app::health::sql::monitor;
 use surehook_outbox::Database;
 use surehook_outbox::store::jobs::{Backfill, Job, Stepped, release_lane, step};
 use surehook_outbox::store::{endpoints, operate};
@@ -133,18 +132,4 @@ async fn the_latest_events_of_an_owner_are_found_without_reading_those_of_others
     }
     let read = rows_read(&outbox, &database, "outbox_events").await - before;
     assert!((3..30).contains(&read), "{read} events were read");
-}
-
-#[tokio::test]
-async fn a_monitor_that_started_on_empty_tables_reads_one_delivery_of_each_lane() {
-    let outbox = Outbox::isolated().await;
-    outbox.endpoint("ci", URL, "").await;
-    outbox.sql.batch_execute("VACUUM ANALYZE outbox_deliveries").await.unwrap();
-    let database = single_connection(&outbox).await;
-    monitor::progress(&database.session().await.unwrap()).await.unwrap();
-    record_orders(&outbox, 200, 0, 1).await;
-    let before = rows_read(&outbox, &database, "outbox_deliveries").await;
-    let progress = monitor::progress(&database.session().await.unwrap()).await.unwrap();
-    assert!(progress.oldest_pending_age_s > 0.0);
-    assert_eq!(rows_read(&outbox, &database, "outbox_deliveries").await - before, 200);
 }

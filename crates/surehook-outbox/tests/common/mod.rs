@@ -11,7 +11,7 @@ use surehook_outbox::model::routing::{Event, Subscription};
 use surehook_outbox::store::installation::migrate::OUTBOX;
 use surehook_outbox::store::publishing::batch::enqueue_routed;
 use surehook_outbox::store::publishing::routing::{Decisions, Router};
-use surehook_outbox::{Database, NewEvent, Pooler, Transaction, Wake, Worker, WorkerSettings, Scope};
+use surehook_outbox::{Database, NewEvent, Pooler, Scope, Transaction, Wake, Worker, WorkerSettings};
 use surehook_runtime::migrate::migrate;
 pub use surehook_testkit::DEADLINE;
 use surehook_testkit::postgres::{self, Client, Pgbouncer, TestDatabase};

@@ -1,12 +1,18 @@
 //! Partitions are found by their ranges, whatever their names are.
 
-use surehook_app::alerts::sql::diagnostics::health;
 use surehook_outbox::maintenance::sweep::sweep;
 use surehook_outbox::store::installation::migrate::OUTBOX;
 use surehook_runtime::migrate::{Migrated, migrate};
 
 use super::fixture::DeliveryState;
 use crate::common::Outbox;
+
+/// Counts those of the next eight weeks that have a partition of deliveries.
+const WEEKS_AHEAD: &str = "
+    SELECT count(*) FROM generate_series(1, 8) AS week
+     WHERE EXISTS (SELECT FROM outbox_partitions
+                    WHERE parent::text = 'outbox_deliveries'
+                      AND now() + week * interval '168 hours' <@ tstzrange(starts_at, ends_at))";
 
 /// Sets `now()` of one database ahead by `AHEAD`.
 const SET_CLOCK: &str = "CREATE OR REPLACE FUNCTION pg_catalog.now() RETURNS timestamptz STABLE
@@ -32,7 +38,7 @@ async fn work_continues_after_retention_has_run_half_a_year_ahead() {
 
     assert_eq!(migrate(&outbox.database, "outbox", OUTBOX).await.unwrap(), Migrated::UpToDate);
     sweep(&outbox.database).await.unwrap();
-    assert_eq!(health(&outbox.database).await.unwrap().weeks_ahead, 8);
+    assert_eq!(outbox.count(WEEKS_AHEAD).await, 8);
     outbox.record_event("after", "{}").await;
     assert_eq!(outbox.status_of(pending).await.as_deref(), Some("pending"));
 
@@ -69,6 +75,6 @@ async fn every_gap_is_filled_except_an_archived_past_week() {
                       FROM outbox_partitions GROUP BY parent) AS covered";
     let days: Vec<f64> = outbox.sql.query_one(days, &[]).await.unwrap().get(0);
     assert_eq!(days, [70.0, 70.0, 70.0, 63.0]);
-    assert_eq!(health(&outbox.database).await.unwrap().weeks_ahead, 8);
+    assert_eq!(outbox.count(WEEKS_AHEAD).await, 8);
     assert_eq!(outbox.count("SELECT outbox_ensure_partitions(8)::bigint").await, 0);
 }

@@ -1,6 +1,5 @@
 //! Retention summarizes only what kept rows need, and frees space even if that keeps failing.
 
-use surehook_app::alerts::sql::failures::{self, Undelivered};
 use surehook_outbox::store::operate::outdated::rule::outdating_event;
 use surehook_outbox::store::operate::{ReplaySettings, Replayed, redeliver, replay};
 use uuid::Uuid;
@@ -139,7 +138,7 @@ async fn space_is_freed_without_a_summary_and_an_old_push_then_needs_force() {
 }
 
 #[tokio::test]
-async fn without_a_summary_an_old_push_is_not_rescued_and_a_later_failure_is_new() {
+async fn without_a_summary_an_old_push_is_not_rescued() {
     let outbox = Outbox::new().await;
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     let old = add_push(&outbox, ci, DeliveryState::Dead).await;
@@ -152,12 +151,7 @@ async fn without_a_summary_an_old_push_is_not_rescued_and_a_later_failure_is_new
     let session = outbox.database.session().await.unwrap();
     let event_id = outbox.sql.query_one("SELECT event_id FROM outbox_dlq", &[]).await.unwrap().get(0);
     assert_eq!(outdating_event(&session, ci, event_id).await.unwrap(), Some(Uuid::nil()));
-
-    // The letter fails again, after the removed success.
-    let fail_again = "UPDATE outbox_dlq SET failed_at = now(); UPDATE outbox_attempts SET started_at = now()";
-    outbox.sql.batch_execute(fail_again).await.unwrap();
-    let groups = failures::groups(&session, &[ci], Undelivered::DeadLetters).await.unwrap();
-    assert!(groups[0].worked_at.is_some());
+    assert_eq!(outbox.count("SELECT count(*) FROM outbox_retention WHERE unsummarized_until < now()").await, 1);
 }
 
 #[tokio::test]

@@ -3,12 +3,12 @@
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 
+use crate::endpoints::endpoint_checks::{self, recent_aggregates};
 use serde_json::{Value, json};
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::model::scope::Selector;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
 use surehook_outbox::store::endpoints::endpoint_rows;
-use surehook_outbox::store::monitoring::endpoint_checks::{self, recent_aggregates};
 use surehook_runtime::{Database, DatabaseError, Fragment, RunStatement as _, Sql, admission, fragment, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use crate::endpoints::endpoint_checks;
 use jiff::Timestamp;
 use surehook_core::model::forges::HookDelivery;
 use surehook_core::model::forges::schedule::Work;
 use surehook_forge::Profile;
-use surehook_outbox::store::monitoring::endpoint_checks;
 use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
 

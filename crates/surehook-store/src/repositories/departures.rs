@@ -3,10 +3,10 @@
 //! A rename alone is no problem, because that is how repositories are archived or handed over. It becomes one when the
 //! repository is pushed to again, and no other endpoint has taken it on.
 
+use crate::endpoints::endpoint_checks;
 use jiff::Timestamp;
 use surehook_core::model::forges::name_in;
 use surehook_outbox::store::endpoints::endpoint_rows;
-use surehook_outbox::store::monitoring::endpoint_checks;
 use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
 

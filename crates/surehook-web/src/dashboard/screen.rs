@@ -60,7 +60,7 @@ impl Screen {
         Self { is_live: true, ..self }.show(body)
     }
 
-    fn heading(&self) -> Markup {
+    pub(super) fn heading(&self) -> Markup {
         html! {
             div.heading {
                 div { (self.parent) h1 { (self.title) } (self.subtitle) }

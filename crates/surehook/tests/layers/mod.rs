@@ -1,5 +1,5 @@
 //! Enforces the rules in ARCHITECTURE.md that Cargo cannot: imports inside a crate point down, and only the outbox
-//! queries its own tables.
+//! writes lanes and deliveries.
 
 mod rechecks;
 mod source;
@@ -8,10 +8,7 @@ mod statements;
 
 use std::collections::BTreeSet;
 
-use surehook_outbox::store::retention::kept::{HEADS_AWAITING_BUILDS, LETTERS_AWAITING_BUILDS, STORED_EVENTS};
-use surehook_store::alerts::blockers::LONG_LOCKED_LANES;
-
-use source::{Reference, Source, crate_directory, files, is_word};
+use source::{Reference, Source, is_word};
 
 /// Rows of top-level modules, highest first. Modules in one row may import each other, but not in a cycle.
 type Layers = &'static [&'static [&'static str]];
@@ -80,26 +77,27 @@ fn imports_point_down() {
     assert_none(found);
 }
 
+/// The tables that hold lanes, deliveries and their results.
+const DELIVERY_TABLES: &[&str] =
+    &["outbox_lanes", "outbox_lane_keys", "outbox_deliveries", "outbox_bodies", "outbox_attempts", "outbox_dlq"];
+
 #[test]
-fn the_product_queries_no_outbox_table() {
-    let migrations = files(&crate_directory("surehook_outbox").join("migrations"), "sql");
-    let schema: String = migrations.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect();
-    let words: Vec<&str> = schema.split(|character| !is_word(character)).collect();
-    let is_name = |word: &&str| word.starts_with(char::is_lowercase);
-    let tables: BTreeSet<&str> =
-        words.windows(2).filter(|pair| pair[0] == "TABLE").map(|pair| pair[1]).filter(is_name).collect();
-    assert!(tables.contains("endpoints") && tables.contains("outbox_events"), "{tables:?}");
+fn only_the_outbox_writes_lanes_and_deliveries() {
+    let mut written_by_outbox = BTreeSet::new();
     let mut found = BTreeSet::new();
     for (path, sql) in statements::declared_statements() {
-        if !is_within(&path, "surehook_outbox") && !is_within(&path, "surehook_runtime") {
-            // The outbox provides these fragments.
-            let fragments =
-                [&LONG_LOCKED_LANES.to_string(), HEADS_AWAITING_BUILDS, LETTERS_AWAITING_BUILDS, STORED_EVENTS];
-            let sql = fragments.iter().fold(sql, |sql, fragment| sql.replace(fragment, ""));
-            let words: BTreeSet<&str> = sql.split(|character| !is_word(character)).collect();
-            found.extend(words.intersection(&tables).map(|table| format!("{path} queries {table}")));
+        let words: Vec<&str> = sql.split(|character| !is_word(character)).filter(|word| !word.is_empty()).collect();
+        for table in DELIVERY_TABLES {
+            let is_written = words.windows(2).any(|pair| pair == ["UPDATE", table] || pair == ["INTO", table])
+                || words.windows(3).any(|three| three == ["DELETE", "FROM", table]);
+            if is_written && is_within(&path, "surehook_outbox") {
+                written_by_outbox.insert(*table);
+            } else if is_written {
+                found.insert(format!("{path} writes {table}"));
+            }
         }
     }
+    assert!(written_by_outbox.contains("outbox_lanes") && written_by_outbox.contains("outbox_deliveries"));
     assert_none(found);
 }
 

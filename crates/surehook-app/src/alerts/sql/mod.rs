@@ -10,6 +10,6 @@ pub mod jobs;
 pub mod outages;
 pub mod pagers;
 pub mod pages;
+pub mod pending_alerts;
 pub(super) mod process_starts;
 pub(super) mod scopes;
-pub mod pending_alerts;

@@ -95,7 +95,7 @@ pub async fn are_all_alert_endpoints_failing(session: &Session) -> Result<bool, 
     if rows.is_empty() {
         return Ok(false);
     }
-    let failing = surehook_app::alerts::sql::failures::failing(session).await?;
+    let failing = super::failures::failing(session).await?;
     for row in rows {
         let endpoint_id: Uuid = row.try_get(0)?;
         let is_paused: bool = row.try_get(1)?;

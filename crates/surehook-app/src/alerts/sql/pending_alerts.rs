@@ -1,7 +1,7 @@
 //! Reads the alerts that wait for a chat or a pager, and skips those that are no longer needed.
 
 use surehook_core::model::alerts::STALE_ALERT;
-use surehook_outbox::store::lanes::unsent::{self, UnsentEnd};
+use surehook_outbox::store::lanes::unsent;
 use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, read_row, statement};
 use uuid::Uuid;
 
@@ -39,28 +39,6 @@ pub async fn list(transaction: &Transaction<'_>, endpoint_id: Uuid) -> Result<Ve
 /// Returns false and changes nothing if the lane is locked, or has been claimed since [`list`].
 pub async fn skip(transaction: &Transaction<'_>, alerts: &[&PendingAlert]) -> Result<bool, DatabaseError> {
     let Some(PendingAlert { lane_id, epoch, .. }) = alerts.first() else { return Ok(false) };
-    statement!(
-        LOCK_UNCHANGED_LANE = "
-        SELECT done_seq FROM outbox_lanes WHERE lane_id = $1 AND epoch = $2 AND owner IS NULL FOR UPDATE SKIP LOCKED"
-    );
-    let Some(lane) = transaction.fetch_optional(&LOCK_UNCHANGED_LANE, &[lane_id, epoch]).await? else {
-        return Ok(false);
-    };
-    let done_seq: i64 = lane.try_get(0)?;
     let positions = Vec::from_iter(alerts.iter().map(|alert| alert.seq));
-    if positions[0] <= done_seq {
-        return Ok(false);
-    }
-
-    let delivery_ids =
-        unsent::end(transaction, (*lane_id, done_seq), &positions, UnsentEnd::Skipped, STALE_ALERT).await?;
-
-    // Skipping a replay makes its dead letter unresolved again.
-    statement!(
-        REOPEN_STALE_LETTERS = "
-        UPDATE outbox_dlq SET state = 'dead', updated_at = clock_timestamp()
-         WHERE delivery_id = ANY ($1) AND state = 'replaying'"
-    );
-    transaction.run(&REOPEN_STALE_LETTERS, &[&delivery_ids]).await?;
-    Ok(true)
+    unsent::skip(transaction, *lane_id, *epoch, &positions, STALE_ALERT).await
 }

@@ -31,7 +31,7 @@ const MISSING_LISTED_MAX: u32 = 200;
 
 /// A push or pull request that was delivered to, or withheld from, an endpoint with a deadline.
 #[derive(Clone, Debug)]
-pub(crate) struct ExpectedBuild {
+pub struct ExpectedBuild {
     pub(crate) endpoint_id: Uuid,
     pub(crate) delivery_id: Uuid,
     pub(crate) delivered_at: Timestamp,
@@ -56,7 +56,7 @@ pub(crate) struct ExpectedBuild {
     pub(crate) has_release: bool,
     /// See [`Decision::is_untriggered`].
     pub(crate) is_untriggered: bool,
-    pub(crate) push: BuildTarget,
+    pub push: BuildTarget,
     pub(crate) expectation: Expectation,
 }
 

@@ -45,7 +45,7 @@ const RESTARTS_DEADLINE: &str =
 /// A build whose statuses should be read now.
 pub struct DueRead {
     pub build: ExpectedBuild,
-    pub source: ForgeSource,
+    pub(crate) source: ForgeSource,
     /// Whether the build becomes missing unless this read finds a status.
     pub is_deciding: bool,
     /// Whether a rescue waits for the statuses of the commits around it.

@@ -13,7 +13,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::expected::ExpectedBuild;
-use super::{events, facts, pull_request_changes};
+use super::{events, pull_request_changes};
 
 /// The keys are unknown if the event has expired. For `built_head`, see [`EventKeys::of_push`].
 pub(crate) async fn of_update(

@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 
 use jiff::Timestamp;
-use surehook_outbox::store::column;
 use surehook_outbox::store::operate::{Delivery, DeliveryStatus};
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
@@ -62,8 +61,8 @@ pub async fn withheld_among(database: &Database, deliveries: &[&Delivery]) -> Re
                          WHERE lane_id = d.lane_id AND seq = d.seq OFFSET 0) AS a
          WHERE outbox_is_withheld(a.ends, a.cause_code, a.worker)"
     );
-    let lane_ids = column(&skipped, |delivery| delivery.lane_id);
-    let seqs = column(&skipped, |delivery| delivery.seq);
+    let lane_ids = Vec::from_iter(skipped.iter().map(|delivery| delivery.lane_id));
+    let seqs = Vec::from_iter(skipped.iter().map(|delivery| delivery.seq));
     fetch_planned(Plan::Indexed, database, &FIND_WITHHELD, &[&lane_ids, &seqs])
         .await?
         .iter()

@@ -7,8 +7,8 @@ use surehook_capture::payload::formats::Format;
 use surehook_core::model::builds::status::StatusState;
 use surehook_outbox::store::operate::events::find_event;
 use surehook_runtime::admission;
-use surehook_store::pushes::audience;
 use surehook_store::endpoints::build_policies;
+use surehook_store::pushes::audience;
 use uuid::Uuid;
 
 use super::{EndpointProgress, ProgressResult};

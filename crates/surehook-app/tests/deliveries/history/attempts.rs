@@ -1,6 +1,6 @@
 //! The feed and the statistics see each attempt once, also if it commits late.
 
-use surehook_app::deliveries::sql::feed::{self, FeedCursor, feed_cursor_at};
+use surehook_app::deliveries::sql::feed::{FeedCursor, feed, feed_cursor_at};
 use surehook_app::deliveries::sql::statistics::{self, Series};
 use surehook_runtime::Database;
 use surehook_testkit::postgres;

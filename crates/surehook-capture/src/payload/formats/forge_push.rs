@@ -50,7 +50,7 @@ pub struct Push {
 
 impl Push {
     /// A copy with only the newest commits, and without files.
-    fn shortened(&self, commits_max: usize) -> Self {
+    pub(super) fn shortened(&self, commits_max: usize) -> Self {
         let mut push = self.clone();
         let PushEvent { commits, head_commit, .. } = &mut push.event;
         commits.drain(..commits.len().saturating_sub(commits_max));

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::JobSettings;
 use crate::store::jobs::step::{JobDuties, step_among};
-use crate::store::jobs::{JobGroup, Stepped, release_lane, HAS_JOB_WORK};
+use crate::store::jobs::{HAS_JOB_WORK, JobGroup, Stepped, release_lane};
 use crate::store::publishing::routing::Router;
 use crate::worker::wake::Wake;
 

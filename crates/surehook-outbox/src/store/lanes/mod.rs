@@ -10,7 +10,8 @@
 //!
 //! The others serve special cases: `failing_lanes` a head that keeps failing, `contention` a lane that a producer has
 //! locked, `shared_lanes` duplicate ids, and `unsent` deliveries that are no longer needed.
-//! `concurrency` and `worker_records` show the workers' state to operators.
+//! `concurrency` and `worker_records` show the workers' state to operators, and `rehearsal` takes a delivery through
+//! these steps in a transaction that is rolled back.
 //!
 //! A long transaction, such as a dump, keeps every old version of a lane's row, and a lookup by key would visit them
 //! all. So the keys are in `outbox_lane_keys`, which is never updated, and `outbox_lanes` has no primary key. A lane is
@@ -19,7 +20,7 @@
 //! A delivery stores its event's `ctid` in `event_place`, which saves a claim the lookup by id. That is only a hint: a
 //! restore moves the event, and the worker then reads it by id. Code that creates deliveries must set the column.
 
-use surehook_runtime::statement;
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 
 pub(crate) mod body_keys;
 pub mod claim;
@@ -28,9 +29,10 @@ pub mod concurrency;
 pub mod contention;
 pub(crate) mod failing_lanes;
 pub mod record;
+pub mod rehearsal;
 pub mod repeats;
 pub mod shared_lanes;
-pub(super) mod unsent;
+pub mod unsent;
 pub mod worker_records;
 pub mod workers;
 
@@ -38,3 +40,13 @@ statement!(
     /// A lane has pending deliveries, whether or not they are due.
     pub(crate) HAS_PENDING_LANES = "SELECT EXISTS (SELECT FROM outbox_lanes WHERE ready_at IS NOT NULL)"
 );
+
+/// Counts the deliveries that have not ended, and the published events that await fan-out.
+pub(crate) async fn count_pending(client: &impl Sql) -> Result<i64, DatabaseError> {
+    statement!(
+        COUNT_PENDING = "
+        SELECT coalesce(sum(last_seq - done_seq), 0)::bigint + (SELECT count(*) FROM outbox_staged_events)
+          FROM outbox_lanes WHERE ready_at IS NOT NULL"
+    );
+    Ok(client.fetch_one(&COUNT_PENDING, &[]).await?.try_get(0)?)
+}

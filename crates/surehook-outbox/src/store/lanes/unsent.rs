@@ -5,10 +5,45 @@ use uuid::Uuid;
 
 use super::failing_lanes::renumber;
 
+/// Skips the deliveries at the ascending `positions` of a lane. The others keep their order and their attempts.
+///
+/// Returns false and changes nothing if the lane is locked, or has been claimed since it had `epoch`.
+pub async fn skip(
+    transaction: &Transaction<'_>,
+    lane_id: i64,
+    epoch: i64,
+    positions: &[i64],
+    reason: &str,
+) -> Result<bool, DatabaseError> {
+    statement!(
+        LOCK_UNCHANGED_LANE = "
+        SELECT done_seq FROM outbox_lanes WHERE lane_id = $1 AND epoch = $2 AND owner IS NULL FOR UPDATE SKIP LOCKED"
+    );
+    let Some(lane) = transaction.fetch_optional(&LOCK_UNCHANGED_LANE, &[&lane_id, &epoch]).await? else {
+        return Ok(false);
+    };
+    let done_seq: i64 = lane.try_get(0)?;
+    if positions.first().is_none_or(|first| *first <= done_seq) {
+        return Ok(false);
+    }
+
+    let delivery_ids = end(transaction, (lane_id, done_seq), positions, UnsentEnd::Skipped, reason).await?;
+
+    // Skipping a replay makes its dead letter unresolved again.
+    statement!(
+        REOPEN_STALE_LETTERS = "
+        UPDATE outbox_dlq SET state = 'dead', updated_at = clock_timestamp()
+         WHERE delivery_id = ANY ($1) AND state = 'replaying'"
+    );
+    transaction.run(&REOPEN_STALE_LETTERS, &[&delivery_ids]).await?;
+    Ok(true)
+}
+
 /// How an unsent delivery ends.
 #[derive(Clone, Copy, Debug, strum::IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
 pub(in crate::store) enum UnsentEnd {
+    /// It is no longer needed.
     Skipped,
     /// The caller stores its dead letter.
     Failed,

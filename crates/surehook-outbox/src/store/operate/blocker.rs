@@ -5,7 +5,7 @@ use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, read_row
 
 /// A condition on a lane `l`, given the snapshot's `recent` transaction id. `pg_xact_status` needs the 64-bit id, and
 /// rejects one from the future.
-pub(super) const IS_LOCKED: &str = "CASE WHEN l.xmax <> '0'::xid AND age(l.xmax) > 0
+pub const IS_LOCKED: &str = "CASE WHEN l.xmax <> '0'::xid AND age(l.xmax) > 0
     THEN pg_xact_status(greatest(recent::text::bigint + age(recent::xid) - age(l.xmax), 1)::text::xid8)
          = 'in progress' END";
 

@@ -95,19 +95,19 @@ pub struct DeliveryFilter {
 }
 
 /// The columns of a [`Delivery`], from the row `s` of `outbox_status`.
-pub(in crate::store) const COLUMNS: &str = "
+pub const COLUMNS: &str = "
     s.delivery_id, s.event_id, s.aggregate_id, s.aggregate_name, s.event_type, s.webhook_name, s.endpoint_id,
     s.endpoint_name, s.webhook_url, s.status, s.attempts, s.last_error, s.created_at, s.published_at,
     nullif(s.next_attempt_at, 'infinity') AS next_attempt_at, s.is_head, s.replay, s.lane_id, s.seq";
 
 /// The columns that `s` must have for [`COLUMNS`], if it is a subquery of `outbox_status`.
-pub(in crate::store) const VIEW_COLUMNS: &str = "
+pub const VIEW_COLUMNS: &str = "
     delivery_id, event_id, aggregate_id, aggregate_name, event_type, webhook_name, endpoint_id, endpoint_name,
     webhook_url, status, attempts, last_error, created_at, published_at, next_attempt_at, is_head, replay, lane_id,
     seq";
 
 /// The columns of an [`Attempt`] other than `response_body`, from the row `a` of `outbox_attempts`.
-pub(in crate::store) const ATTEMPT_COLUMNS: &str =
+pub const ATTEMPT_COLUMNS: &str =
     "a.attempt, a.outcome, a.ends, a.status_code, a.error, a.started_at, a.duration_ms, a.worker, a.lane_id, a.seq";
 
 /// Returns a delivery, or `None` if the id is unknown or expired.
@@ -160,7 +160,8 @@ pub async fn response_headers(
     database.session().await?.fetch_all(&READ_RESPONSE_HEADERS, &[&delivery_id]).await?.iter().map(read).collect()
 }
 
-pub(in crate::store) fn attempt_from_row(row: &Row) -> Result<Attempt, DatabaseError> {
+/// Reads a row that has [`ATTEMPT_COLUMNS`] and `response_body`.
+pub fn attempt_from_row(row: &Row) -> Result<Attempt, DatabaseError> {
     let body: Option<Vec<u8>> = row.try_get("response_body")?;
     Ok(read_row!(row => Attempt {
         attempt, outcome, ends, status_code, error, started_at, duration_ms, worker, lane_id, seq;
@@ -168,7 +169,8 @@ pub(in crate::store) fn attempt_from_row(row: &Row) -> Result<Attempt, DatabaseE
     }))
 }
 
-pub(in crate::store) fn from_row(row: &Row) -> Result<Delivery, DatabaseError> {
+/// Reads a row that has [`COLUMNS`].
+pub fn from_row(row: &Row) -> Result<Delivery, DatabaseError> {
     Ok(read_row!(row => Delivery {
         delivery_id, event_id, aggregate_id, aggregate_name, event_type, webhook_name, endpoint_id, endpoint_name,
         webhook_url, status, attempts, last_error, created_at, published_at, next_attempt_at, is_head, replay, lane_id,

@@ -1,8 +1,8 @@
-//! Operator queries and actions: list and explain events, deliveries and dead letters; retry, skip, replay and dismiss.
+//! Operator queries and actions: list events, deliveries and dead letters; retry, skip, replay and dismiss.
 //!
 //! - `events`, `deliveries` and `dead_letters` read single rows, and `bodies` their bodies. `lists`, `ids` and `history`
 //!   search them, and `event_webhooks` reads and changes the webhooks of one event.
-//! - `explain`, `blocker`, `causes` and `audience` say why something has not arrived.
+//! - `blocker` finds the transaction that has locked a lane.
 //! - `head` retries or skips the first delivery of a lane. `replay` queues a dead letter again, and `redeliver` any
 //!   finished delivery, unless it is `outdated`. `preview` predicts that, and `dismiss` abandons a dead letter.
 //! - `parking` keeps outdated pushes from being sent after a restore.
@@ -11,7 +11,8 @@
 //! Every list has a limit and a stable order. Locks are brief and lanes are locked one at a time or with `SKIP LOCKED`,
 //! so these functions cannot deadlock with workers or producers.
 
-mod blocker;
+#[doc(hidden)]
+pub mod blocker;
 #[doc(hidden)]
 pub mod bodies;
 #[doc(hidden)]
@@ -60,8 +61,10 @@ pub use lists::{
 pub use outdated::COMPARED_MAX;
 pub use preview::{ReplayPreview, preview_replay, replay_refusal};
 pub use redeliver::redeliver;
+#[doc(hidden)]
+pub use replay::replay_in;
+pub(in crate::store) use replay::replay_placed;
 pub use replay::{ReplaySettings, Replayed, SubjectOf, replay};
-pub(in crate::store) use replay::{replay_in, replay_placed};
 
 /// Returns the database's current time, which decides what is due.
 pub async fn database_time(database: &Database) -> Result<jiff::Timestamp, DatabaseError> {

@@ -104,7 +104,7 @@ pub async fn replay(
 }
 
 /// Like [`replay`], in a transaction that the caller commits. The `preview` module must apply the same checks.
-pub(in crate::store) async fn replay_in(
+pub async fn replay_in(
     transaction: &Transaction<'_>,
     delivery_id: Uuid,
     settings: &ReplaySettings,

@@ -145,7 +145,7 @@ impl Out {
         text: impl FnOnce(&T) -> String,
     ) -> Result<(), CliError> {
         for warning in &result.warnings {
-            super::warn(&warning.to_string());
+            warn(&warning.to_string());
         }
         self.one(&result.value, || text(&result.value))
     }

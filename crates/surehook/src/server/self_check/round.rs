@@ -12,7 +12,7 @@ use http::{Request, StatusCode, header};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use surehook_capture::capture::prepared::PreparedUpdate;
-use surehook_capture::capture::self_check::{self, CheckRepository};
+use surehook_capture::capture::self_check::CheckRepository;
 use surehook_capture::repository::hosted::Storage;
 use surehook_core::listener::LoopbackClient;
 use surehook_core::model::alerts::problem::{Cause, LocalProblems};
@@ -21,7 +21,7 @@ use surehook_git::command::Git;
 use surehook_git::{pktline, ref_lock};
 use surehook_outbox::model::random::generate_secret;
 use surehook_outbox::store::installation::encryption::require_key;
-use surehook_outbox::store::monitoring::rehearsal::{EVENT_TYPE, RehearsedDelivery, TemporaryEndpoint};
+use surehook_outbox::store::lanes::rehearsal::{EVENT_TYPE, RehearsedDelivery, TemporaryEndpoint};
 use surehook_outbox::store::publishing::batch::RoutedBatch;
 use surehook_outbox::store::publishing::enqueue::NewEvent;
 use surehook_runtime::error::error_chain;
@@ -179,7 +179,7 @@ impl Round<'_> {
         let lease = storage.as_ref().map(|storage| &storage.lease);
         if pushed.is_some() {
             self.log.begin(Step::Authorize);
-            self_checks::authorize(database, self_check::SELF_CHECK_GROUP).await?;
+            self_checks::authorize(database, surehook_capture::capture::accept::SELF_CHECK_GROUP).await?;
         }
         self.log.begin(Step::Keys);
         let mut session = database.session().await?;

@@ -1,8 +1,7 @@
-//! Read-only queries for the health checks of endpoints. Each reads a bounded sample per endpoint.
+//! Queries for the checks of endpoints. Each reads a bounded sample per endpoint.
 
-use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
-
 
 /// The aggregate id of a recent delivery, for each of these endpoints that has had one.
 pub async fn recent_aggregates(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<(Uuid, String)>, DatabaseError> {

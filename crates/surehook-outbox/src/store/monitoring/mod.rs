@@ -1,4 +1,0 @@
-//! The checks of endpoints, and a delivery that is rolled back.
-
-pub mod endpoint_checks;
-pub mod rehearsal;
