@@ -1,5 +1,5 @@
-//! The server's SQL, by subject, and the embedded [`postgres`] server. The outbox's tables are accessed only through
-//! `surehook_outbox`.
+//! The SQL that several crates share, by subject, and the embedded [`postgres`] server. Only `surehook_outbox` writes
+//! lanes and deliveries.
 //!
 //! This crate is internal to surehook. The compatibility promise does not cover it, and any release can change it.
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
