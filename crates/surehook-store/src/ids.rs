@@ -1,6 +1,5 @@
 //! Finds ids by prefix. A prefix is a range of UUIDs, so each lookup uses the index on the id.
 
-use surehook_outbox::store::operate::{IdKind, ids_between};
 use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
 use uuid::Uuid;
 
@@ -40,23 +39,23 @@ pub enum Kind {
 
 /// Returns up to `limit` distinct ids that begin with `prefix`, in order.
 pub async fn find(database: &Database, kind: Kind, prefix: Prefix, limit: i64) -> Result<Vec<Uuid>, DatabaseError> {
-    statement!(
-        FIND_ALERT_IDS = "
-        SELECT DISTINCT alert_id FROM (SELECT alert_id FROM alerts UNION ALL SELECT page_id FROM alert_pages) AS a
-         WHERE alert_id BETWEEN $1 AND $2 ORDER BY alert_id LIMIT $3"
-    );
-    statement!(
-        FIND_TOKEN_IDS = "
-        SELECT DISTINCT token_id FROM tokens WHERE token_id BETWEEN $1 AND $2 ORDER BY token_id LIMIT $3"
-    );
-    let in_outbox = |kind| ids_between(database, kind, prefix.first, prefix.last, limit);
+    const IDS: &str = "SELECT DISTINCT {ID} FROM {TABLE} WHERE {ID} BETWEEN $1 AND $2 ORDER BY {ID} LIMIT $3";
+    const ALERTS_AND_PAGES: &str = "(SELECT alert_id FROM alerts UNION ALL SELECT page_id FROM alert_pages) AS a";
+    const JOBS: &str = "(SELECT job_id FROM outbox_jobs UNION ALL SELECT job_id FROM outbox_purges) AS j";
+    statement!(FIND_ALERT_IDS = IDS, TABLE = ALERTS_AND_PAGES, ID = "alert_id");
+    statement!(FIND_DEAD_LETTER_IDS = IDS, TABLE = "outbox_dlq", ID = "delivery_id");
+    statement!(FIND_DELIVERY_IDS = IDS, TABLE = "outbox_deliveries", ID = "delivery_id");
+    statement!(FIND_EVENT_IDS = IDS, TABLE = "outbox_events", ID = "event_id");
+    statement!(FIND_JOB_IDS = IDS, TABLE = JOBS, ID = "job_id");
+    statement!(FIND_TOKEN_IDS = IDS, TABLE = "tokens", ID = "token_id");
+
     let statement = match kind {
         Kind::Alert => &FIND_ALERT_IDS,
+        Kind::DeadLetter => &FIND_DEAD_LETTER_IDS,
+        Kind::Delivery => &FIND_DELIVERY_IDS,
+        Kind::Event => &FIND_EVENT_IDS,
+        Kind::Job => &FIND_JOB_IDS,
         Kind::Token => &FIND_TOKEN_IDS,
-        Kind::DeadLetter => return in_outbox(IdKind::DeadLetter).await,
-        Kind::Delivery => return in_outbox(IdKind::Delivery).await,
-        Kind::Event => return in_outbox(IdKind::Event).await,
-        Kind::Job => return in_outbox(IdKind::Job).await,
     };
     let rows = database.session().await?.fetch_all(statement, &[&prefix.first, &prefix.last, &limit]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()

@@ -14,7 +14,6 @@ use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::model::scope::{MULTIPLE, Selector};
 use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns, EndpointName};
-use surehook_outbox::store::lanes::concurrency;
 use surehook_runtime::{Session, admission};
 use surehook_store::endpoints::{build_policies, scopes};
 use utoipa::ToSchema;
@@ -23,7 +22,7 @@ use uuid::Uuid;
 use super::find;
 use super::mismatches::{glob_aggregates, missing_branches};
 use super::record::{EndpointRecord, FilterView, TemplateView};
-use super::status::{BacklogView, ConcurrencyView};
+use super::status::{self, BacklogView, ConcurrencyView};
 use crate::builds::sql::counts::{self, BuildCounts, RepositoryBuilds};
 use crate::builds::sql::{excuses, records};
 use crate::health::sql::monitor::{Backlog, backlogs, endpoint_backlog};
@@ -287,7 +286,7 @@ pub(crate) async fn detail(app: &App, endpoint: Endpoint) -> Result<EndpointDeta
     let session = &reader.session;
     let backlog = endpoint_backlog(session, id).await?;
     let routing = Routing::load(session, id).await?;
-    let windows = concurrency::of_endpoint(session, id).await?;
+    let windows = status::concurrency(session, id).await?;
     let invalid = warnings::invalid_routing_warning(&endpoint.name, &routing);
     let unrouted = warnings::unrouted_warning(session, &endpoint).await?;
     let event_types = warnings::event_type_warning(session, &endpoint).await?;
@@ -303,7 +302,7 @@ pub(crate) async fn detail(app: &App, endpoint: Endpoint) -> Result<EndpointDeta
     let others = [event_types, unrouted].into_iter().flatten().map(Warning::from);
     Ok(EndpointDetail {
         endpoint,
-        windows: windows.into_iter().map(Into::into).collect(),
+        windows,
         builds: figures.as_ref().map(|figures| figures.total),
         builds_by_repository: figures.map(|figures| figures.by_repository).unwrap_or_default(),
         reported_contexts,

@@ -1,9 +1,10 @@
-//! The backlog of an endpoint.
+//! The backlog of an endpoint, and its concurrency at each worker.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_outbox::store::lanes::concurrency::StoredConcurrency;
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, read_row, statement};
 use utoipa::ToSchema;
+use uuid::Uuid;
 
 use crate::health::alerts::AlertView;
 use crate::health::sql::monitor::Backlog;
@@ -67,17 +68,20 @@ pub struct ConcurrencyView {
     pub(crate) updated_at: Timestamp,
 }
 
-impl From<StoredConcurrency> for ConcurrencyView {
-    fn from(window: StoredConcurrency) -> Self {
-        Self {
-            node: window.node,
-            in_flight: window.in_flight,
-            in_flight_limit: window.in_flight_limit,
-            silences_in_a_row: window.silences_in_a_row,
-            circuit: window.circuit,
-            opened_at: window.opened_at,
-            next_probe_at: window.next_probe_at,
-            updated_at: window.updated_at,
-        }
-    }
+/// The states of an endpoint at all registered workers.
+pub(super) async fn concurrency(session: &Session, endpoint_id: Uuid) -> Result<Vec<ConcurrencyView>, DatabaseError> {
+    statement!(
+        LIST_STATES = "
+        SELECT k.node, w.in_flight, w.in_flight_limit, w.silences_in_a_row, w.circuit, w.opened_at, w.next_probe_at,
+               w.updated_at
+          FROM outbox_windows AS w JOIN outbox_workers AS k ON k.worker_id = w.worker_id
+         WHERE w.endpoint_id = $1 ORDER BY k.node, w.worker_id"
+    );
+    let rows = session.fetch_all(&LIST_STATES, &[&endpoint_id]).await?;
+    let read = |row: &tokio_postgres::Row| {
+        Ok(read_row!(row => ConcurrencyView {
+            node, in_flight, in_flight_limit, silences_in_a_row, circuit, opened_at, next_probe_at, updated_at,
+        }))
+    };
+    rows.iter().map(read).collect()
 }

@@ -75,8 +75,12 @@ async fn a_purge_may_wait_a_week_for_an_endpoint() {
 async fn a_failure_after_attempts_that_were_removed_without_a_summary_is_new() {
     let test = TestApp::new().await;
     let receiver = Receiver::with_responses([], MockResponse::status(400)).await;
-    test.add_endpoint("ci", &receiver.url("/"), serde_json::json!({ "event_types": ["Paid"], "max_attempts": 1 }))
-        .await;
+    test.add_endpoint(
+        "ci",
+        &receiver.url("/"),
+        serde_json::json!({ "repository": "*", "event_types": ["Paid"], "max_attempts": 1 }),
+    )
+    .await;
     let _worker = test.start_worker();
     test.execute("SELECT outbox_enqueue('Paid', 'order', 'data')").await;
     test.until("EXISTS (SELECT FROM outbox_dlq)").await;

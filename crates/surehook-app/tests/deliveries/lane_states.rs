@@ -46,7 +46,7 @@ async fn explain_reports_why_a_delivery_waits() {
         (EndpointState::Paused, Some("moving"))
     );
 
-    set_lane("done_seq = last_seq, ready_at = NULL").await;
+    set_lane("done_seq = last_seq, ready_at = NULL, attempts = 0, strikes = 0, first_tried_at = NULL").await;
     assert_eq!(explained(second).await.lane, LaneStatus::Idle);
     assert!(explain(&test.database, Uuid::new_v4()).await.unwrap().is_none());
 }

@@ -1,7 +1,6 @@
 //! The `build_checks` table, and the upkeep of expected builds and statuses.
 
 use jiff::Timestamp;
-use surehook_outbox::store::retention::kept::{HEADS_AWAITING_BUILDS, LETTERS_AWAITING_BUILDS, STORED_EVENTS};
 use surehook_runtime::postgres::session::Params;
 use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 use uuid::Uuid;
@@ -100,18 +99,10 @@ pub(crate) async fn forget_others(
 /// Deletes a batch of the statuses, builds and their facts that are older than the retention period, and returns whether more remain.
 /// Missing builds stay, and so do the facts that a later decision needs.
 pub async fn prune(database: &Database, retention_days: i32) -> Result<bool, DatabaseError> {
-    statement!(
-        PRUNE_STATUSES = include_str!("prune_statuses.sql"),
-        HEADS_AWAITING_BUILDS,
-        LETTERS_AWAITING_BUILDS,
-        STORED_EVENTS,
-        RETENTION_START,
-        PRUNED_MAX
-    );
-    statement!(PRUNE_BUILDS = include_str!("prune_builds.sql"), STORED_EVENTS, RETENTION_START, PRUNED_MAX);
+    statement!(PRUNE_STATUSES = include_str!("prune_statuses.sql"), RETENTION_START, PRUNED_MAX);
+    statement!(PRUNE_BUILDS = include_str!("prune_builds.sql"), RETENTION_START, PRUNED_MAX);
     statement!(
         PRUNE_PULL_REQUEST_CHANGES = include_str!("prune_pull_request_changes.sql"),
-        STORED_EVENTS,
         RETENTION_START,
         PRUNED_MAX,
         IS_OPEN

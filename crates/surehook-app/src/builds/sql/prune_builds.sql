@@ -4,7 +4,6 @@
 --
 -- {RETENTION_START}  Its start.
 -- {PRUNED_MAX}       The size of the batch.
--- {STORED_EVENTS}    The events that retention has kept.
 
 WITH batch AS MATERIALIZED (
     SELECT event_id, endpoint_id, repository_id, state, started_at, delivered_at FROM expected_builds AS b
@@ -14,7 +13,7 @@ WITH batch AS MATERIALIZED (
            WHEN 'running' THEN counted_from < now() - interval '8 days'
            -- The reason decides whether a withheld event outdates others, so it stays as long as that event.
            WHEN 'dismissed' THEN is_sent AND rescued_at IS NULL
-                                 OR (SELECT true FROM {STORED_EVENTS} AS e WHERE event_id = b.event_id LIMIT 1) IS NULL END
+                                 OR (SELECT true FROM outbox_events AS e WHERE event_id = b.event_id LIMIT 1) IS NULL END
      ORDER BY delivered_at LIMIT {PRUNED_MAX}
 ), worked AS (
     -- The last build that worked, as missing.sql defines it. A miss after it is a new fault, and gets its own page.

@@ -4,13 +4,18 @@
 --
 -- {RETENTION_START}  Its start.
 -- {PRUNED_MAX}       The size of the batch.
--- {STORED_EVENTS}    The events that retention has kept. The other two placeholders are also from the outbox's `kept`.
 
 WITH undecided AS MATERIALIZED (
     -- The oldest event of each repository whose build is yet to be judged, as at an endpoint that is paused for weeks.
     -- Without the statuses since then, a rescue could repeat that build, or undo a rollback.
     SELECT repository_id, min(since) AS since
-      FROM ({HEADS_AWAITING_BUILDS}
+      FROM (SELECT head.aggregate_id, head.event_created_at
+              FROM endpoints AS p
+              JOIN outbox_lanes AS l ON l.endpoint_id = p.endpoint_id AND l.ready_at IS NOT NULL
+             -- LIMIT 1 keeps this one lookup for each lane.
+             CROSS JOIN LATERAL (SELECT aggregate_id, event_created_at FROM outbox_deliveries
+                                  WHERE lane_id = l.lane_id AND seq = l.done_seq + 1 LIMIT 1) AS head
+             WHERE p.expect_status IS NOT NULL
              UNION ALL
             SELECT repository_id::text, pushed_at FROM expected_builds WHERE state = 'expected')
            AS waiting (repository_id, since)
@@ -18,12 +23,13 @@ WITH undecided AS MATERIALIZED (
 ), replayable AS MATERIALIZED (
     -- The commits of old dead letters. If somebody has built one by hand, its replay needs no further build.
     SELECT DISTINCT q.aggregate_id, c.sha
-      FROM {LETTERS_AWAITING_BUILDS} AS q
-     CROSS JOIN LATERAL (SELECT unnest(surehook_push_commits(payload, 64)) FROM {STORED_EVENTS} AS e
+      FROM endpoints AS p JOIN outbox_dlq AS q ON q.endpoint_id = p.endpoint_id
+     CROSS JOIN LATERAL (SELECT unnest(surehook_push_commits(payload, 64)) FROM outbox_events AS e
                           WHERE event_id = q.event_id AND created_at = q.event_created_at
                           UNION ALL
                          SELECT head_sha FROM pull_request_changes WHERE event_id = q.event_id) AS c (sha)
-     WHERE q.event_created_at < {RETENTION_START} + interval '1 hour'
+     WHERE p.expect_status IS NOT NULL AND NOT q.is_outdated AND outbox_is_repository_event(q.event_type)
+       AND q.event_created_at < {RETENTION_START} + interval '1 hour'
 ), batch AS MATERIALIZED (
     SELECT status_id, repository_id FROM commit_statuses AS s
      WHERE created_at < {RETENTION_START}

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use jiff::Timestamp;
-use serde::Serialize;
-use surehook_runtime::{DatabaseError, RunStatement as _, Session, read_row, statement};
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, statement};
 use uuid::Uuid;
 
 use crate::store::column;
@@ -33,27 +31,6 @@ impl ConcurrencyState {
             |state: &Self| (state.in_flight, state.in_flight_limit, state.silences_in_a_row, state.open_for.is_some());
         shape(self) == shape(other)
     }
-}
-
-/// The last stored state of one endpoint at one worker.
-#[derive(Clone, Debug, Serialize)]
-pub struct StoredConcurrency {
-    /// The worker: host and process.
-    pub node: String,
-    /// The number of lanes in flight.
-    pub in_flight: i32,
-    /// The concurrency limit.
-    pub in_flight_limit: i32,
-    /// Consecutive transient failures.
-    pub silences_in_a_row: i64,
-    /// `closed` or `open`.
-    pub circuit: String,
-    /// When it was opened.
-    pub opened_at: Option<Timestamp>,
-    /// When the next probe is due.
-    pub next_probe_at: Option<Timestamp>,
-    /// When this was written.
-    pub updated_at: Timestamp,
 }
 
 /// Stores the `changed` states and deletes those of the `forgotten` endpoints. May be repeated.
@@ -87,24 +64,6 @@ pub async fn write(
         session.run(&FORGET_ENDPOINTS, &[&worker, &forgotten]).await?;
     }
     Ok(())
-}
-
-/// The states of an endpoint at all registered workers.
-pub async fn of_endpoint(session: &Session, endpoint_id: Uuid) -> Result<Vec<StoredConcurrency>, DatabaseError> {
-    statement!(
-        LIST_STATES = "
-        SELECT k.node, w.in_flight, w.in_flight_limit, w.silences_in_a_row, w.circuit, w.opened_at, w.next_probe_at,
-               w.updated_at
-          FROM outbox_windows AS w JOIN outbox_workers AS k ON k.worker_id = w.worker_id
-         WHERE w.endpoint_id = $1 ORDER BY k.node, w.worker_id"
-    );
-    let rows = session.fetch_all(&LIST_STATES, &[&endpoint_id]).await?;
-    let read = |row: &tokio_postgres::Row| {
-        Ok(read_row!(row => StoredConcurrency {
-            node, in_flight, in_flight_limit, silences_in_a_row, circuit, opened_at, next_probe_at, updated_at,
-        }))
-    };
-    rows.iter().map(read).collect()
 }
 
 /// Deletes the states of workers that are no longer registered.

@@ -158,15 +158,7 @@ pub struct DeadLetterCount {
     pub letters: i64,
 }
 
-/// Counts matching dead letters in the state `dead`. The filter's `state` and `limit` are ignored.
-pub async fn count_dead_letters(
-    client: &impl Sql,
-    filter: &DeadLetterFilter,
-) -> Result<Vec<DeadLetterCount>, DatabaseError> {
-    count_selected(client, &DeadLetterSelection::new(filter, None)).await
-}
-
-/// Like [`count_dead_letters`], for a selection.
+/// Counts the selected dead letters in the state `dead`.
 pub async fn count_selected(
     client: &impl Sql,
     selection: &DeadLetterSelection,

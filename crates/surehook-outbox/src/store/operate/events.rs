@@ -121,19 +121,6 @@ pub async fn find_event(database: &Database, event_id: Uuid) -> Result<Option<Ev
     row.as_ref().map(from_row).transpose()
 }
 
-/// Returns the payloads of those events that still exist, in no particular order.
-pub async fn event_payloads(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uuid, Vec<u8>)>, DatabaseError> {
-    // `LIMIT 1` keeps the join one index lookup per event.
-    statement!(
-        READ_PAYLOADS = "
-        SELECT event_id, payload
-          FROM unnest($1::uuid[]) AS id,
-               LATERAL (SELECT event_id, payload FROM outbox_events WHERE event_id = id LIMIT 1) AS e"
-    );
-    let rows = fetch_planned(Plan::Indexed, database, &READ_PAYLOADS, &[&event_ids]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
-}
-
 pub(in crate::store) fn from_row(row: &Row) -> Result<Event, DatabaseError> {
     Ok(read_row!(row => Event {
         event_id, event_type, aggregate_id, aggregate_name, ordering_key, created_at, payload_bytes, deliveries,

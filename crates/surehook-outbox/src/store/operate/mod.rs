@@ -1,6 +1,6 @@
 //! Operator queries and actions: list events, deliveries and dead letters; retry, skip, replay and dismiss.
 //!
-//! - `events`, `deliveries` and `dead_letters` read single rows, and `bodies` their bodies. `lists`, `ids` and `history`
+//! - `events`, `deliveries` and `dead_letters` read single rows, and `bodies` their bodies. `lists` and `history`
 //!   search them, and `event_webhooks` reads and changes the webhooks of one event.
 //! - `blocker` finds the transaction that has locked a lane.
 //! - `head` retries or skips the first delivery of a lane. `replay` queues a dead letter again, and `redeliver` any
@@ -27,7 +27,6 @@ pub mod events;
 #[doc(hidden)]
 pub mod head;
 pub mod history;
-mod ids;
 #[doc(hidden)]
 pub mod lists;
 #[doc(hidden)]
@@ -48,13 +47,12 @@ pub(crate) use blocker::find_blocker;
 pub use blocker::{Blocker, lane_blocker};
 pub use dead_letters::{
     DeadLetter, DeadLetterCount, DeadLetterFilter, DeadLetterReason, DeadLetterSelection, DeadLetterState,
-    count_dead_letters, count_selected, show_dead_letter,
+    count_selected, show_dead_letter,
 };
 pub use deliveries::{Attempt, Delivery, DeliveryFilter, DeliveryStatus, attempts, show_delivery};
 pub use dismiss::{Dismissed, dismiss, dismiss_many, dismiss_selected};
-pub use events::{Event, EventFilter, SCANNED_MAX, event_payloads, show_event};
+pub use events::{Event, EventFilter, SCANNED_MAX, show_event};
 pub use head::{HeadOutcome, retry_now, skip};
-pub use ids::{IdKind, ids_between};
 pub use lists::{
     LIMIT_MAX, list_dead_letters, list_dead_letters_after, list_deliveries, list_events, list_subscribed_events,
 };

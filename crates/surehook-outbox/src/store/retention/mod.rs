@@ -1,10 +1,9 @@
 //! The SQL of retention: its lease, the list of partitions, and its status. [`pins`] finds partitions that must be
 //! kept, `merging` groups them, and `compaction` shrinks each group to one partition. [`removal`] drops the others, and
 //! [`rows`] deletes individual rows. `partition_roles` checks that some process is allowed to do so.
-//! `summaries` first stores what the kept rows need to know about the removed ones, and `kept` finds those rows.
+//! `summaries` first stores what the kept rows need to know about the removed ones.
 
 pub(crate) mod compaction;
-pub mod kept;
 pub(crate) mod merging;
 pub mod partition_roles;
 pub mod pins;
