@@ -6,7 +6,6 @@ pub mod crash;
 pub mod error;
 pub mod memory;
 pub mod migrate;
-pub mod pause;
 pub mod postgres;
 pub mod statements;
 pub mod supervision;

@@ -47,6 +47,7 @@ mod resume;
 mod save;
 mod scopes;
 pub(crate) mod sending;
+mod sql;
 mod status;
 mod verification;
 
@@ -69,8 +70,8 @@ pub use self::record::{EndpointRecord, OptionsView};
 pub use self::removal::{RemoveEndpoint, RemovedEndpoint, StartedPurge, purge, remove};
 pub use self::resume::{ResumeEndpoint, ResumedEndpoint, StartedCatchUp, catch_up, resume, resume_without_catch_up};
 pub use self::save::{CreateEndpoint, SavedEndpoint, create, rotate_secret, update};
+pub use self::sql::ConcurrencyView;
 pub(crate) use self::status::BacklogView;
-pub use self::status::ConcurrencyView;
 pub use self::verification::{receiver_needs_secret, standard_form_advice};
 use super::wording::count;
 use super::{App, AppError};

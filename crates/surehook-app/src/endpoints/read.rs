@@ -22,7 +22,8 @@ use uuid::Uuid;
 use super::find;
 use super::mismatches::{glob_aggregates, missing_branches};
 use super::record::{EndpointRecord, FilterView, TemplateView};
-use super::status::{self, BacklogView, ConcurrencyView};
+use super::sql::{self, ConcurrencyView};
+use super::status::BacklogView;
 use crate::builds::sql::counts::{self, BuildCounts, RepositoryBuilds};
 use crate::builds::sql::{excuses, records};
 use crate::health::sql::monitor::{Backlog, backlogs, endpoint_backlog};
@@ -286,7 +287,7 @@ pub(crate) async fn detail(app: &App, endpoint: Endpoint) -> Result<EndpointDeta
     let session = &reader.session;
     let backlog = endpoint_backlog(session, id).await?;
     let routing = Routing::load(session, id).await?;
-    let windows = status::concurrency(session, id).await?;
+    let windows = sql::concurrency(session, id).await?;
     let invalid = warnings::invalid_routing_warning(&endpoint.name, &routing);
     let unrouted = warnings::unrouted_warning(session, &endpoint).await?;
     let event_types = warnings::event_type_warning(session, &endpoint).await?;

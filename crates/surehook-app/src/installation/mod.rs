@@ -23,7 +23,7 @@ use surehook_capture::repository::hosted::{
 use surehook_core::manual;
 use surehook_outbox::store::lanes::workers;
 use surehook_runtime::Database;
-use surehook_runtime::pause::{self, PauseState};
+use surehook_runtime::postgres::pause::{self, PauseState};
 use surehook_store::installation::workers::has_own_workers;
 use surehook_store::installation::{self, rewinds};
 use uuid::Uuid;

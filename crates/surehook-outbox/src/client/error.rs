@@ -1,7 +1,7 @@
 //! The error type of the high-level API.
 
 use surehook_runtime::DatabaseError;
-use surehook_runtime::pause::PauseState;
+use surehook_runtime::postgres::pause::PauseState;
 
 use crate::model::invalid_setting::{InvalidSetting, invalid};
 use crate::store::endpoints::EndpointError;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use surehook_runtime::Database;
-use surehook_runtime::pause::{self, PauseState};
+use surehook_runtime::postgres::pause::{self, PauseState};
 use surehook_runtime::supervision::liveness;
 use surehook_runtime::supervision::loops::{LoopProgress, Loops};
 use tokio_util::sync::CancellationToken;

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use surehook_runtime::postgres::pause;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, TaskSpec, run_unsupervised};
-use surehook_runtime::{Database, DatabaseError, pause};
+use surehook_runtime::{Database, DatabaseError};
 use tokio_util::sync::CancellationToken;
 
 use crate::store::endpoints::cancellation;

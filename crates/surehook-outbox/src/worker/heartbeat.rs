@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use surehook_runtime::error::error_chain;
-use surehook_runtime::pause::{self, PauseState};
+use surehook_runtime::postgres::pause::{self, PauseState};
 use surehook_runtime::supervision::liveness::Tracker;
 use surehook_runtime::{DatabaseError, Session};
 use tokio::task::JoinSet;

@@ -19,7 +19,7 @@ use super::schema::use_schema;
 use super::session::{DriverCall, Session};
 use super::sql::RunStatement as _;
 use super::worker_plans;
-use crate::pause::PauseMemory;
+use crate::postgres::pause::PauseMemory;
 use crate::{admission, statement};
 
 /// How long a worker waits for a statement's response. A pooler or load balancer can keep a connection open after the

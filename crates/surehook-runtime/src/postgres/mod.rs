@@ -24,6 +24,7 @@ pub mod listen;
 pub mod lock_holders;
 pub mod master_keys;
 pub mod metered;
+pub mod pause;
 mod pool;
 pub(crate) mod pooler;
 pub mod reader_plans;

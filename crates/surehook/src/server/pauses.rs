@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use surehook_app::installation::pause_state;
 use surehook_runtime::Database;
-use surehook_runtime::pause::{self, PauseState};
+use surehook_runtime::postgres::pause::{self, PauseState};
 
 use super::{ServeError, Server};
 

@@ -180,9 +180,10 @@ fn violations(source: &Source, layers: Option<Layers>) -> BTreeSet<String> {
     found
 }
 
-/// A subject's `sql` module imports only others of its kind from its crate, so every subject may use it.
+/// A subject's `sql` module imports only others of its kind from its crate, so every subject may use it. The
+/// runtime has no subjects.
 fn is_sql(path: &[String]) -> bool {
-    path.get(2).is_some_and(|name| name == "sql")
+    path[0] != "surehook_runtime" && path.get(2).is_some_and(|name| name == "sql")
 }
 
 /// Removes edges that start at a source or end at a sink, until only cycles remain.

@@ -5,7 +5,7 @@
 
 use surehook_core::model::alerts::problem::Kind;
 use surehook_runtime::Database;
-use surehook_runtime::pause::{self, PauseState};
+use surehook_runtime::postgres::pause::{self, PauseState};
 use tokio::time::{Instant, timeout_at};
 
 use super::Finding;

@@ -11,7 +11,8 @@ use surehook_git::owner::hand_over;
 use surehook_outbox::store::installation::access;
 use surehook_outbox::store::installation::migrate::OUTBOX;
 use surehook_runtime::migrate;
-use surehook_runtime::{Database, Schema, pause};
+use surehook_runtime::postgres::pause;
+use surehook_runtime::{Database, Schema};
 use surehook_store::installation;
 use surehook_store::postgres::{data_directory, dump};
 
