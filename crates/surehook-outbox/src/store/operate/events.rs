@@ -1,8 +1,7 @@
 //! Reads `outbox_events`.
 
 use jiff::Timestamp;
-use surehook_runtime::postgres::reader_plans::fetch_planned;
-use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, read_row, statement};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
