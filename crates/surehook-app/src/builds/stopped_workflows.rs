@@ -17,7 +17,7 @@ const NAMED_MAX: usize = 5;
 
 pub(crate) async fn find(database: &Database) -> Result<Vec<Problem>, AppError> {
     let mut policies = build_policies::in_force(database).await?;
-    policies.retain(|policy| policy.expects_only_usual());
+    policies.retain(BuildPolicy::expects_only_usual);
     if policies.is_empty() {
         return Ok(Vec::new());
     }

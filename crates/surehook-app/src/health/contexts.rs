@@ -39,7 +39,7 @@ pub(crate) async fn check(
     let repositories = Vec::from_iter(builds.iter().map(|build| build.repository.as_str()));
     let precedents = contexts::of_precedents(client, &repositories).await?;
     let others = all.iter().filter(|other| other.endpoint_id != *endpoint_id);
-    let other_globs = Vec::from_iter(others.map(|other| other.context()));
+    let other_globs = Vec::from_iter(others.map(BuildPolicy::context));
     let (kind, found) = unmatched::find(&builds, &precedents, glob, &other_globs);
     if found.is_empty() {
         return Ok(None);

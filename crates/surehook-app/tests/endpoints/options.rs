@@ -5,7 +5,7 @@ use surehook_app::endpoints::{self, EndpointQuery, OptionsView};
 use surehook_outbox::model::endpoint::EndpointChange;
 use surehook_store::endpoints::build_policies;
 use surehook_test_app::{TestApp, request, view};
-use surehook_testkit::receiver::Receiver;
+use surehook_testkit::receiver::{Receiver, Request};
 
 /// The URL gets no request, because no worker runs.
 const URL: &str = "http://127.0.0.1:1/";
@@ -102,5 +102,5 @@ async fn an_unknown_way_of_sending_holds_the_deliveries_of_that_endpoint_alone()
     assert!(held.requests().is_empty());
 
     endpoints::update(&test.app, "held", request(json!({ "send": "always" }))).await.unwrap();
-    assert_eq!(Vec::from_iter(held.wait_for(2).await.iter().map(|request| request.text())), ["1", "2"]);
+    assert_eq!(Vec::from_iter(held.wait_for(2).await.iter().map(Request::text)), ["1", "2"]);
 }

@@ -161,6 +161,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    #[expect(clippy::disallowed_methods, reason = "the test adds its rows with SQL")]
     async fn large_filters_are_read_in_batches() {
         let test_database = surehook_testkit::postgres::empty_database().await;
         let database = Database::connect(test_database.url(), "test", 2).unwrap();

@@ -159,7 +159,7 @@ pub(crate) async fn to_examine(
         IS_UNFOLLOWED
     );
     let ids = Vec::from_iter(policies.iter().map(|policy| policy.endpoint_id));
-    let first = Vec::from_iter(policies.iter().map(|policy| policy.within_s()));
+    let first = Vec::from_iter(policies.iter().map(BuildPolicy::within_s));
     let result = Vec::from_iter(policies.iter().map(|policy| policy.expect_result_within_s));
     let updated = Vec::from_iter(policies.iter().map(|policy| policy.updated_at));
     let params: Params<'_> = &[&storage_id, &since, &now, &ids, &first, &result, &updated];

@@ -302,7 +302,7 @@ async fn query(
     policies: &[BuildPolicy],
 ) -> Result<Vec<Row>, DatabaseError> {
     let ids = Vec::from_iter(policies.iter().map(|policy| policy.endpoint_id));
-    let within = Vec::from_iter(policies.iter().map(|policy| policy.within_s()));
+    let within = Vec::from_iter(policies.iter().map(BuildPolicy::within_s));
     let result = Vec::from_iter(policies.iter().map(|policy| policy.expect_result_within_s));
     let updated = Vec::from_iter(policies.iter().map(|policy| policy.updated_at));
     fetch_planned(Plan::Custom, database, statement, &[first, &ids, &within, &result, &updated]).await

@@ -167,7 +167,7 @@ pub(crate) async fn due(
     };
 
     let ids = Vec::from_iter(policies.iter().map(|policy| policy.endpoint_id));
-    let within = Vec::from_iter(policies.iter().map(|policy| policy.within_s()));
+    let within = Vec::from_iter(policies.iter().map(BuildPolicy::within_s));
     let updated = Vec::from_iter(policies.iter().map(|policy| policy.updated_at));
     let params: Params<'_> = &[&storage_id, &ids, &within, &updated];
     database.session().await?.fetch_all(&LIST_DUE_HEADS, params).await?.iter().map(read).collect()
