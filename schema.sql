@@ -107,6 +107,7 @@
 --  92. crates/surehook-outbox/migrations/m0238_review_refs.sql
 --  93. crates/surehook-outbox/migrations/m0244_enqueue_as_owner.sql
 --  94. crates/surehook-outbox/migrations/m0245_secret_tables.sql
+--  95. crates/surehook-outbox/migrations/m0262_gated_endpoints.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -262,8 +263,9 @@ CREATE TABLE endpoints (
     disabled_at timestamp with time zone,
     -- When it was last resumed. Earlier failures do not count toward disable_after_s.
     resumed_at timestamp with time zone,
-    -- always, if-missing or never. Workers withhold the events of repositories with if-missing, and all events with
-    -- never, except for redeliveries and replays.
+    -- always, if-missing, never, latest or if-passed. Workers withhold the events of repositories with if-missing, and
+    -- all events with never, except for redeliveries and replays. With latest and if-passed, a gate decides about every
+    -- request.
     send text NOT NULL DEFAULT 'always'::text,
     -- How a 404 counts: auto is a transient failure if the URL has worked, and reject is always a rejection.
     not_found text NOT NULL DEFAULT 'auto'::text,
@@ -323,7 +325,8 @@ CREATE TABLE endpoints (
     CONSTRAINT endpoints_scopes_check CHECK (jsonb_typeof(scopes) = 'array'::text),
     CONSTRAINT endpoints_secret_check CHECK (octet_length(secret) >= 1 AND octet_length(secret) <= 512),
     CONSTRAINT endpoints_secret_next_check CHECK (octet_length(secret_next) >= 1 AND octet_length(secret_next) <= 512),
-    CONSTRAINT endpoints_send_check CHECK (send = ANY (ARRAY['always'::text, 'if-missing'::text, 'never'::text])),
+    CONSTRAINT endpoints_send_check CHECK (send = ANY (ARRAY['always'::text, 'if-missing'::text, 'never'::text,
+        'latest'::text, 'if-passed'::text])),
     CONSTRAINT endpoints_signature_prefix_check CHECK (signature_prefix = 'sha256='::text),
     CONSTRAINT endpoints_state_check CHECK (state = ANY (ARRAY['active'::text, 'paused'::text, 'removed'::text])),
     CONSTRAINT endpoints_template_safe_check CHECK (template_safe = ANY (ARRAY['own-text'::text, 'none'::text,
@@ -352,6 +355,9 @@ CREATE INDEX endpoints_disabled ON endpoints (endpoint_id) WHERE disabled_at IS 
 CREATE UNIQUE INDEX endpoints_name_key ON endpoints (name) WHERE state <> 'removed'::text;
 CREATE TRIGGER endpoints_blank_credentials BEFORE UPDATE ON endpoints FOR EACH ROW WHEN (new.state = 'removed'::text)
     EXECUTE FUNCTION outbox_blank_credentials();
+CREATE TRIGGER endpoints_restart_deployments AFTER UPDATE OF send, state ON endpoints FOR EACH ROW
+    WHEN (new.send <> old.send OR new.state = 'removed'::text AND (old.send = ANY (ARRAY['latest'::text,
+    'if-passed'::text]))) EXECUTE FUNCTION surehook_restart_deployments();
 CREATE TRIGGER endpoints_state_changed BEFORE UPDATE OF state ON endpoints FOR EACH ROW WHEN (new.state <> old.state)
     EXECUTE FUNCTION outbox_follow_state_change();
 
@@ -906,6 +912,8 @@ CREATE TABLE outbox_lanes (
     parked_for text,
     -- While it is parked: the deliveries up to this number were pending in the backup.
     parked_seq bigint,
+    -- The epoch of the last claim by a worker that knows of gates. Release 0.11.0 does not set it.
+    claimed_epoch bigint,
     CONSTRAINT outbox_lanes_counts CHECK (strikes >= 0 AND unanswered >= 0 AND crashes >= 0 AND attempts >= strikes),
     CONSTRAINT outbox_lanes_idle CHECK (last_seq > done_seq OR owner IS NULL AND attempts = 0 AND crashes = 0
         AND first_tried_at IS NULL),
@@ -923,6 +931,9 @@ CREATE TRIGGER outbox_lanes_gone AFTER DELETE ON outbox_lanes REFERENCING OLD TA
     EXECUTE FUNCTION outbox_forget_lane_keys();
 CREATE TRIGGER outbox_lanes_set_turn BEFORE INSERT OR UPDATE ON outbox_lanes FOR EACH ROW
     WHEN (new.turn <> ((new.last_seq + new.done_seq + new.epoch) / 32)) EXECUTE FUNCTION outbox_set_lane_turn();
+CREATE TRIGGER outbox_lanes_ungated_claim BEFORE UPDATE OF owner ON outbox_lanes FOR EACH ROW
+    WHEN (new.epoch <> old.epoch AND new.owner IS NOT NULL AND new.claimed_epoch IS DISTINCT FROM new.epoch)
+    EXECUTE FUNCTION outbox_refuse_ungated_claim();
 ALTER TABLE outbox_lanes REPLICA IDENTITY FULL;
 
 -- Identifies the key that encrypts all secrets. Every row with a secret refers to it, so none can be written with
@@ -3161,6 +3172,23 @@ AS $function$
            split_part(split_part(header, '"ref":"', 2), '"', 1) AS name
 $function$;
 
+-- Internal. Keeps a worker of release 0.11.0 from claiming the lane of an endpoint that has a gate.
+CREATE OR REPLACE FUNCTION outbox_refuse_ungated_claim()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+BEGIN
+    IF NOT EXISTS (SELECT FROM endpoints WHERE endpoint_id = NEW.endpoint_id AND send IN ('latest', 'if-passed')) THEN
+        RETURN NEW;
+    END IF;
+    -- The worker would repeat its claim at once if the lane stayed due. With a fixed delay, its polls could always
+    -- come before those of the workers that may claim the lane.
+    UPDATE outbox_lanes SET ready_at = clock_timestamp() + random() * interval '500 milliseconds'
+     WHERE lane_id = NEW.lane_id;
+    RETURN NULL;
+END $function$;
+
 -- The endpoints that may receive an alert or an event about an endpoint. One with an owner gets only the events about
 -- that owner's endpoints, whatever its scope. Internal.
 CREATE OR REPLACE FUNCTION outbox_reserved_event_endpoints(event_type text, aggregate_id text, aggregate_name text)
@@ -4211,6 +4239,8 @@ CREATE TRIGGER check_sequence BEFORE INSERT ON commit_statuses FOR EACH STATEMEN
     EXECUTE FUNCTION outbox_check_sequence('commit_statuses_status_id_seq', 'status_id');
 CREATE TRIGGER commit_statuses_mark_builds AFTER INSERT ON commit_statuses FOR EACH ROW
     WHEN (new.state = ANY (ARRAY['failure'::text, 'error'::text])) EXECUTE FUNCTION surehook_mark_builds_of_failure();
+CREATE TRIGGER commit_statuses_reconsider_deployments AFTER INSERT ON commit_statuses FOR EACH ROW
+    EXECUTE FUNCTION surehook_reconsider_deployments();
 
 -- Unused one-time sign-in links.
 CREATE TABLE dashboard_links (
@@ -4382,6 +4412,9 @@ CREATE TRIGGER expected_builds_count_updated AFTER UPDATE OF started_at, deliver
     EXECUTE FUNCTION surehook_count_seen_build();
 CREATE TRIGGER expected_builds_find_failure BEFORE INSERT OR UPDATE OF state, decided_by ON expected_builds
     FOR EACH ROW WHEN (NOT new.may_have_failed) EXECUTE FUNCTION surehook_find_failure_of_build();
+CREATE TRIGGER expected_builds_reconsider_deployments AFTER UPDATE OF state, survey_due_at ON expected_builds
+    FOR EACH ROW WHEN (new.state <> old.state OR new.survey_due_at IS DISTINCT FROM old.survey_due_at)
+    EXECUTE FUNCTION surehook_reconsider_deployments();
 
 -- The repositories of which a status has expired. Unlike others without statuses, they have had a CI.
 CREATE TABLE expired_status_repositories (
@@ -5327,6 +5360,8 @@ CREATE TABLE repositories (
     awaits_recapture boolean NOT NULL DEFAULT false,
     -- Above 0 only if an older repository had the same number before numbers were unique. doctor reports it.
     duplicate_rank integer NOT NULL DEFAULT 0,
+    -- When it was last captured again after a restore. The statuses and deliveries of earlier pushes may be lost.
+    recaptured_at timestamp with time zone,
     CONSTRAINT repositories_pkey PRIMARY KEY (repository_id),
     CONSTRAINT repositories_storage_id_fkey FOREIGN KEY (storage_id) REFERENCES storages(storage_id),
     CONSTRAINT repositories_watch_id_fkey FOREIGN KEY (watch_id) REFERENCES watches(watch_id) ON DELETE SET NULL,
@@ -5541,6 +5576,8 @@ CREATE TABLE status_reads (
     CONSTRAINT status_reads_pkey PRIMARY KEY (repository_id, sha)
 );
 CREATE INDEX status_reads_by_time ON status_reads (changed_at);
+CREATE TRIGGER status_reads_hasten AFTER INSERT OR UPDATE OF requested_at ON status_reads FOR EACH ROW
+    WHEN (new.requested_at IS NOT NULL) EXECUTE FUNCTION surehook_hasten_status_read();
 
 -- The active server of each storage. Servers of release 0.2.0 and earlier take no lease.
 CREATE TABLE storage_leases (
@@ -6002,6 +6039,94 @@ END $function$;
 --  11. crates/surehook-store/migrations/m0217_result_deadlines.sql
 --  12. crates/surehook-store/migrations/m0234_page_recipients.sql
 --  13. crates/surehook-store/migrations/m0246_secret_tables.sql
+--  14. crates/surehook-store/migrations/m0263_deployments.sql
+
+-- Internal. The first request for each push that had passed. A context that first reports afterwards is the
+-- deployment's own, and no part of the build.
+CREATE TABLE deployed_commits (
+    -- The repository.
+    repository_id uuid NOT NULL,
+    -- The commit.
+    sha text COLLATE "C" NOT NULL,
+    -- The endpoint.
+    endpoint_id uuid NOT NULL,
+    -- The push.
+    event_id uuid NOT NULL,
+    -- The endpoint's expect_status at that time.
+    context text NOT NULL,
+    -- The commit's newest status at that time.
+    last_status_id bigint NOT NULL,
+    -- When the request started.
+    requested_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    CONSTRAINT deployed_commits_pkey PRIMARY KEY (repository_id, sha, endpoint_id, event_id),
+    CONSTRAINT deployed_commits_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id)
+);
+
+-- Internal. For each ref, the one update that an endpoint with send latest or if-passed may get, and the last that it
+-- has got. Rows outlive their events.
+CREATE TABLE deployments (
+    -- The endpoint.
+    endpoint_id uuid NOT NULL,
+    -- The repository.
+    repository_id uuid NOT NULL,
+    -- The full name of the ref.
+    ref bytea NOT NULL,
+    -- For a tag with a version, the text before that. Tags with the same prefix are compared.
+    tag_prefix text,
+    -- That version.
+    tag_version numeric[],
+    -- When the row was added, or the endpoint's send last changed. A webhook that was withheld earlier stays withheld.
+    started_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    -- Counts the changes of the row. A decision or a request is stored only for the revision that it has read.
+    revision bigint NOT NULL DEFAULT 0,
+    -- When a delivery, a status or a build last changed. Decisions become rarer from then on.
+    changed_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    -- When to decide again. NULL: only when a delivery asks for that.
+    due_at timestamp with time zone DEFAULT clock_timestamp(),
+    -- When the facts of the decision were read. NULL: they have changed since.
+    decided_at timestamp with time zone,
+    -- The value of repository_refs.seq at that time.
+    ref_seq bigint,
+    -- The number of the ref's newest push at that time.
+    head_sequence bigint NOT NULL DEFAULT 0,
+    -- The objects whose statuses can change the decision, and the previous head while that may still be sent.
+    commits text[] NOT NULL DEFAULT '{}'::text[],
+    -- The decision: waiting, held, stuck (held, with an alert), cleared (it may be sent), unneeded or superseded.
+    state text NOT NULL DEFAULT 'waiting'::text,
+    -- Its reason, for people.
+    detail text NOT NULL DEFAULT ''::text,
+    -- The push that the decision is about: the newest, apart from those that need no build. NULL: none is stored.
+    event_id uuid,
+    -- Its number in the repository.
+    sequence bigint NOT NULL DEFAULT 0,
+    -- Its commit. NULL for a deletion.
+    commit_sha text,
+    -- The push of the last request. It is stored before the request starts.
+    requested_event_id uuid,
+    -- The highest number of a requested push. No lower one is sent without force.
+    requested_sequence bigint NOT NULL DEFAULT 0,
+    -- When the last request times out. NULL once its end is recorded.
+    busy_until timestamp with time zone,
+    -- The commit that the receiver is known to have, with which paths are compared. NULL: unknown.
+    base_sha text,
+    -- The last push that the receiver has accepted.
+    sent_event_id uuid,
+    -- Its number in the repository.
+    sent_sequence bigint,
+    -- Its commit. NULL for a deletion.
+    sent_sha text,
+    -- When it was accepted.
+    sent_at timestamp with time zone,
+    -- The deliveries that a person has forced, until a newer push is cleared.
+    forced_delivery_ids uuid[] NOT NULL DEFAULT '{}'::uuid[],
+    -- The number of the repository's last push at that time. Pushes up to it are superseded.
+    forced_sequence bigint NOT NULL DEFAULT 0,
+    CONSTRAINT deployments_pkey PRIMARY KEY (endpoint_id, repository_id, ref),
+    CONSTRAINT deployments_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
+    CONSTRAINT deployments_state_check CHECK (state = ANY (ARRAY['waiting'::text, 'held'::text, 'stuck'::text,
+        'cleared'::text, 'unneeded'::text, 'superseded'::text]))
+);
+CREATE INDEX deployments_open ON deployments (repository_id) WHERE due_at IS NOT NULL;
 
 -- Pushes with their indexed fields. An application's own events that name a ref are indexed by commit only. Internal.
 CREATE VIEW surehook_push_events AS
@@ -6030,6 +6155,21 @@ BEGIN
     RETURN NEW;
 END $function$;
 
+-- Internal. Wakes the reader of statuses if a deployment waits for the requested commit.
+CREATE OR REPLACE FUNCTION surehook_hasten_status_read()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET enable_seqscan TO 'off'
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+BEGIN
+    IF EXISTS (SELECT FROM deployments
+                WHERE repository_id = NEW.repository_id AND due_at IS NOT NULL AND NEW.sha = ANY (commits)) THEN
+        NOTIFY surehook_schedule;
+    END IF;
+    RETURN NULL;
+END $function$;
+
 -- Whether a name is in the organization of a forge connection, and no other kind of repository has it. Internal.
 CREATE OR REPLACE FUNCTION surehook_is_forge_name(repository_name text)
  RETURNS boolean
@@ -6051,6 +6191,32 @@ BEGIN
     RETURN NOT EXISTS (
         SELECT FROM repositories AS r LEFT JOIN remotes AS m USING (repository_id)
          WHERE r.name = $1 AND r.state NOT IN ('deleted', 'detached') AND m.connection_id IS NULL);
+END $function$;
+
+-- Internal. Whether a missing build opens no alert at an endpoint with send if-passed, because another endpoint awaits
+-- it, or a restore may have lost its statuses.
+CREATE OR REPLACE FUNCTION surehook_leaves_page_to_others(endpoint uuid, event uuid)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE
+ SET enable_seqscan TO 'off'
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+BEGIN
+    IF NOT EXISTS (SELECT FROM endpoints WHERE endpoint_id = endpoint AND send = 'if-passed') THEN
+        RETURN false;
+    END IF;
+    RETURN EXISTS (SELECT FROM expected_builds AS b JOIN repositories AS r USING (repository_id)
+                    WHERE b.event_id = event AND b.endpoint_id = endpoint AND b.pushed_at <= r.recaptured_at)
+        OR EXISTS (SELECT FROM expected_builds AS b JOIN endpoints AS e USING (endpoint_id)
+                    WHERE b.event_id = event AND e.expect_status IS NOT NULL AND e.state <> 'removed'
+                      AND (b.state IN ('expected', 'running', 'missing') OR b.state = 'dismissed' AND b.was_missed)
+                      AND (e.send <> 'if-passed' OR e.endpoint_id < endpoint))
+        -- The CI server has not even got its webhook.
+        OR EXISTS (SELECT FROM outbox_deliveries AS d
+                     JOIN outbox_lanes AS l ON l.lane_id = d.lane_id JOIN endpoints AS e USING (endpoint_id)
+                    WHERE d.event_id = event AND d.seq > l.done_seq
+                      AND e.expect_status IS NOT NULL AND e.send = 'always' AND e.state = 'active');
 END $function$;
 
 -- The leading digits of the commit ids in a push payload. Empty or NULL if the payload is not valid. Internal.
@@ -6103,6 +6269,50 @@ BEGIN
 EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
     RETURN NULL;
 END $function$;
+
+-- Internal. Makes the deployments due that wait for the commit of a status or build.
+CREATE OR REPLACE FUNCTION surehook_reconsider_deployments()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET enable_seqscan TO 'off'
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+DECLARE
+    changed text;
+BEGIN
+    IF TG_TABLE_NAME = 'commit_statuses' THEN
+        changed := NEW.sha;
+    ELSE
+        changed := NEW.commit_sha;
+    END IF;
+    UPDATE deployments
+       SET revision = revision + 1, decided_at = NULL, changed_at = clock_timestamp(), due_at = clock_timestamp()
+     WHERE repository_id = NEW.repository_id AND due_at IS NOT NULL AND (decided_at IS NULL OR changed = ANY (commits));
+    IF FOUND THEN
+        NOTIFY surehook_schedule;
+    END IF;
+    RETURN NULL;
+END $function$;
+
+-- Internal. Ends the deployments of an endpoint whose send has changed, so that nothing old is released.
+CREATE OR REPLACE FUNCTION surehook_restart_deployments()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+BEGIN
+    IF NEW.state = 'removed' THEN
+        DELETE FROM deployments WHERE endpoint_id = NEW.endpoint_id;
+        RETURN NULL;
+    END IF;
+    UPDATE deployments
+       SET revision = revision + 1, started_at = clock_timestamp(), decided_at = NULL, due_at = NULL,
+           state = 'unneeded', detail = 'the endpoint''s --send has changed since', base_sha = NULL
+     WHERE endpoint_id = NEW.endpoint_id;
+    RETURN NULL;
+END $function$;
+REVOKE EXECUTE ON FUNCTION surehook_restart_deployments() FROM PUBLIC;
 
 -- =====================================================================================================================
 -- Component: inbox

@@ -21,6 +21,7 @@ pub mod access;
 pub mod alerts;
 pub mod builds;
 pub mod deliveries;
+pub mod deployments;
 pub mod diagnosis;
 pub mod endpoints;
 mod error;

@@ -4,6 +4,7 @@
 mod alerts;
 mod builds;
 mod deliveries;
+mod deployments;
 mod endpoints;
 mod forges;
 mod installation;

@@ -193,3 +193,21 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION outbox_oldest_head IS
     'Internal. When the oldest of the next deliveries of these lanes was created.';
+
+CREATE OR REPLACE FUNCTION outbox_refuse_ungated_claim()
+RETURNS trigger
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM endpoints WHERE endpoint_id = NEW.endpoint_id AND send IN ('latest', 'if-passed')) THEN
+        RETURN NEW;
+    END IF;
+    -- The worker would repeat its claim at once if the lane stayed due. With a fixed delay, its polls could always
+    -- come before those of the workers that may claim the lane.
+    UPDATE outbox_lanes SET ready_at = clock_timestamp() + random() * interval '500 milliseconds'
+     WHERE lane_id = NEW.lane_id;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION outbox_refuse_ungated_claim IS
+    'Internal. Keeps a worker of release 0.11.0 from claiming the lane of an endpoint that has a gate.';

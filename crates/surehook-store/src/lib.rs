@@ -120,7 +120,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.
 const SUREHOOK_SERVER: &[Migration] = migrations![
-    functions: ["repositories", "grants", "builds", "alerts"];
+    functions: ["repositories", "grants", "builds", "deployments", "alerts"];
     "20261226_search",
     "20261226_remote_encryption",
     "20261230_forge_encryption",
@@ -134,6 +134,7 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "m0217_result_deadlines",
     "m0234_page_recipients",
     "m0246_secret_tables",
+    "m0263_deployments",
 ];
 
 /// The tables of a server or worker. `surehook_server` must stay last: the migrations of the other sets read it to find

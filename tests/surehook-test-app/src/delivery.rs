@@ -1,13 +1,16 @@
 //! Endpoints, and a worker that delivers to them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use surehook_app::deployments::{DeploymentGate, decide_due};
 use surehook_app::{AppError, endpoints};
 use surehook_capture::routing::render_path;
 use surehook_outbox::maintenance::retention::RetentionSettings;
 use surehook_outbox::{WorkerBuilder, WorkerHandle, WorkerParts, WorkerSettings};
 use surehook_runtime::supervision::loops::Loops;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::{TestApp, request, view};
 
@@ -17,6 +20,7 @@ pub const SECRET: &str = "s3cret";
 /// A capture or a wait for an SQL condition wakes the worker. It finds other work by polling, which saves the listener's
 /// connection. Each poll costs several queries for as long as the test lasts.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const DECISION_INTERVAL: Duration = Duration::from_millis(50);
 
 impl TestApp {
     /// Adds an endpoint that may have a loopback address, and returns its view. `options` has the API's settings, and
@@ -39,11 +43,28 @@ impl TestApp {
 
     /// Starts a worker, which runs until the handle is dropped.
     pub fn start_worker(&self) -> WorkerHandle {
-        let settings =
-            WorkerSettings { poll: POLL_INTERVAL, path_renderer: Some(render_path), ..WorkerSettings::default() };
+        let settings = WorkerSettings {
+            poll: POLL_INTERVAL,
+            path_renderer: Some(render_path),
+            gate: Some(Arc::new(DeploymentGate)),
+            ..WorkerSettings::default()
+        };
         let builder = WorkerBuilder::new(self.database.clone(), settings, RetentionSettings::default());
         let parts = WorkerParts { count: 1, wake: self.wake.clone(), loops: Loops::default(), listener: None };
         parts.start(builder.without_retention())
+    }
+
+    /// Decides about deployments as a server does, until the handle is dropped.
+    pub fn start_deployments(&self) -> AbortOnDropHandle<()> {
+        let (database, storage_id) = (self.database.clone(), self.storage.storage_id);
+        AbortOnDropHandle::new(tokio::spawn(async move {
+            loop {
+                if let Err(error) = decide_due(&database, storage_id).await {
+                    eprintln!("cannot decide about deployments: {error:?}");
+                }
+                tokio::time::sleep(DECISION_INTERVAL).await;
+            }
+        }))
     }
 
     /// Waits until no delivery is pending.

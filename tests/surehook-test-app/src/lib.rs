@@ -53,7 +53,8 @@ pub struct TestApp {
     pub git: Sandbox,
     /// The hosted repositories.
     pub storage: Storage,
-    wake: Wake,
+    /// Wakes its workers.
+    pub wake: Wake,
     router: Router,
     data: tempfile::TempDir,
     test_database: TestDatabase,

@@ -71,7 +71,7 @@ row_view! {
         pub is_for_alerts: bool = configure::is_for_alerts(&endpoint),
         /// Whether its `send` is `if-missing` or `never`.
         #[serde(default)]
-        pub withholds_webhooks: bool = endpoint.send != SendMode::Always,
+        pub withholds_webhooks: bool = endpoint.send.leaves_to_forge(),
         /// Whether its `send` is `never`.
         #[serde(default)]
         pub only_alerts: bool = endpoint.send == SendMode::Never,

@@ -48,7 +48,7 @@ fn remedy(endpoint: &str, mode: SendMode, scopes: &[String]) -> String {
     let command = format!("surehook endpoint set {}", shell_quote(endpoint));
     if scopes.iter().all(|scope| scope.starts_with('!')) {
         // Such an endpoint cannot exist without an expected status.
-        if mode != SendMode::Always {
+        if !matches!(mode, SendMode::Always | SendMode::Latest) {
             return format!("remove the endpoint with `surehook endpoint remove {}`", shell_quote(endpoint));
         }
         return format!("expect no builds with `{command} --expect-status none`");

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::{BuildPolicy, BuildTarget, QueueEntry};
+use surehook_outbox::model::send_mode::{SendMode, WITHHELD_BY_GATE};
 use surehook_runtime::{Database, DatabaseError};
 use surehook_store::endpoints::build_policies;
 use uuid::Uuid;
@@ -297,12 +298,17 @@ impl Checker {
 /// Whether the attempt delivered or withheld a webhook while its endpoint had a deadline. The endpoints in `known`
 /// already had one before the attempt.
 fn is_awaited(attempt: &RecordedAttempt, policies: &[BuildPolicy], known: &[Uuid]) -> bool {
-    let is_delivered_or_withheld = has_delivered(&attempt.attempt) || has_withheld(&attempt.attempt);
+    // With `latest`, the receiver builds only what it gets.
+    let starts_build = |policy: &BuildPolicy| {
+        has_delivered(&attempt.attempt) || (has_withheld(&attempt.attempt) && policy.send != SendMode::Latest)
+    };
+    // Only an expected build can release what a gate has withheld, so a later change of the endpoint must not hide it.
+    let is_held_by_gate = attempt.attempt.error.as_deref() == Some(WITHHELD_BY_GATE);
     let was_in_force = |policy: &BuildPolicy| {
         policy.endpoint_id == attempt.endpoint_id
-            && (attempt.recorded_at >= policy.updated_at || known.contains(&policy.endpoint_id))
+            && (attempt.recorded_at >= policy.updated_at || known.contains(&policy.endpoint_id) || is_held_by_gate)
     };
-    is_delivered_or_withheld && policies.iter().any(was_in_force)
+    policies.iter().any(|policy| was_in_force(policy) && starts_build(policy))
 }
 
 fn group_of(build: &ExpectedBuild) -> (Uuid, Uuid, &str) {

@@ -74,7 +74,7 @@ pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: boo
     };
 
     let interval = if is_pending { REPEAT_INTERVAL } else { Duration::ZERO };
-    let read = read_head_now(database, client.clone(), &source, &push.commit_sha, fork_number, interval).await?;
+    let read = read_head_now(database, client.clone(), &source, &push.commit_sha, fork_number, interval.into()).await?;
     if read == ExtraRead::Stored {
         for earlier in demands::earlier_commits(database, &push).await? {
             if read_now(database, client.clone(), &source, &earlier, interval).await? == ExtraRead::Failed {

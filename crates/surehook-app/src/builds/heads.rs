@@ -15,7 +15,7 @@ use super::sql::expected::ExpectedBuild;
 use super::sql::pull_request_changes;
 
 /// Runs a blocking read with a repository's directory and id. `None` if this server cannot read the repository.
-pub(super) async fn read_repository<T: Send + 'static>(
+pub(crate) async fn read_repository<T: Send + 'static>(
     database: &Database,
     repository_id: Uuid,
     read: impl FnOnce(&Path, Uuid) -> Option<T> + Send + 'static,

@@ -280,8 +280,9 @@ impl<'a> MissingBuild<'a> {
                 _ if build.rescue_obstacle.is_some() => WebhookOutcome::Withheld(build.rescue_obstacle),
                 _ if build.rescued_at.is_some() => WebhookOutcome::Undelivered,
                 SendMode::Never => WebhookOutcome::NeverSent,
+                SendMode::IfPassed => WebhookOutcome::AwaitsPass,
                 _ if build.expectation.started_at.is_some() => WebhookOutcome::Unneeded,
-                SendMode::IfMissing | SendMode::Always => WebhookOutcome::Withheld(None),
+                SendMode::IfMissing | SendMode::Always | SendMode::Latest => WebhookOutcome::Withheld(None),
             });
         }
 

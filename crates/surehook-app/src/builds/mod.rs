@@ -7,6 +7,7 @@
 //! - `checker` turns deliveries into expected builds, with facts from `heads` and `declines`. `examination` gives the
 //!   rules the further facts that they need for one build, such as its `queues`, and carries out their decision.
 //! - `triggers` reads which workflows of Actions an update starts, and `due` what its build must have to pass.
+//!   `readiness` applies that for a deployment.
 //! - `dismissal` dismisses missing builds, and corrects the record of the updates that are not built.
 //! - `rescue` sends a withheld webhook unless `evidence` speaks against it. `redelivery` prepares it.
 //! - `survey` reads existing heads for precedents, and `recording` records what builds each update. `check/` compares
@@ -31,6 +32,7 @@ pub(crate) mod missing_facts;
 pub(crate) mod missing_problems;
 pub(crate) mod queues;
 mod reader;
+mod readiness;
 mod recording;
 mod redelivery;
 mod relayed;
@@ -57,7 +59,9 @@ pub(crate) use self::dismissal::offers_remembering;
 pub use self::dismissal::{DismissBuilds, DismissedBuilds, ForgetExcuses, ForgottenExcuses, dismiss, forget};
 pub use self::forge::read_forges;
 pub(crate) use self::forge::refresh;
+pub(crate) use self::heads::read_repository;
 pub(crate) use self::reader::ExtraRead;
+pub(crate) use self::readiness::readiness;
 pub(crate) use self::redelivery::{former_name, prepare_redelivery};
 pub(crate) use self::relayed::note_relayed;
 use self::sql::{facts, precedents, records};

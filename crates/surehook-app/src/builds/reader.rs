@@ -15,7 +15,7 @@ use surehook_store::forges;
 use uuid::Uuid;
 
 use super::sql::forge_statuses::{self, DueRead, ReadStatus};
-use super::sql::status_reads::{self, ForgeSource, ReadPermit};
+use super::sql::status_reads::{self, ForgeSource, ReadPermit, ReadTerms};
 use super::sql::statuses::{CONTEXTS_MAX, NewStatus};
 use super::sql::{expected, missing, pull_request_changes};
 use super::statuses::{CONTEXT_CHARS_MAX, plain};
@@ -94,9 +94,9 @@ pub(super) async fn read_now(
     client: Client,
     source: &ForgeSource,
     sha: &str,
-    interval: Duration,
+    terms: impl Into<ReadTerms>,
 ) -> Result<ExtraRead, DatabaseError> {
-    read_head_now(database, client, source, sha, None, interval).await
+    read_head_now(database, client, source, sha, None, terms.into()).await
 }
 
 /// Like [`read_now`], for the head of the pull request from a fork that has this number.
@@ -106,10 +106,10 @@ pub(super) async fn read_head_now(
     source: &ForgeSource,
     sha: &str,
     fork_number: Option<i64>,
-    interval: Duration,
+    terms: ReadTerms,
 ) -> Result<ExtraRead, DatabaseError> {
     let started = Instant::now();
-    let as_of = match status_reads::start(database, source, sha, interval).await? {
+    let as_of = match status_reads::start(database, source, sha, terms).await? {
         ReadPermit::Granted(as_of) => as_of,
         ReadPermit::TooSoon => return Ok(ExtraRead::Unneeded),
         ReadPermit::BudgetSpent => return Ok(ExtraRead::Failed),

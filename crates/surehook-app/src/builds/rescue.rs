@@ -239,7 +239,8 @@ fn state_of(webhooks: &[EventWebhook], read_until: Timestamp) -> WebhookState {
         |webhook: &EventWebhook| webhook.status == DeliveryStatus::Pending || webhook.ended_at >= Some(read_until);
     if webhooks.iter().any(is_unsettled) {
         WebhookState::Unsettled
-    } else if !webhooks.is_empty() && webhooks.iter().all(|webhook| webhook.is_withheld) {
+    } else if !webhooks.is_empty() && webhooks.iter().all(|webhook| webhook.is_withheld && !webhook.is_withheld_by_gate)
+    {
         WebhookState::Withheld
     } else {
         WebhookState::Other

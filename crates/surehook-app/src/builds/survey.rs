@@ -3,7 +3,7 @@
 //! A *survey* runs when an update arrives, and again when it reports. If the update's class lacks a precedent or a
 //! record, it reads the statuses of a few existing heads of that class, each only once, and stores what they and the
 //! update's own statuses prove. It waits while only a fifth of the forge's rate limit is left. `recording` then adds the
-//! update to the record. An endpoint that expects all builds needs only that last step.
+//! update to the record. An endpoint that expects all builds needs only that last step, unless it deploys.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -19,6 +19,7 @@ use surehook_core::model::builds::{
     BuildPolicy, FormerHead, RecordedUpdate, Update, UpdateClass, is_only_documentation, short_ref_name,
 };
 use surehook_forge::{LatestPulls, ListedPull};
+use surehook_outbox::model::send_mode::SendMode;
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -27,7 +28,7 @@ use super::read_usual;
 use super::reader::{ExtraRead, READ_TIME_MAX, ReadError, client_of, read_now};
 use super::recording::Recorder;
 use super::sql::precedents::{self, DueSurvey, SurveyOutcome};
-use super::sql::status_reads::{self, ForgeSource};
+use super::sql::status_reads::{self, ForgeSource, ReadTerms};
 use super::sql::{events, facts};
 
 /// One survey of one repository.
@@ -79,7 +80,7 @@ async fn survey(database: &Database, due: &DueSurvey, policy: &BuildPolicy) -> R
             recorder.change(|record| record.follow_rename(class, target.pushed_at)).await?;
         }
     }
-    if !policy.expects_only_usual() {
+    if !policy.expects_only_usual() && policy.send != SendMode::IfPassed {
         return Ok(SurveyOutcome::Read { unrecorded: Box::pin(recorder.record_all(&updates)).await? });
     }
 
@@ -221,9 +222,10 @@ impl<'a> Survey<'a> {
     async fn read_statuses(&self, commits: &BTreeSet<&str>) -> Result<bool, ReadError> {
         let Some(source) = &self.source else { return Ok(true) };
         let client = client_of(self.database, source.connection_id).await?.keeping_reserve();
+        let terms = ReadTerms { interval: Duration::ZERO, may_overdraw: self.policy.send == SendMode::IfPassed };
         for commit in commits {
             if status_reads::request_first(self.database, source.repository_id, commit).await?
-                && read_now(self.database, client.clone(), source, commit, Duration::ZERO).await? == ExtraRead::Failed
+                && read_now(self.database, client.clone(), source, commit, terms).await? == ExtraRead::Failed
             {
                 return Ok(false);
             }

@@ -1,8 +1,10 @@
 //! The tasks that check build deadlines, and read statuses from forges. They are separate, so that a slow forge delays
 //! no other deadline. A health check notices if either keeps failing.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use surehook_outbox::Wake;
+use surehook_outbox::worker::wake::ScheduleChanges;
 use surehook_runtime::postgres::conditions::Condition;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec};
@@ -12,6 +14,7 @@ use uuid::Uuid;
 
 use super::checker::Checker;
 use super::forge::read_forges;
+use crate::deployments::sql::awaits_read;
 
 const EVERY: Duration = Duration::from_secs(2);
 /// An iteration starts no read after ten seconds, but one read can take many pages of a slow forge.
@@ -25,6 +28,9 @@ pub struct DeadlineChecks {
 pub struct ForgeStatusReads {
     database: Database,
     storage_id: Uuid,
+    changes: ScheduleChanges,
+    /// Only a deployment makes a run start before this time.
+    due_at: Instant,
 }
 
 impl DeadlineChecks {
@@ -54,8 +60,8 @@ impl PeriodicTask for DeadlineChecks {
 }
 
 impl ForgeStatusReads {
-    pub fn new(database: &Database, storage_id: Uuid) -> Self {
-        Self { database: database.clone(), storage_id }
+    pub fn new(database: &Database, storage_id: Uuid, wake: &Wake) -> Self {
+        Self { database: database.clone(), storage_id, changes: ScheduleChanges::of(wake), due_at: Instant::now() }
     }
 }
 
@@ -72,8 +78,17 @@ impl PeriodicTask for ForgeStatusReads {
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        let remaining = self.due_at.saturating_duration_since(Instant::now());
+        if !remaining.is_zero() && !awaits_read(&self.database).await? {
+            return Ok(NextRun::After(remaining));
+        }
         read_forges(&self.database, self.storage_id).await?;
+        self.due_at = Instant::now() + EVERY;
         Ok(NextRun::AfterInterval)
+    }
+
+    async fn wake_up(&mut self) {
+        self.changes.changed().await;
     }
 
     fn precondition(&self) -> Option<Condition> {

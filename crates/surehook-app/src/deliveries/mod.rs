@@ -106,7 +106,7 @@ pub async fn list(app: &App, query: DeliveryQuery, page: PageRequest) -> Result<
     let rows = deliveries_except(&app.database, &selection, &hidden, after, page.rows_to_read()).await?;
     let page = page.page(rows, |last| (last.created_at, last.lane_id, last.seq));
     let pushes = Pushes::load(app, page.items.iter().map(|delivery| delivery.event_id).collect()).await?;
-    let withheld = withheld_among(&app.database, &Vec::from_iter(&page.items)).await?;
+    let withheld = find_withheld(app, &Vec::from_iter(&page.items)).await?;
     Ok(page.map(|delivery| DeliveryView::new(delivery, &pushes, &withheld)))
 }
 
@@ -134,9 +134,17 @@ pub async fn skip(app: &App, id: Uuid, force: bool) -> Result<DeliveryChange, Ap
     Ok(DeliveryChange { delivery_id: id, result: "skipped".into() })
 }
 
+async fn find_withheld(app: &App, deliveries: &[&Delivery]) -> Result<views::Withheld, AppError> {
+    let ids = withheld_among(&app.database, deliveries).await?;
+    let withheld = deliveries.iter().filter(|delivery| ids.contains(&delivery.delivery_id));
+    let shown = Vec::from_iter(withheld.map(|&delivery| (delivery, true)));
+    let mut deployments = Box::pin(crate::deployments::progress(&app.database, &shown)).await?;
+    Ok(ids.into_iter().map(|id| (id, deployments.remove(&id))).collect())
+}
+
 async fn view(app: &App, delivery: Delivery) -> Result<DeliveryView, AppError> {
     let pushes = Pushes::load(app, vec![delivery.event_id]).await?;
-    let withheld = withheld_among(&app.database, &[&delivery]).await?;
+    let withheld = find_withheld(app, &[&delivery]).await?;
     Ok(DeliveryView::new(delivery, &pushes, &withheld))
 }
 

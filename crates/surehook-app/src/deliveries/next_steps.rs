@@ -19,7 +19,7 @@ use crate::diagnosis::cause::{Cause, CauseKind, SIGNATURE_FIX, may_reject_signat
 use crate::diagnosis::sql::states::{Explanation, LaneStatus};
 use crate::diagnosis::waiting::Waiting;
 use crate::wording::{count, when};
-use crate::{App, AppError, endpoints};
+use crate::{App, AppError, deployments, endpoints};
 
 /// The reason for a delivery's status, and the next steps.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -55,6 +55,10 @@ impl Diagnosis {
     async fn suggest_fixes(&mut self, app: &App, facts: &Explanation) -> Result<(), AppError> {
         if let Some(cause) = self.cause.as_ref().filter(|_| facts.endpoint_state != EndpointState::Removed) {
             self.actions.extend(cause.actions(&facts.delivery.endpoint_name, &facts.delivery.webhook_url));
+            // A hook may deploy on any request.
+            if !deployments::sql::deploying(&app.database, &[facts.delivery.endpoint_id]).await?.is_empty() {
+                self.actions.retain(|action| !matches!(action, Action::TestEndpoint { .. }));
+            }
             if let Some(status) = cause.status_code.filter(|_| cause.kind == CauseKind::Redirect && app.actor.is_admin)
             {
                 let endpoint = endpoints::find(app, &facts.delivery.endpoint_name).await?;
@@ -100,7 +104,11 @@ pub(super) async fn of_delivery(
             format!("Delivered {} after {attempts}.", when(delivery.published_at.unwrap_or(facts.as_of), facts.as_of))
         }
         DeliveryStatus::Skipped if facts.attempts.last().is_some_and(has_withheld) => {
-            "Withheld, because the CI server gets this event from the forge.".into()
+            let mut deployments = Box::pin(deployments::progress(&app.database, &[(delivery, true)])).await?;
+            match deployments.remove(&delivery.delivery_id) {
+                Some(deployment) => format!("Withheld: {}.", deployment.detail),
+                None => "Withheld, because the CI server gets this event from the forge.".into(),
+            }
         }
         DeliveryStatus::Skipped if delivery.last_error.as_deref() == Some(STALE_ALERT) => {
             "Skipped, because its alert was resolved before it could be delivered.".into()

@@ -17,13 +17,14 @@ use super::next_steps::describe_newer;
 use crate::builds::prepare_redelivery;
 use crate::jobs::{self, StartedJob};
 use crate::lookup::ids;
-use crate::{App, AppError};
+use crate::{App, AppError, deployments};
 
 /// Options of a replay or redelivery.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ReplayOptions {
     /// Send it even if it is outdated by a higher tag or a newer event of its ref or pull request, or an earlier replay was delivered.
+    /// For one delivery at an endpoint that sends `latest` or `if-passed`, this is a rollback, and implies `new_id`.
     pub force: bool,
     /// Use a new delivery id, so that a receiver that drops duplicates processes it again.
     pub new_id: bool,
@@ -101,7 +102,10 @@ row_view! {
 /// Queues a dead letter again.
 pub async fn one(app: &App, id: Uuid, options: ReplayOptions) -> Result<QueuedReplay, AppError> {
     let change = async {
-        let outcome = operate::replay(&app.database, id, &ReplaySettings::from(&options)).await?;
+        let outcome = match Box::pin(deployments::resend(&app.database, id, &[id], options.force)).await? {
+            Some(outcome) => outcome,
+            None => operate::replay(&app.database, id, &ReplaySettings::from(&options)).await?,
+        };
 
         queued(id, outcome, "dlq replay", &options)?.ok_or_else(|| dead_letters::not_found(id))
     };
@@ -113,8 +117,13 @@ pub async fn one(app: &App, id: Uuid, options: ReplayOptions) -> Result<QueuedRe
 /// Queues a published, skipped or failed delivery again.
 pub async fn redeliver(app: &App, id: Uuid, options: ReplayOptions) -> Result<QueuedRedelivery, AppError> {
     let change = async {
+        let delivery_ids = Box::pin(prepare_redelivery(&app.database, id)).await?;
+        if let Some(outcome) = Box::pin(deployments::resend(&app.database, id, &delivery_ids, options.force)).await? {
+            return queued(id, outcome, "delivery redeliver", &options)?.ok_or_else(|| ids::delivery_not_found(id));
+        }
+
         let mut outcome = Replayed::Unknown;
-        for delivery_id in Box::pin(prepare_redelivery(&app.database, id)).await? {
+        for delivery_id in delivery_ids {
             let result = operate::redeliver(&app.database, delivery_id, &ReplaySettings::from(&options)).await?;
             if delivery_id == id {
                 outcome = result;

@@ -1,22 +1,26 @@
 //! The views of a delivery and its attempts.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::state::StateWord;
-use surehook_outbox::model::send_mode::WITHHELD;
+use surehook_outbox::model::send_mode::{WITHHELD, WITHHELD_BY_GATE};
 use surehook_outbox::store::operate::{Attempt, Delivery, DeliveryStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use crate::deployments::DeploymentProgress;
 use crate::pushes::labels::{PushSummary, Pushes};
 use crate::{App, AppError, OpenEnum};
+
+/// The ids of withheld deliveries, with their state at an endpoint that deploys.
+pub(super) type Withheld = HashMap<Uuid, Option<DeploymentProgress>>;
 
 row_view! {
     /// The delivery of one event to one endpoint.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-    pub struct DeliveryView from (delivery: Delivery, pushes: &Pushes, withheld: &HashSet<Uuid>) {
+    pub struct DeliveryView from (delivery: Delivery, pushes: &Pushes, withheld: &Withheld) {
         /// Sent as `X-Webhook-Id`, and the same in every attempt.
         pub delivery_id: Uuid,
         pub event_id: Uuid,
@@ -37,12 +41,15 @@ row_view! {
         pub status: DeliveryStatus,
         /// It is `skipped` because of the endpoint's `send`, which is not a failure.
         #[serde(default)]
-        pub is_withheld: bool = withheld.contains(&delivery.delivery_id),
+        pub is_withheld: bool = withheld.contains_key(&delivery.delivery_id),
+        /// If it is withheld by an endpoint that sends `latest` or `if-passed`, what it waits for or what has superseded it.
+        #[serde(default)]
+        pub deployment: Option<DeploymentProgress> = withheld.get(&delivery.delivery_id).cloned().flatten(),
         /// Attempts made, including those of replays.
         pub attempts: i32,
         /// The last failure, or why it was skipped.
         pub last_error: Option<String> =
-            delivery.last_error.filter(|error| delivery.status == DeliveryStatus::Skipped || error != WITHHELD),
+            delivery.last_error.filter(|error| delivery.status == DeliveryStatus::Skipped || ![WITHHELD, WITHHELD_BY_GATE].contains(&error.as_str())),
         pub created_at: Timestamp,
         pub published_at: Option<Timestamp>,
         /// Set only if the delivery is first in its lane and not in flight.
@@ -67,8 +74,11 @@ impl StateWord for DeliveryView {
 }
 
 impl DeliveryView {
-    /// The last error, for people.
+    /// The last error, or why a deploy hook does not get it, for people.
     pub fn failure(&self) -> Option<&str> {
+        if let Some(deployment) = &self.deployment {
+            return Some(&deployment.detail);
+        }
         self.last_error.as_deref().filter(|_| !self.is_withheld)
     }
 

@@ -46,7 +46,7 @@ impl CreateEndpoint {
     }
 }
 
-fn carries_both(format: Option<Format>) -> bool {
+pub(super) fn carries_both(format: Option<Format>) -> bool {
     matches!(format, Some(Format::Native | Format::Slack | Format::Template))
 }
 

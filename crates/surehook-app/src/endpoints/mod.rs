@@ -2,7 +2,7 @@
 //!
 //! - A request becomes a `patch`, with `flag_names`, `scopes` and `credentials`, and `save` stores it. `preview` only
 //!   validates it. `errors`, `sending`, `owned`, `pagers`, `mismatches` and `verification` have the errors and advice.
-//! - `alert_only` has the advised settings of an endpoint that only alerts.
+//! - `alert_only` has the advised settings of an endpoint that only alerts, and `deploying` the rules for a deploy hook.
 //! - `kinds` keeps pushes and an application's events apart.
 //! - `read` lists endpoints, with their settings from `record` and their backlog from `status`.
 //! - This file pauses and retries one. `resume` ends a pause, `backfill` sends past events, and `probe` sends a test.
@@ -30,6 +30,7 @@ pub mod alert_only;
 pub mod backfill;
 pub(crate) mod context_glob;
 mod credentials;
+mod deploying;
 mod errors;
 mod flag_names;
 pub mod kinds;
@@ -57,6 +58,7 @@ use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::store::endpoints::{EndpointError, endpoint_lists, endpoint_rows};
 use utoipa::ToSchema;
 
+pub use self::deploying::DeployedRefView;
 pub use self::flag_names::flag_schemas;
 pub use self::patch::EndpointPatch;
 pub(super) use self::preview::preview;

@@ -7,7 +7,7 @@ use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::store::endpoints::endpoint_rows;
 use surehook_store::endpoints::build_policies;
 
-use super::{CreateEndpoint, owned};
+use super::{CreateEndpoint, deploying, owned};
 use crate::{App, AppError};
 
 /// The endpoint as [`super::create`] would store it, with its policy, its routing and warnings.
@@ -23,6 +23,7 @@ pub(crate) async fn preview(
     let transaction = session.transaction().await?;
     let endpoint = endpoint_rows::add(&transaction, &request.name, format.as_str(), change).await?;
     let policy = build_policies::update(&transaction, endpoint.endpoint_id, request.settings.policy_change()?).await?;
+    deploying::check(&endpoint)?;
     let mut warnings = configure::save(&transaction, &endpoint, &policy, &routing).await?;
     warnings.extend(owned::wide_scope_warning(&endpoint));
     warnings.extend(owned::ci_warning(&endpoint, &policy));

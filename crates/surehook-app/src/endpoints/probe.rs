@@ -127,7 +127,8 @@ impl TestReport {
 }
 
 /// Renders the subject for the endpoint and sends each resulting webhook once. A rejection is a report, not an error.
-/// If the test is accepted, the endpoint's failed deliveries are retried at once. An outdated event needs `force`.
+/// If the test is accepted, the endpoint's failed deliveries are retried at once. An outdated event needs `force`,
+/// and so does any test of an endpoint that deploys.
 pub async fn send(app: &App, name: &str, subject: TestSubject, force: bool) -> Result<TestReport, AppError> {
     let endpoint = find(app, name).await?;
     let details = json!({ "subject": subject, "force": force });
@@ -139,6 +140,14 @@ async fn send_to(app: &App, endpoint: &Endpoint, subject: TestSubject, force: bo
     let name = &endpoint.name;
     if endpoint.url.is_empty() {
         return Err(super::sending::lacks_url(name));
+    }
+    if endpoint.send.is_gated() && !force {
+        let message =
+            format!("Endpoint {name} deploys, and a hook may deploy on any request, even a ping. Nothing was sent.");
+        return Err(AppError::conflict(message).hint(format!(
+            "To try its pending deliveries now, run: surehook endpoint retry {name}\n\
+             Only a test with --force, or force in the API, is sent. The hook may then deploy a commit that has not passed."
+        )));
     }
     let target = target_of(&database.session().await?, endpoint.endpoint_id).await?;
     let target = target.filter(|target| target.url.starts_with("http")).ok_or_else(|| {

@@ -19,6 +19,7 @@ use surehook_store::endpoints::{build_policies, scopes};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use super::deploying::{self, DeployedRefView};
 use super::find;
 use super::mismatches::{glob_aggregates, missing_branches};
 use super::record::{EndpointRecord, FilterView, TemplateView};
@@ -104,6 +105,9 @@ pub struct EndpointDetail {
     /// 5,000 newest combinations of a person and a path pattern.
     #[serde(default)]
     pub excused_updates: Vec<ExcusedUpdates>,
+    /// With `send` set to `latest` or `if-passed`, the last commit sent of the 20 refs that were pushed last.
+    #[serde(default)]
+    pub deployed_refs: Vec<DeployedRefView>,
     /// Settings that are valid but probably unintended, and steps left for the operator.
     #[schema(value_type = Vec<String>)]
     pub warnings: Vec<Warning>,
@@ -283,6 +287,7 @@ pub(crate) async fn detail(app: &App, endpoint: Endpoint) -> Result<EndpointDeta
         Some(_) => Some(counts::read(&app.database, &[Timestamp::UNIX_EPOCH], Some(id), REPOSITORIES_SHOWN).await?),
         None => None,
     };
+    let deployed_refs = Box::pin(deploying::refs(app, &endpoint)).await?;
     let reader = Reader::new(app, std::slice::from_ref(&endpoint)).await?;
     let session = &reader.session;
     let backlog = endpoint_backlog(session, id).await?;
@@ -308,6 +313,7 @@ pub(crate) async fn detail(app: &App, endpoint: Endpoint) -> Result<EndpointDeta
         builds_by_repository: figures.map(|figures| figures.by_repository).unwrap_or_default(),
         reported_contexts,
         excused_updates,
+        deployed_refs,
         now: BacklogView::new(backlog, alerts),
         warnings: invalid.map(Warning::from).into_iter().chain(unmatched).chain(others).chain(patterns).collect(),
     })

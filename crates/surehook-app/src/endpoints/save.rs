@@ -23,7 +23,7 @@ use utoipa::ToSchema;
 
 use super::patch::EndpointPatch;
 use super::read::{EndpointDetail, detail};
-use super::{context_glob, find, kinds, owned, pagers, sending};
+use super::{context_glob, deploying, find, kinds, owned, pagers, sending};
 use crate::jobs::{self, DEFAULT_RATE, StartedJob};
 use crate::time::TimeSpec;
 use crate::wording::count;
@@ -84,6 +84,7 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     let transaction = session.transaction().await?;
     let endpoint = endpoint_rows::add(&transaction, &request.name, format.as_str(), change).await?;
     let policy = build_policies::update(&transaction, endpoint.endpoint_id, request.settings.policy_change()?).await?;
+    deploying::check(&endpoint)?;
     kinds::check(&transaction, &endpoint).await?;
     let mut warnings = configure::save(&transaction, &endpoint, &policy, &routing).await?;
     warnings.extend(owned::wide_scope_warning(&endpoint));
@@ -130,7 +131,8 @@ async fn apply(app: &App, stored: Endpoint, settings: &EndpointPatch) -> Result<
     warnings.extend(sending::first_url_warnings(&stored, settings));
     let had_owner = stored.owner.is_some();
     let Endpoint { endpoint_id, format, name, .. } = stored;
-    let change = settings.change(app, &format).await?;
+    let mut change = settings.change(app, &format).await?;
+    deploying::select_pushes(&mut change, before.event_types.as_deref(), &format);
     let retries = change.affects_attempts() || settings.end_rotation;
     if format == PAGERDUTY && (change.event_types.is_some() || change.scopes.is_some()) {
         return Err(AppError::invalid(format!(
@@ -145,6 +147,7 @@ async fn apply(app: &App, stored: Endpoint, settings: &EndpointPatch) -> Result<
     let sets_scopes = change.scopes.is_some() || change.use_default_scope;
     let mut endpoint = endpoint_rows::update(&transaction, &endpoint_id.to_string(), change).await?;
     let policy = build_policies::update(&transaction, endpoint_id, settings.policy_change()?).await?;
+    deploying::check(&endpoint)?;
     if !kinds::is_undecided(&before) {
         kinds::check(&transaction, &endpoint).await?;
     }
@@ -285,6 +288,7 @@ impl CreateEndpoint {
             settings.event_types = Some(Some(vec![ALERT_EVENT.to_owned()]));
         }
         settings.event_types.get_or_insert_with(|| configure::default_event_types(format));
+        deploying::select_pushes(&mut settings, None, format.as_str());
         settings.url = settings.url.or_else(|| (format == Format::PagerDuty).then(|| PAGERDUTY_URL.into()));
         if settings.url.is_none() && self.settings.expect_status.is_some() && !self.alerts {
             settings.send.get_or_insert(SendMode::Never);

@@ -6,7 +6,6 @@ use surehook_capture::payload::formats::Format;
 use surehook_capture::payload::relayed::Relayed;
 use surehook_core::model::message::Warning;
 use surehook_core::model::pushes::payload::EVENT_TYPE;
-use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
 use surehook_store::forges::{Forge, comparisons};
 
@@ -51,7 +50,7 @@ pub(crate) async fn always_sending_endpoints(app: &App, forge: &Forge) -> Result
     for batch in endpoint_lists::batches(&app.database, &ids, false).await? {
         for endpoint in batch.read(&app.database, EndpointColumns::Subscription).await? {
             let is_chat = Format::parse(&endpoint.format) == Some(Format::Slack);
-            if endpoint.send == SendMode::Always && !is_chat {
+            if !endpoint.send.leaves_to_forge() && !is_chat {
                 names.push(endpoint.name);
             }
         }

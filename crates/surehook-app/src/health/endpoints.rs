@@ -101,7 +101,7 @@ impl EndpointProblems {
             EndpointState::Paused => HealthState::Paused,
             EndpointState::Active if backlog.lanes_blocked > 0 => HealthState::Blocked,
             // It can work for months without a request.
-            EndpointState::Active if endpoint.send != SendMode::Always => HealthState::Healthy,
+            EndpointState::Active if endpoint.send.leaves_to_forge() => HealthState::Healthy,
             EndpointState::Active if endpoint.last_success_at.is_none() => HealthState::New,
             EndpointState::Active => HealthState::Healthy,
         };

@@ -66,7 +66,7 @@ pub(super) fn defaults() -> Values {
     values
 }
 
-/// The defaults that depend on an endpoint's other values: on its owner, and on the status that it expects.
+/// The defaults that depend on an endpoint's other values: on its owner, on the status that it expects, and on `send`.
 pub(super) fn dependent_defaults(values: &Values) -> Values {
     let has_owner = values.get("owner").is_some_and(|owner| !owner.is_null());
     let general = options(&Endpoint::default(), &BuildPolicy::default());
@@ -75,6 +75,9 @@ pub(super) fn dependent_defaults(values: &Values) -> Values {
     if values.get("expect_status").and_then(Value::as_str).is_some_and(|glob| !glob.is_empty()) {
         let within_s = values.get("expect_within_s").and_then(|seconds| seconds.as_i64()?.try_into().ok());
         defaults.insert("expect_result_within_s".into(), default_result_within_s(within_s).into());
+    }
+    if values.get("send").and_then(Value::as_str) == Some(SendMode::IfPassed.as_str()) {
+        defaults.insert("expect_builds".into(), endpoints::alert_only::EXPECT_BUILDS.into());
     }
     defaults
 }

@@ -52,6 +52,7 @@ pub(crate) fn endpoint_detail(detail: EndpointDetail) -> EndpointDetail {
         builds_by_repository: Vec::new(),
         reported_contexts: Vec::new(),
         excused_updates: Vec::new(),
+        deployed_refs: Vec::new(),
         warnings: Vec::new(),
     }
 }
@@ -70,6 +71,7 @@ pub(crate) fn delivery(view: DeliveryView, failures: &HashMap<Uuid, Failure>) ->
         webhook_url: Mask::Hide.url(&view.webhook_url),
         status: view.status,
         is_withheld: false,
+        deployment: None,
         attempts: view.attempts,
         last_error: failures.get(&view.delivery_id).map(|failure| sentence(&failure.cause)),
         created_at: view.created_at,

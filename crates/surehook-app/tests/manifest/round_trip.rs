@@ -88,6 +88,8 @@ fn endpoint_settings(rng: &mut SeededRng) -> Value {
         ("paths", json!([word(rng), "docs/"])),
         ("event_types", rng.pick(&[json!([]), json!(["push"]), json!(["RepositoryPushed", "push"])]).clone()),
         ("expect_status", json!(word(rng))),
+        ("send", json!(rng.pick(&["latest", "if-passed"]))),
+        ("expect_builds", json!(rng.pick(&["all", "usual"]))),
         ("timeout_ms", json!(rng.pick(&[100, 10_000]))),
         ("conflict", json!(rng.pick(&["auto", "reject", "strike"]))),
         ("accept_statuses", json!([410, 404, 410])),

@@ -63,6 +63,22 @@ pub fn list(git_dir: &Path, repository_id: Uuid) -> Option<Vec<RefHeads>> {
     Some(refs)
 }
 
+/// Whether a ref has this value. An empty one, or zeros, stand for no ref. `None` if the repository cannot be read.
+pub fn has_value(git_dir: &Path, repository_id: Uuid, ref_name: &[u8], value: &str) -> Option<bool> {
+    let repository = directory::open(git_dir, repository_id).ok()?;
+    Some(match repository.try_find_reference(gix::bstr::BStr::new(ref_name)).ok()? {
+        Some(reference) => reference.try_id().is_some_and(|id| id.to_string() == value),
+        None => value.bytes().all(|digit| digit == b'0'),
+    })
+}
+
+/// The files that differ between two commits. `None` if they cannot all be listed.
+pub fn changed_paths(git_dir: &Path, repository_id: Uuid, old: &str, new: &str) -> Option<Vec<String>> {
+    let repository = directory::open(git_dir, repository_id).ok()?;
+    let parse = |id: &str| ObjectId::from_hex(id.as_bytes()).ok().filter(|id| id.kind() == repository.object_hash());
+    super::pull_request::differing_paths(&Objects::new(&repository), parse(old)?, parse(new)?)
+}
+
 /// Up to `count` commits: this one, and its first parents. `None` if the repository cannot be read.
 pub fn ancestors(git_dir: &Path, repository_id: Uuid, commit: &str, count: usize) -> Option<Vec<String>> {
     let repository = directory::open(git_dir, repository_id).ok()?;

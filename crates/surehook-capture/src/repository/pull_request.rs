@@ -39,9 +39,14 @@ pub fn read(git_dir: &Path, repository_id: Uuid, head: &str, base: Option<&str>)
 /// Compares trees, because the commits also list the files that a merge of the target branch has brought.
 fn changed_paths(objects: &mut Objects<'_>, head: ObjectId, base: ObjectId) -> Option<Vec<String>> {
     let merge_base = merge_base(objects, head, base)?;
+    differing_paths(objects, merge_base, head)
+}
+
+/// The files that differ between two commits. `None` if they cannot all be listed.
+pub(super) fn differing_paths(objects: &Objects<'_>, old: ObjectId, new: ObjectId) -> Option<Vec<String>> {
     let tree = |id: ObjectId| Some(object::commit(&objects.commit(id).ok()?)?.tree);
     let files_max = Limits::default().files_per_commit_max;
-    let changes = files::compare(objects, Some(tree(merge_base)?), Some(tree(head)?), files_max).ok()?;
+    let changes = files::compare(objects, Some(tree(old)?), Some(tree(new)?), files_max).ok()?;
     if changes.truncated {
         return None;
     }

@@ -83,7 +83,12 @@ impl<'a> Rule<'a> {
             return Err(format!("{name} belongs to a review, which outsiders can open; use --ref to select it"));
         }
 
-        source.push.as_ref().map_or(Ok(()), |push| filter.check_changes(&push.event))
+        match &source.push {
+            // Its paths are compared later, with everything that has changed since the last commit sent.
+            Ok(push) if self.subscription.send.is_gated() => filter.check_marks(&push.event),
+            Ok(push) => filter.check_changes(&push.event),
+            Err(_) => Ok(()),
+        }
     }
 
     fn decide_forge(&self, forge: ForgeKind, source: &mut Source<'_>) -> Decision {

@@ -3,6 +3,7 @@
 pub mod alerts;
 pub mod builds;
 pub mod chat;
+pub mod deployments;
 pub mod endpoints;
 pub mod forges;
 pub mod installation;

@@ -160,8 +160,17 @@ impl Sender {
         let build = || route.request(delivery, body.clone(), now_s);
         let deadline = started + target.timeout();
         let connect_timeout = target.timeout().min(CONNECT_TIMEOUT);
-        let exchange = self.pool.exchange(&route.origin, build, deadline, connect_timeout, &mut details.was_resent);
-        let (response, mut connection) = match exchange.await {
+        // The pool can repeat a request on its own, which would bypass a gate.
+        let exchanged = if target.send.is_gated() {
+            let once = async {
+                let request = build().map_err(ExchangeError::Unsendable)?;
+                self.pool.exchange_once(&route.origin, request, deadline, connect_timeout).await
+            };
+            Box::pin(once).await
+        } else {
+            self.pool.exchange(&route.origin, build, deadline, connect_timeout, &mut details.was_resent).await
+        };
+        let (response, mut connection) = match exchanged {
             Ok(response) => response,
             Err(error) => {
                 let is_connecting = matches!(error, ExchangeError::ConnectTimeout { .. });
@@ -176,7 +185,7 @@ impl Sender {
         let wait = target.timeout().saturating_sub(started.elapsed()).min(RESPONSE_BODY_WAIT_MAX);
         let (body, is_whole) = read_capped(body, &mut connection, wait).await;
         details.traffic = Some(connection.traffic.clone()).filter(traffic::Traffic::is_large);
-        if is_whole {
+        if is_whole && !target.send.is_gated() {
             self.pool.give_back(&route.origin, connection).await;
         }
         let is_duplicate = head.status == StatusCode::CONFLICT && is_marked_duplicate(&head.headers, &body);

@@ -112,6 +112,17 @@ impl Pool {
             // Building it again in this rare case is cheaper than keeping a copy of every request.
             request = build().map_err(ExchangeError::Unsendable)?;
         }
+        self.exchange_once(origin, request, deadline, connect_timeout).await
+    }
+
+    /// Like [`Self::exchange`], on a new connection, so that the request is never sent again.
+    pub(super) async fn exchange_once(
+        &self,
+        origin: &Origin,
+        request: Request<Body>,
+        deadline: Instant,
+        connect_timeout: Duration,
+    ) -> Result<(Response<Incoming>, Box<Connection>), ExchangeError> {
         let connect_deadline = deadline.min(Instant::now() + connect_timeout);
         let connected = timeout_at(connect_deadline.into(), self.connect(origin).boxed()).await;
         let timed_out =

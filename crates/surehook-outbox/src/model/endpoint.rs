@@ -275,6 +275,12 @@ impl Endpoint {
         if self.send != SendMode::Always && self.event_types.iter().flatten().any(|name| name == "surehook.alert") {
             return Err(invalid("send", "an endpoint for alerts must always send them"));
         }
+        if self.send.is_gated() && !self.ordered {
+            return Err(invalid("ordered", "an endpoint that gets only the newest update must be ordered"));
+        }
+        if self.send.is_gated() && self.on_dead == OnDead::Block {
+            return Err(invalid("on_dead", "a newer update must replace one that has failed, so it cannot block"));
+        }
         Ok(())
     }
 
@@ -324,6 +330,10 @@ impl EndpointChange {
             }
         }
 
+        // Stored, the default of a deploy hook would count as chosen.
+        if endpoint.send.is_gated() && !endpoint.timeout_fixed {
+            endpoint.timeout_ms = DEFAULT_TIMEOUT_MS;
+        }
         endpoint.timeout_fixed |= self.timeout_ms.is_some();
         self.apply_options(endpoint)?;
         if self.reset_timeout {

@@ -14,6 +14,7 @@ use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
 use super::path_keys::PathKeys;
+use super::send_mode::SendMode;
 use super::settings_version::{SettingsVersion, URL_VERSION};
 use super::target::route::PATH;
 
@@ -51,6 +52,8 @@ pub struct Subscription {
     pub format: String,
     /// Its event types; `None` means all.
     pub event_types: Option<Vec<String>>,
+    /// When its webhooks are sent.
+    pub send: SendMode,
     /// Its routing settings, a JSON object; `None` if it is not routed.
     pub routing: Option<String>,
     pub(crate) path_keys: PathKeys,

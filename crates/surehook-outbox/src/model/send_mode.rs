@@ -10,6 +10,8 @@ use super::sql_enum::impl_sql_enum;
 pub(crate) const WITHHELD_CODE: &str = "withheld";
 /// The `error` of that attempt. It must not change: old attempts and readers of `outbox_status` have only this text.
 pub const WITHHELD: &str = "withheld: the CI server gets this event from the forge";
+/// The `error` of an attempt that a gate has withheld. It must not change either.
+pub const WITHHELD_BY_GATE: &str = "withheld: the endpoint gets only the newest update that is ready";
 
 /// When an endpoint's webhooks are sent.
 #[derive(
@@ -25,6 +27,10 @@ pub enum SendMode {
     IfMissing,
     /// Only when an operator asks for one.
     Never,
+    /// Only the newest update of each ref. This needs the workers of a surehook server.
+    Latest,
+    /// Like `Latest`, and only once its commit has passed.
+    IfPassed,
 }
 impl_sql_enum!(SendMode);
 
@@ -33,10 +39,20 @@ impl Choice for SendMode {
 }
 
 impl SendMode {
+    /// Whether a worker asks its [`Gate`](crate::worker::Gate) before each request.
+    pub fn is_gated(self) -> bool {
+        matches!(self, Self::Latest | Self::IfPassed)
+    }
+
+    /// Whether the receiver gets its webhooks from the forge, so that this endpoint normally sends none.
+    pub fn leaves_to_forge(self) -> bool {
+        matches!(self, Self::IfMissing | Self::Never)
+    }
+
     /// Whether such an event is sent only by a replay or a redelivery.
     pub(crate) fn withholds(self, event_type: &str) -> bool {
         match self {
-            Self::Always => false,
+            Self::Always | Self::Latest | Self::IfPassed => false,
             // Every push, because the CI server of a hosted or watched repository can also poll or have its own hook.
             Self::IfMissing => event_type == "RepositoryPushed" || event_type.starts_with("surehook.relay."),
             Self::Never => true,

@@ -17,6 +17,7 @@ mod endpoint_failures;
 mod fan_out;
 mod feed;
 mod fence;
+mod gate;
 mod handover;
 mod heartbeat;
 mod held;
@@ -52,6 +53,7 @@ use surehook_runtime::supervision::loops::{Fault, caught};
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
+pub use self::gate::{Gate, GateFuture, GatedRequest, Passage};
 use self::handover::WorkerLink;
 use self::progress::WorkerProgress;
 pub use self::settings::{ObservedAttempt, Observer, WorkerSettings};

@@ -126,7 +126,7 @@ impl Waiting {
             batch.lanes.extend(report.lane.clone());
             batch.attempts.extend(report.attempts.iter().cloned());
             batch.dead.extend(report.dead.iter().cloned());
-            batch.replays_delivered.extend(report.replays_delivered.iter().copied());
+            batch.replays_ended.extend(report.replays_ended.iter().copied());
             batch.pauses.extend(report.pauses.iter().cloned());
         }
         (batch, taken)

@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::unrecorded::{RESULTS_MAX, ResultCharge};
 use crate::store::lanes::claim::ClaimedLane;
 use crate::store::lanes::record::{Attempt, DeadLetter, LaneState, Release};
+use crate::store::operate::DeadLetterState;
 
 /// Beyond the limit on unrecorded results, an active lane can report one attempt and its release.
 const REPORTS_PER_LANE: usize = 2;
@@ -20,7 +21,7 @@ pub(super) struct Report {
     pub(super) lane: Option<LaneState>,
     pub(super) attempts: Vec<Attempt>,
     pub(super) dead: Vec<DeadLetter>,
-    pub(super) replays_delivered: Vec<(i64, Uuid)>,
+    pub(super) replays_ended: Vec<(i64, Uuid, DeadLetterState)>,
     pub(super) pauses: Vec<(i64, Uuid, String)>,
     pub(super) succeeded: bool,
     pub(super) charges: Vec<ResultCharge>,
@@ -121,7 +122,7 @@ pub(super) fn merge(old: &mut Report, new: Report) {
     }
     old.attempts.extend(new.attempts);
     old.dead.extend(new.dead);
-    old.replays_delivered.extend(new.replays_delivered);
+    old.replays_ended.extend(new.replays_ended);
     old.pauses.extend(new.pauses);
     old.charges.extend(new.charges);
     old.succeeded |= new.succeeded;

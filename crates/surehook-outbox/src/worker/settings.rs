@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use surehook_runtime::supervision::liveness::Liveness;
 
+use super::gate::Gate;
 use super::subscriber::Subscribers;
 use crate::model::retry::AttemptOutcome;
 use crate::store::operate::new_paths::PathRenderer;
@@ -39,6 +40,9 @@ pub struct WorkerSettings {
     pub subscribers: Subscribers,
     /// Renders a URL template again after the URL has changed. Without it, such a delivery is left to other workers.
     pub path_renderer: Option<PathRenderer>,
+    /// Decides about the requests to endpoints that send `latest` or `if-passed`. Without it, they are left to other
+    /// workers.
+    pub gate: Option<Arc<dyn Gate>>,
     /// Tracks the liveness of the worker's loops.
     pub pulse: Liveness,
     /// A loop without progress for this long is reported as stalled in `outbox_workers`.
@@ -66,6 +70,7 @@ impl Default for WorkerSettings {
             observer: None,
             subscribers: Subscribers::default(),
             path_renderer: None,
+            gate: None,
             pulse: Liveness::default(),
             stalled_after: Duration::from_secs(60),
         }

@@ -104,6 +104,17 @@ pub const SERVER_TIMES: &[TimeColumns] = &[
         rows: "t.state IN ('expected', 'running', 'missing')",
         columns: &[("pushed_at", Past), ("started_at", Past), ("checked_at", Past)],
     },
+    TimeColumns {
+        table: "deployments",
+        rows: "true",
+        columns: &[
+            ("started_at", Past),
+            ("changed_at", Past),
+            ("due_at", Due { longest: "interval '10 minutes'", since: None }),
+            ("busy_until", Due { longest: "interval '61 minutes'", since: None }),
+        ],
+    },
+    TimeColumns { table: "repositories", rows: "t.recaptured_at IS NOT NULL", columns: &[("recaptured_at", Past)] },
     TimeColumns { table: "build_checks", rows: "true", columns: &[("alive_at", Past), ("checked_at", Past)] },
     TimeColumns {
         table: "alert_pages",

@@ -52,7 +52,11 @@ pub async fn list(database: &Database, storage_id: Uuid) -> Result<Vec<Awaited>,
 
 /// Ends the wait. Returns the number of outdated pushes that became dead letters. Idempotent.
 pub async fn finish(database: &Database, id: Uuid) -> Result<usize, DatabaseError> {
-    statement!(CLEAR_MARK = "UPDATE repositories SET awaits_recapture = false WHERE repository_id = $1");
+    statement!(
+        CLEAR_MARK = "
+        UPDATE repositories SET awaits_recapture = false, recaptured_at = clock_timestamp()
+         WHERE repository_id = $1 AND awaits_recapture"
+    );
 
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;

@@ -1,5 +1,6 @@
 //! Tests of endpoints.
 
+mod deployments;
 mod erasure;
 mod failing_owners;
 mod forms;

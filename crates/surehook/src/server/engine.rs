@@ -8,6 +8,7 @@ use axum::Router;
 use surehook_app::App;
 use surehook_app::alerts::loops::LoopHealth;
 use surehook_app::alerts::watchdog::{Role, Watchdog};
+use surehook_app::deployments::DeploymentGate;
 use surehook_capture::repository::hosted::Storage;
 use surehook_capture::routing::render_path;
 use surehook_core::config::file::Config;
@@ -66,6 +67,7 @@ fn worker_settings(config: &Config, metrics: &Metrics, liveness: &Liveness) -> W
         observer: Some(Arc::new(move |seen| observed.observe(seen))),
         subscribers: Subscribers::default(),
         path_renderer: Some(render_path),
+        gate: Some(Arc::new(DeploymentGate)),
         pulse: liveness.clone(),
         stalled_after: Duration::from_secs(config.alerts.worker_stuck_s.into()),
     }

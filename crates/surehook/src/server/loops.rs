@@ -8,6 +8,7 @@ use surehook_app::alerts::heartbeat::HeartbeatTask;
 use surehook_app::alerts::restarts::RestartCheck;
 use surehook_app::alerts::{AlertRetention, AlertingTask};
 use surehook_app::builds::tasks::{DeadlineChecks, ForgeStatusReads};
+use surehook_app::deployments::Deployments;
 use surehook_capture::repository::hosted::{DatabaseComparison, StorageCleanup};
 use surehook_capture::repository::maintenance::{Maintenance, MaintenanceService};
 use surehook_capture::routing::EventRouter;
@@ -103,7 +104,10 @@ impl StorageContext {
             let retention_days = context.config.retention.published_days;
             DeadlineChecks::new(&context.database, context.storage.storage_id, retention_days)
         });
-        start(runner, self, |context| ForgeStatusReads::new(&context.database, context.storage.storage_id));
+        start(runner, self, |context| {
+            ForgeStatusReads::new(&context.database, context.storage.storage_id, &context.wake)
+        });
+        start(runner, self, |context| Deployments::new(&context.database, context.storage.storage_id, &context.wake));
         let found = SharedTargets::default();
         let monitored = found.clone();
         start(runner, self, move |context| Discoverer::new(context, found.clone()));

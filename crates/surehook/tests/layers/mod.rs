@@ -30,6 +30,7 @@ const APP: Layers = &[
     &["alerts", "manifest", "receiver", "token_reads"],
     &["deliveries"],
     &["pushes", "forges"],
+    &["deployments"],
     &["builds"],
     &["lookup"],
     &["endpoints"],

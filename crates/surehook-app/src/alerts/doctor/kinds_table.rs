@@ -78,6 +78,7 @@ impl Waits {
             }
             Kind::BuildMissing => (RECEIVER, health, "the build is marked as missing"),
             Kind::WorkflowStopped => (RECEIVER, poll + MINUTE_S + health, "the deadline of the deciding update"),
+            Kind::DeploymentHeld => (RECEIVER, health, "the build's deadline"),
             Kind::StatusesUnmatched => (RECEIVER, health, "the third build is dismissed"),
             Kind::RemoteUnreachable => (FORGE, poll + unreachable + alert, ""),
             Kind::RemoteRejected => (FORGE, poll + MINUTE_S + alert, ""),

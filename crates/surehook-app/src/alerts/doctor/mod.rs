@@ -12,6 +12,7 @@ mod endpoints;
 mod files;
 mod finding;
 mod forges;
+mod held_deployments;
 mod imported;
 mod jobs;
 #[cfg(test)]
@@ -55,6 +56,7 @@ use tokio::time::{Instant, timeout_at};
 
 pub use self::finding::{DoctorReport, Finding, Level};
 use super::sql::diagnostics::{self, Health};
+use crate::deployments::sql::HAS_STUCK_DEPLOYMENTS;
 use crate::{App, AppError};
 
 /// A command has three connections, and a check can need two.
@@ -86,6 +88,7 @@ enum Check {
     MissingBuilds,
     Builds,
     StoppedWorkflows,
+    HeldDeployments,
     Jobs,
     Retention,
     Repositories,
@@ -125,6 +128,7 @@ impl Check {
             Self::StoppedWorkflows => {
                 owners::demote(&app.database, builds::check_workflows(&app.database).await?).await
             }
+            Self::HeldDeployments => owners::demote(&app.database, held_deployments::check(&app.database).await?).await,
             Self::Jobs => jobs::check(&app.database).await,
             Self::Retention => retention::check(&app.database, purpose).await,
             Self::Repositories => repositories::check(&app.database, purpose).await,
@@ -144,6 +148,7 @@ impl Check {
             Self::Builds => Some(&HAS_BUILD_DEADLINES),
             Self::MissingBuilds => Some(&HAS_MISSING_BUILDS),
             Self::StoppedWorkflows => Some(&HAS_STOPPED_WORKFLOWS),
+            Self::HeldDeployments => Some(&HAS_STUCK_DEPLOYMENTS),
             Self::Jobs => Some(&HAS_JOBS),
             Self::Forges | Self::Relay => Some(&HAS_FORGES),
             Self::Remotes => Some(&HAS_REMOTES),

@@ -136,7 +136,14 @@ pub async fn prune(database: &Database, retention_days: i32) -> Result<bool, Dat
             OR state = 'running' AND started_at < now() - interval '8 days'",
         RETENTION_START
     );
+    statement!(
+        PRUNE_DEPLOYED_COMMITS = "
+        DELETE FROM deployed_commits AS d WHERE requested_at < {RETENTION_START}
+           AND NOT EXISTS (SELECT FROM commit_statuses WHERE repository_id = d.repository_id AND sha = d.sha)",
+        RETENTION_START
+    );
     let session = database.session().await?;
+    session.run(&PRUNE_DEPLOYED_COMMITS, &[&retention_days]).await?;
     session.run(&PRUNE_PRECEDENTS, &[&retention_days]).await?;
     session.run(&PRUNE_HEADS, &[&retention_days]).await?;
     let mut has_more = false;

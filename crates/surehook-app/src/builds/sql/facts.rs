@@ -6,7 +6,9 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::demand::Demand;
 use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::builds::status::StatusOrigin;
-use surehook_core::model::builds::{BuildFacts, BuildTarget, Ending, History, Report, Sighting, SightingKind, Update};
+use surehook_core::model::builds::{
+    BuildFacts, BuildTarget, DeployedCommit, Ending, History, Report, Sighting, SightingKind, Update,
+};
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
 use surehook_store::forges::remotes::poll_periods;
@@ -86,7 +88,9 @@ async fn with_statuses(
         poll_periods::set_earliest_times(database, first.repository_id, &mut all).await?;
         let earlier = facts.demands.values().filter_map(Demand::earlier_commit);
         let heads = BTreeSet::from_iter(all.iter().map(|update| update.target.commit_sha.as_str()).chain(earlier));
-        facts.sightings = sightings(database, first.repository_id, &Vec::from_iter(heads)).await?;
+        let heads = Vec::from_iter(heads);
+        facts.sightings = sightings(database, first.repository_id, &heads).await?;
+        facts.deployed = deployed_commits(database, first.repository_id, &heads).await?;
         shared_pushes::add(database, &mut all, &own_ids, &mut facts).await?;
     }
     for update in all {
@@ -257,6 +261,22 @@ async fn add_statuses(
         facts.statuses.entry(report.status.sha.clone()).or_default().push(report);
     }
     Ok(())
+}
+
+async fn deployed_commits(
+    database: &Database,
+    repository_id: Uuid,
+    commits: &[&str],
+) -> Result<Vec<DeployedCommit>, DatabaseError> {
+    statement!(
+        LIST_DEPLOYED_COMMITS = "
+        SELECT sha, endpoint_id, context, last_status_id, requested_at FROM deployed_commits
+         WHERE repository_id = $1 AND sha = ANY ($2)"
+    );
+    let rows = fetch_planned(Plan::Indexed, database, &LIST_DEPLOYED_COMMITS, &[&repository_id, &commits]).await?;
+    rows.iter()
+        .map(|row| Ok(read_row!(row => DeployedCommit { sha, endpoint_id, context, last_status_id, requested_at })))
+        .collect()
 }
 
 fn report(row: &Row) -> Result<Report, DatabaseError> {

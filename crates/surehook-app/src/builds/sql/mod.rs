@@ -15,7 +15,7 @@ pub mod counts;
 pub mod deadline_checks;
 pub(super) mod demands;
 pub(super) mod due;
-pub(super) mod events;
+pub(crate) mod events;
 pub(crate) mod excuses;
 pub(crate) mod expected;
 pub mod facts;

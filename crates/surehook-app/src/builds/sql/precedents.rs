@@ -143,3 +143,13 @@ pub(crate) async fn updates_naming(
     poll_periods::set_earliest_times(database, repository_id, &mut updates).await?;
     Ok(updates)
 }
+
+/// Makes another survey of a build due, unless one is. Idempotent.
+pub(crate) async fn repeat_survey(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
+    statement!(
+        REPEAT_SURVEY = "
+        UPDATE expected_builds SET survey_due_at = now(), awaits_recording = false
+         WHERE event_id = $1 AND endpoint_id = $2 AND survey_due_at IS NULL"
+    );
+    database.session().await?.run(&REPEAT_SURVEY, &[&build.push.event_id, &build.endpoint_id]).await.map(drop)
+}

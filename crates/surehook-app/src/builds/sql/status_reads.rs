@@ -15,6 +15,8 @@ use super::expected::{IS_CHECKED_HERE, IS_OPEN, IS_UNCONFIRMED};
 const READ_COST_S: u32 = 6;
 /// The unused reads that a connection can save up.
 const SAVED_READS_MAX: u32 = 300;
+/// The further reads that only [`ReadTerms::may_overdraw`] allows.
+const OVERDRAFT_READS: u32 = 60;
 const REQUESTED_MAX: u32 = 100;
 /// A request is served, and repeated after a failure, for this long.
 const REQUEST_AGE_MAX_S: u32 = 600;
@@ -27,6 +29,21 @@ pub(crate) struct ForgeSource {
     pub(crate) name: String,
     pub(crate) connection_id: Uuid,
     pub(crate) upstream_id: i64,
+}
+
+/// When a read may start.
+#[derive(Clone, Copy)]
+pub(crate) struct ReadTerms {
+    /// The least time since the last read of the commit.
+    pub(crate) interval: Duration,
+    /// A deployment waits for it, so it must not depend on the budget that `surehook status` has left.
+    pub(crate) may_overdraw: bool,
+}
+
+impl From<Duration> for ReadTerms {
+    fn from(interval: Duration) -> Self {
+        Self { interval, may_overdraw: false }
+    }
 }
 
 /// The outcome of [`start`].
@@ -89,15 +106,17 @@ pub(crate) async fn source(database: &Database, repository_id: Uuid) -> Result<O
     database.session().await?.fetch_optional(&FIND_SOURCE, &[&repository_id]).await?.as_ref().map(read).transpose()
 }
 
-/// Takes one read from the connection's budget, unless a read of the commit started within `interval`.
+/// Takes one read from the connection's budget, unless a read of the commit started too recently.
 pub(crate) async fn start(
     database: &Database,
     source: &ForgeSource,
     sha: &str,
-    interval: Duration,
+    terms: ReadTerms,
 ) -> Result<ReadPermit, DatabaseError> {
     statement!(START_READ = include_str!("status_reads_start.sql"), READ_COST_S, SAVED_READS_MAX);
-    let params: Params<'_> = &[&source.repository_id, &sha, &source.connection_id, &interval.as_secs_f64()];
+    let overdraft = f64::from(if terms.may_overdraw { OVERDRAFT_READS } else { 0 });
+    let interval_s = terms.interval.as_secs_f64();
+    let params: Params<'_> = &[&source.repository_id, &sha, &source.connection_id, &interval_s, &overdraft];
     let row = database.session().await?.fetch_one(&START_READ, params).await?;
     Ok(match row.try_get::<_, Option<Timestamp>>("started_at")? {
         Some(started_at) => ReadPermit::Granted(started_at),

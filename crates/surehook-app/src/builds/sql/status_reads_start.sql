@@ -3,6 +3,7 @@
 -- $1, $2  The repository and the commit.
 -- $3      The connection.
 -- $4      The least seconds between two reads of the commit.
+-- $5      The reads by which it may overdraw the budget.
 --
 -- {READ_COST_S}      The connection earns one read in this time.
 -- {SAVED_READS_MAX}  The unused reads that it can save up.
@@ -18,7 +19,7 @@ WITH recent AS (
      WHERE connection_id = $3 AND NOT EXISTS (SELECT FROM recent)
         ON CONFLICT (connection_id) DO UPDATE
        SET spent_until = greatest(f.spent_until, now()) + interval '{READ_COST_S} seconds'
-     WHERE f.spent_until < now() + {SAVED_READS_MAX} * interval '{READ_COST_S} seconds'
+     WHERE f.spent_until < now() + ({SAVED_READS_MAX} + $5::float8) * interval '{READ_COST_S} seconds'
     RETURNING connection_id
 ), started AS (
     INSERT INTO status_reads (repository_id, sha, started_at) SELECT $1, $2, now() FROM paid

@@ -16,7 +16,8 @@ use super::statuses::read_state;
 /// The builds that open an alert, with columns of `expected_builds`. A head's id is in `event_id`.
 pub(crate) const MISSING_BUILDS: &str = "(
     SELECT endpoint_id, repository_id, event_id, ref, ref_class, sequence, delivered_at, started_at, expired_build_at
-      FROM expected_builds WHERE state = 'missing'
+      FROM expected_builds AS b
+     WHERE state = 'missing' AND NOT surehook_leaves_page_to_others(b.endpoint_id, b.event_id)
      UNION ALL
     SELECT endpoint_id, repository_id, head_id, ref, CASE pull_request WHEN 0 THEN 'default_branch' ELSE 'other' END,
            0::bigint, pushed_at, started_at, NULL::timestamptz

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use jiff::Timestamp;
+use surehook_outbox::model::send_mode::WITHHELD_BY_GATE;
 use surehook_outbox::store::operate::{Delivery, DeliveryStatus};
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
@@ -18,6 +19,8 @@ pub struct EventWebhook {
     pub status: DeliveryStatus,
     /// Whether a worker skipped it because of the endpoint's `send`.
     pub is_withheld: bool,
+    /// Whether that was the decision of a gate.
+    pub is_withheld_by_gate: bool,
     /// When its last attempt was recorded, if it has ended.
     pub ended_at: Option<Timestamp>,
     /// Those of that attempt, as `name: value` lines with lowercase names.
@@ -29,9 +32,13 @@ pub async fn list(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> Res
     statement!(LIST_WEBHOOKS = include_str!("webhooks_list.sql"));
     let read = |row: &Row| -> Result<EventWebhook, DatabaseError> {
         let response_headers = String::from_utf8_lossy(row.try_get("response_headers")?).into_owned();
-        Ok(read_row!(row => EventWebhook { delivery_id, status, is_withheld, ended_at; response_headers }))
+        Ok(
+            read_row!(row => EventWebhook { delivery_id, status, is_withheld, is_withheld_by_gate, ended_at; response_headers }),
+        )
     };
-    fetch_planned(Plan::Indexed, database, &LIST_WEBHOOKS, &[&endpoint_id, &event_id]).await?.iter().map(read).collect()
+    let rows =
+        fetch_planned(Plan::Indexed, database, &LIST_WEBHOOKS, &[&endpoint_id, &event_id, &WITHHELD_BY_GATE]).await?;
+    rows.iter().map(read).collect()
 }
 
 /// For each of these events that has deliveries, one per endpoint. An event can be several webhooks, each of which can be

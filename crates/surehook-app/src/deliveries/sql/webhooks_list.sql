@@ -2,10 +2,12 @@
 --
 -- $1  The endpoint.
 -- $2  The event.
+-- $3  The error of an attempt that a gate has withheld.
 --
 -- Returns an EventWebhook for each, in the order of their lane.
 SELECT s.delivery_id, s.status, a.created_at AS ended_at, coalesce(a.response_headers, '') AS response_headers,
-       outbox_is_withheld(a.ends, a.cause_code, a.worker) AS is_withheld
+       outbox_is_withheld(a.ends, a.cause_code, a.worker) AS is_withheld,
+       a.error IS NOT DISTINCT FROM $3::text AS is_withheld_by_gate
   FROM (SELECT DISTINCT ON (webhook_name) delivery_id, status, lane_id, seq
           FROM (SELECT lane_id, seq FROM outbox_deliveries WHERE event_id = $2) AS d,
                -- OFFSET 0 reads the view for one known lane at a time. The planner could otherwise read all lanes.
@@ -14,7 +16,7 @@ SELECT s.delivery_id, s.status, a.created_at AS ended_at, coalesce(a.response_he
          WHERE endpoint_id = $1
          ORDER BY webhook_name, lane_id DESC, seq DESC) AS s
   -- The attempt that ended the delivery, if there is one.
-  LEFT JOIN LATERAL (SELECT created_at, ends, cause_code, worker, response_headers FROM outbox_attempts
+  LEFT JOIN LATERAL (SELECT created_at, ends, cause_code, worker, error, response_headers FROM outbox_attempts
                       WHERE lane_id = s.lane_id AND seq = s.seq AND ends IS NOT NULL
                       ORDER BY created_at DESC LIMIT 1) AS a ON true
  ORDER BY s.lane_id, s.seq

@@ -13,6 +13,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use crate::builds::BuildView;
+use crate::deployments::{DeploymentProgress, DeploymentStage};
 use crate::diagnosis::brief::Brief;
 use crate::diagnosis::cause::{Cause, CauseKind};
 use crate::diagnosis::sql::states::{Explanation, LaneStatus};
@@ -74,6 +75,9 @@ pub struct EndpointProgress {
     /// The state is `superseded`, because the pull request was closed without a build. Its commit has passed on a branch.
     #[serde(default)]
     pub has_passed_on_branch: bool,
+    /// Set at an endpoint that sends `latest` or `if-passed`. Only its build then counts for the push's result.
+    #[serde(default)]
+    pub deployment: Option<DeploymentProgress>,
     /// One clause about the build, for a list.
     #[serde(skip)]
     build_reason: Option<String>,
@@ -135,6 +139,9 @@ pub enum ProgressState {
 
 impl StateWord for EndpointProgress {
     fn word(&self) -> &'static str {
+        if let Some(deployment) = &self.deployment {
+            return deployment.state.into();
+        }
         match self.state {
             _ if self.is_unconfirmed => UNCONFIRMED,
             _ if self.is_cancelled => "cancelled",
@@ -154,7 +161,20 @@ impl StateWord for EndpointProgress {
 impl EndpointProgress {
     /// Whether the state says nothing good or bad about this commit itself.
     pub fn is_inconclusive(&self) -> bool {
+        if let Some(deployment) = &self.deployment {
+            return matches!(deployment.state, DeploymentStage::Superseded | DeploymentStage::Unneeded);
+        }
         self.is_unconfirmed || self.is_cancelled || self.covered_by.is_some() || self.has_passed_on_branch
+    }
+
+    /// The state that its [word](StateWord::word) stands for.
+    pub fn shown_state(&self) -> ProgressState {
+        match self.deployment.as_ref().map(|deployment| deployment.state) {
+            None | Some(DeploymentStage::Superseded | DeploymentStage::Unneeded) => self.state,
+            Some(DeploymentStage::Waiting) => ProgressState::Waiting,
+            Some(DeploymentStage::Held | DeploymentStage::Failed) => ProgressState::Failed,
+            Some(DeploymentStage::Sent) => ProgressState::Passed,
+        }
     }
 
     pub(crate) fn result(&self) -> ProgressResult {
@@ -163,6 +183,8 @@ impl EndpointProgress {
             return build.wait_result();
         }
         match self.state {
+            // A script that the build runs would otherwise wait for itself.
+            _ if self.deployment.is_some() => ProgressResult::NotSent,
             State::Filtered | State::NotSent | State::Delivered => ProgressResult::NotSent,
             State::Passed => ProgressResult::Success,
             State::Undelivered | State::Failed | State::Superseded | State::Missing => ProgressResult::Failure,
@@ -176,6 +198,7 @@ impl EndpointProgress {
     pub(super) fn delivery_result(&self) -> ProgressResult {
         use ProgressState as State;
         match self.state {
+            _ if self.deployment.is_some() => ProgressResult::NotSent,
             State::Queued | State::Paused | State::Blocked | State::Retrying => ProgressResult::Pending,
             State::Undelivered => ProgressResult::Failure,
             _ if self.is_accepted => ProgressResult::Success,
@@ -201,7 +224,8 @@ impl EndpointProgress {
             }
             (None, _) => String::new(),
         };
-        format!("At {endpoint}: {}.{advice}", self.description().trim_end_matches('.'))
+        let description = if self.deployment.is_some() { self.reason() } else { self.description() };
+        format!("At {endpoint}: {}.{advice}", description.trim_end_matches('.'))
     }
 
     /// Names the status that has reported in place of a build.
@@ -217,6 +241,23 @@ impl EndpointProgress {
         let webhook = self.detail.split("; ").next().unwrap_or_default();
         self.detail = format!("{webhook}; only {judge} can confirm a build, and it has no webhook for this change");
         self.awaits_status = false;
+    }
+
+    /// Makes it the line of an endpoint that deploys. Call it before a build is added, and [`Self::lead_with_deployment`] after.
+    pub(super) fn add_deployment(&mut self, mut deployment: DeploymentProgress) {
+        if deployment.detail.is_empty() {
+            deployment.detail = self.description().replace("; no build status reported", "");
+        }
+        self.deployment = Some(deployment);
+    }
+
+    /// Replaces what the detail says about the webhook.
+    pub(super) fn lead_with_deployment(&mut self) {
+        let Some(DeploymentProgress { state, detail }) = &self.deployment else { return };
+        self.detail = match self.build_reason.as_ref().filter(|_| *state == DeploymentStage::Held) {
+            Some(reason) if !reason.contains(detail) => format!("{detail}; {reason}"),
+            _ => detail.clone(),
+        };
     }
 
     /// The detail as people are shown it.
@@ -235,7 +276,7 @@ impl EndpointProgress {
 
     /// Whether [`Self::add_build`] applies.
     pub(super) fn can_have_build(&self) -> bool {
-        self.state == ProgressState::Delivered || self.is_withheld()
+        self.state == ProgressState::Delivered || self.is_withheld() || self.deployment.is_some()
     }
 
     /// Whether its ref or pull request ended before a result.
@@ -280,6 +321,7 @@ impl EndpointProgress {
             is_cancelled: false,
             covered_by: None,
             has_passed_on_branch: false,
+            deployment: None,
             build_reason: None,
             build: None,
             expects_build: false,

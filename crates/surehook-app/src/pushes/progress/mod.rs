@@ -60,6 +60,10 @@ pub struct CommitProgress {
     pub explanation: Option<String>,
     /// The result of the webhooks alone.
     pub delivery_result: ProgressResult,
+    /// The result at the endpoints that send `latest` or `if-passed`, which the other results ignore. It is `success` once
+    /// each has accepted the commit's push or does not need it, and `failure` if one holds it or has a newer update.
+    #[serde(default = "no_deployment")]
+    pub deploy_result: ProgressResult,
     /// For each ref, the latest push that contains the commit, and the pull requests whose head it is or was. Newest first,
     /// and empty if it has not been pushed.
     pub pushes: Vec<PushProgress>,
@@ -125,16 +129,24 @@ pub async fn of_commit(app: &App, commit: &str, query: CommitQuery) -> Result<Co
     let (result, explanation) = overall_result(&pushes);
     let deliveries = pushes.iter().flat_map(|push| &push.endpoints).map(EndpointProgress::delivery_result);
     let delivery_result = deliveries.max().unwrap_or(result);
+    let deployments = pushes.iter().flat_map(|push| &push.endpoints).filter_map(|line| line.deployment.as_ref());
+    let deploy_result = deployments.map(|deployment| deployment.state.result()).max();
+    let deploy_result = deploy_result.unwrap_or(if pushes.is_empty() { result } else { no_deployment() });
     Ok(CommitProgress {
         commit,
         result,
         explanation,
         delivery_result,
+        deploy_result,
         pushes,
         statuses_may_be_outdated,
         predates_connection,
         as_of,
     })
+}
+
+fn no_deployment() -> ProgressResult {
+    ProgressResult::NotSent
 }
 
 /// For each ref, the latest push that contains the commit, newest first.

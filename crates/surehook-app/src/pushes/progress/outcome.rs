@@ -29,6 +29,9 @@ pub struct PushOutcome {
     pub endpoint: Option<String>,
     /// The reason for the result, for people.
     pub detail: String,
+    /// What the push waits for, or what has superseded it, at the endpoints that deploy. For people.
+    #[serde(default)]
+    pub deployments: Vec<String>,
     /// The page of the build that decides the result. Always an HTTP or HTTPS URL.
     pub target_url: Option<String>,
 }
@@ -52,6 +55,7 @@ impl PushOutcome {
             is_rescued: lines.iter().any(|line| line.is_rescued),
             endpoint: decisive.map(|line| line.endpoint.clone()),
             detail: decisive.map_or_else(|| "no endpoint has a webhook for it".into(), EndpointProgress::reason),
+            deployments: with_delivery.iter().copied().filter_map(describe_deployment).collect(),
             target_url: decisive.and_then(|line| line.target_url.clone()),
         }
     }
@@ -76,6 +80,11 @@ pub(super) fn result_of(line: &EndpointProgress) -> EndpointResult {
     }
 }
 
+fn describe_deployment(line: &EndpointProgress) -> Option<String> {
+    let deployment = line.deployment.as_ref()?;
+    Some(format!("{}: {}", line.endpoint, deployment.detail))
+}
+
 fn shown_result(line: &EndpointProgress) -> PushResult {
     if line.is_cancelled {
         return PushResult::Cancelled;
@@ -90,6 +99,7 @@ fn shown_result(line: &EndpointProgress) -> PushResult {
         return build.result();
     }
     match line.state {
+        _ if line.deployment.is_some() && line.state != ProgressState::Delivered => PushResult::NotSent,
         _ if line.is_unconfirmed => PushResult::Unconfirmed,
         _ if line.is_withheld() => PushResult::NoBuild,
         ProgressState::Filtered | ProgressState::NotSent => PushResult::NotSent,

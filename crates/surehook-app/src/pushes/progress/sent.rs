@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::{EndpointProgress, ProgressResult};
 use crate::builds::{BuildView, Recipients, builds_of};
 use crate::deliveries::sql::webhooks;
+use crate::deployments::{self, DeploymentProgress};
 use crate::diagnosis::brief::{self, Brief};
 use crate::{App, AppError, time};
 
@@ -54,9 +55,12 @@ async fn read_batch(app: &App, delivery_ids: &[Uuid]) -> Result<Vec<(Uuid, Vec<E
         by_event.entry(delivery.event_id).or_default().push(brief);
     }
     let builds = builds_of(app, &recipients).await?;
+    let shown = Vec::from_iter(by_event.values().flatten().map(|brief| (&brief.facts.delivery, brief.is_withheld)));
+    let deployed = Box::pin(deployments::progress(&app.database, &shown)).await?;
     let now = time::now(app).await?;
-    let mut events =
-        Vec::from_iter(by_event.iter().map(|(event_id, briefs)| (*event_id, lines_of_event(briefs, &builds, now))));
+    let mut events = Vec::from_iter(
+        by_event.iter().map(|(event_id, briefs)| (*event_id, lines_of_event(briefs, &builds, &deployed, now))),
+    );
     Box::pin(withdraw_unjudged_passes(app, &by_event, &mut events)).await?;
     Ok(events)
 }
@@ -92,8 +96,11 @@ async fn withdraw_unjudged_passes(
 
         for (line, brief) in lines.iter_mut().zip(briefs.get(event_id).into_iter().flatten()) {
             if is_doubtful(line) {
+                let deployment = line.deployment.take();
                 *line = EndpointProgress::of_delivery(brief);
                 line.add_absent_judge(&judge.name);
+                line.deployment = deployment;
+                line.lead_with_deployment();
             }
         }
     }
@@ -104,6 +111,7 @@ async fn withdraw_unjudged_passes(
 fn lines_of_event(
     briefs: &[Brief],
     builds: &HashMap<(Uuid, Uuid), BuildView>,
+    deployed: &HashMap<Uuid, DeploymentProgress>,
     now: Timestamp,
 ) -> Vec<EndpointProgress> {
     let build_of = |brief: &Brief| builds.get(&(brief.facts.delivery.event_id, brief.facts.delivery.endpoint_id));
@@ -122,12 +130,16 @@ fn lines_of_event(
     let mut lines = Vec::new();
     for brief in briefs {
         let mut line = EndpointProgress::of_delivery(brief);
+        if let Some(deployment) = deployed.get(&brief.facts.delivery.delivery_id) {
+            line.add_deployment(deployment.clone());
+        }
         match build_of(brief).filter(|_| line.can_have_build()) {
             Some(build) if build.expected_context.is_some() => line.add_build(build, now),
             Some(build) if can_claim(brief, build) && build.lack.is_some() => line.add_ignored_context(build),
             Some(build) if can_claim(brief, build) => line.add_build(build, now),
             _ => {}
         }
+        line.lead_with_deployment();
         lines.push(line);
     }
     lines

@@ -24,7 +24,7 @@ const HARMLESS: &[(&str, &str)] = &[
          repository_refs.updated_at storages.created_at storages.forgotten_at tokens.created_at tokens.last_used_at
          tokens.revoked_at watches.created_at inbox_builds.received_at inbox_builds.started_at inbox_builds.pruned_at
          status_origins.started_at pull_request_changes.created_at poll_periods.polled_at poll_periods.unchanged_at
-         outbox_purges.ended_at build_excuses.pushed_at",
+         outbox_purges.ended_at build_excuses.pushed_at deployments.sent_at deployed_commits.requested_at",
     ),
     (
         "it is a key or a bound of history",
@@ -54,7 +54,7 @@ const HARMLESS: &[(&str, &str)] = &[
          remote_hints.blind_until forge_identities.created_at forge_access.token_expires_at
          forge_pull_reads.changed_at",
     ),
-    ("a time in the future is ignored", "surehook_installation.resumed_at surehook_installation.created_at"),
+    ("a time in the future is ignored", "surehook_installation.resumed_at surehook_installation.created_at deployments.decided_at"),
     ("its query ignores a time that is too far ahead", "inbox_reports.due_at self_checks.checked_at alert_checks.due_at alert_checks.caught_up_at
          alert_monitors.checked_at alert_monitors.due_at
          manifest_lock.expires_at"),

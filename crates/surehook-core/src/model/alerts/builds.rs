@@ -153,6 +153,8 @@ pub enum MissCause {
 pub enum WebhookOutcome {
     /// The endpoint only alerts.
     NeverSent,
+    /// The endpoint sends only what has passed.
+    AwaitsPass,
     /// A rescue could have repeated a build or canceled a newer one, for this reason if it is known.
     Withheld(Option<RescueObstacle>),
     /// The build had started without it.

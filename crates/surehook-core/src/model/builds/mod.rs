@@ -41,6 +41,7 @@ pub use self::decision::{rescue, verdict};
 pub use self::facts::ci_files::CiFile;
 pub use self::facts::class::{UpdateClass, is_only_documentation};
 pub use self::facts::context_glob::{ANY_CONTEXT, ContextGlob};
+pub use self::facts::deployed::DeployedCommit;
 pub use self::facts::ending::Ending;
 pub use self::facts::gathered::BuildFacts;
 pub use self::facts::history::History;

@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use crate::model::builds::facts::context_glob::{ANY_CONTEXT, ContextGlob};
 use crate::model::builds::facts::demand::ExpectedPullRequests;
+use crate::model::builds::facts::deployed::DeployedCommit;
 
 /// The seconds allowed for a build's first status, unless the endpoint has its own deadline.
 pub const DEFAULT_WITHIN_S: i32 = 300;
@@ -42,8 +43,9 @@ macro_rules! __build_options {
             }
             /// Whether refs that are pushed to one commit together need a build for each `ref`, or one for the `commit`.
             expect_build_per(String) -> $crate::model::builds::BuildPer as String { default: BuildPer::Ref, check: Ok }
-            /// When webhooks are sent: `always`, `if-missing` (for a build that has not started by its deadline) or `never`.
-            /// The last two need `expect_status`. A new endpoint without a URL gets `never`.
+            /// When webhooks are sent: `always`, `if-missing` (for a build that has not started by its deadline), `never`,
+            /// `latest` (only the newest update of each ref) or `if-passed` (that update, once its build has passed).
+            /// `if-missing` and `never` need `expect_status`. A new endpoint without a URL gets `never`.
             send(String) -> surehook_outbox::model::send_mode::SendMode as String {
                 default: SendMode::default(), check: Ok
             }
@@ -182,22 +184,35 @@ impl BuildPolicy {
 
     /// Whether the CI server keeps the forge's webhook, so that a build can start before surehook learns of its update.
     pub fn has_own_webhook(&self) -> bool {
-        self.send != SendMode::Always
+        !matches!(self.send, SendMode::Always | SendMode::Latest)
     }
 
     /// Whether a marker such as `[skip ci]` can excuse a build, even if the endpoint's filters ignore it.
     pub fn honors_skip_markers(&self) -> bool {
-        self.expects_only_usual() || self.send == SendMode::IfMissing
+        self.expects_only_usual() || matches!(self.send, SendMode::IfMissing | SendMode::IfPassed)
     }
 
     /// Whether the endpoint may send a webhook that it has not sent yet. That includes `--send always`, because a webhook
     /// can have been withheld before the option was set. An unknown option may have excused the build.
     pub fn may_rescue(&self) -> bool {
-        self.send != SendMode::Never && self.unknown_options.check().is_ok()
+        matches!(self.send, SendMode::Always | SendMode::IfMissing) && self.unknown_options.check().is_ok()
+    }
+
+    /// Whether a context that first reports after this request is no part of the build. An endpoint with another glob, or
+    /// with a deployment of its own, may still wait for a job that the requesting one did not need.
+    pub(crate) fn ignores_statuses_after(&self, deployed: &DeployedCommit) -> bool {
+        let has_same_build = self.send != SendMode::IfPassed && self.context() == deployed.context;
+        self.endpoint_id == deployed.endpoint_id || self.endpoint_id.is_nil() || has_same_build
     }
 
     /// The policy after a change, if that is valid.
-    pub fn changed(mut self, change: BuildPolicyChange) -> Result<Self, InvalidSetting> {
+    pub fn changed(mut self, mut change: BuildPolicyChange) -> Result<Self, InvalidSetting> {
+        // A deploy hook knows nothing of the CI server, so it learns which builds to expect.
+        if change.send == Some(SendMode::IfPassed) && self.expect_status.is_none() {
+            change.expect_status.get_or_insert_with(|| Some(ANY_CONTEXT.into()));
+            change.expect_builds.get_or_insert(ExpectedBuilds::Usual);
+        }
+
         // The deadlines go with the status that they wait for.
         if change.expect_status.clone().map(context_glob) == Some(Ok(None)) {
             self.expect_within_s = None;
@@ -225,7 +240,7 @@ impl BuildPolicy {
         if self.expect_status.is_some() {
             return Ok(());
         }
-        if self.send != SendMode::Always {
+        if self.has_own_webhook() {
             let problem = "an endpoint that does not always send needs the context to wait for; * matches any";
             return Err(invalid("expect_status", problem));
         }

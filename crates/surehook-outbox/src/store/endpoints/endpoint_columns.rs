@@ -11,10 +11,12 @@ use crate::model::settings_version::SettingsVersion;
 const TIMEOUT_IS_FIXED: &str = "(e.timeout_fixed OR e.timeout_ms NOT IN (10000, 60000))";
 
 /// The timeout in force at endpoint `e`. By default an alert gets less time, because its repetition does no harm.
+/// A deploy hook gets more, because many respond only when they have finished.
 pub(crate) const TIMEOUT_MS: Fragment = fragment!(
     "
     CASE WHEN {TIMEOUT_IS_FIXED} THEN e.timeout_ms
          WHEN e.event_types = ARRAY['surehook.alert'] THEN 10000
+         WHEN e.send IN ('latest', 'if-passed') THEN 600000
          ELSE {DEFAULT_TIMEOUT_MS} END",
     TIMEOUT_IS_FIXED,
     DEFAULT_TIMEOUT_MS

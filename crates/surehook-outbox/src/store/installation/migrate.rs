@@ -100,4 +100,5 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0238_review_refs",
     "m0244_enqueue_as_owner",
     "m0245_secret_tables",
+    "m0262_gated_endpoints",
 ];

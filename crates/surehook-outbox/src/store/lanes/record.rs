@@ -25,6 +25,7 @@ use crate::model::delivery::Delivery;
 use crate::model::failure::FailureCause;
 use crate::model::retry::{AttemptOutcome, DeathReason, Head};
 use crate::store::column;
+use crate::store::operate::DeadLetterState;
 
 /// When a released lane becomes due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,8 +141,8 @@ pub struct Batch {
     pub attempts: Vec<Attempt>,
     /// New dead letters.
     pub dead: Vec<DeadLetter>,
-    /// The lane and delivery id of each successful replay.
-    pub replays_delivered: Vec<(i64, Uuid)>,
+    /// The lane and delivery id of each replay that has succeeded or was withheld, and the new state of its dead letter.
+    pub replays_ended: Vec<(i64, Uuid, DeadLetterState)>,
     /// The lane, endpoint and pause reason for each 410 response.
     pub pauses: Vec<(i64, Uuid, String)>,
 }
@@ -149,7 +150,7 @@ pub struct Batch {
 impl Batch {
     /// Nothing but lanes and attempts.
     fn is_plain(&self) -> bool {
-        self.dead.is_empty() && self.replays_delivered.is_empty() && self.pauses.is_empty()
+        self.dead.is_empty() && self.replays_ended.is_empty() && self.pauses.is_empty()
     }
 }
 
@@ -215,7 +216,7 @@ pub(crate) async fn record_in(
             super::repeats::remember_arrival(&transaction, letter.lane_id, letter.seq, letter.may_have_arrived).await?;
         }
     }
-    mark_replays_delivered(&transaction, batch, &previous_seq).await?;
+    close_letters(&transaction, batch, &previous_seq).await?;
     pause_gone_endpoints(&transaction, batch, &previous_seq).await?;
     point("record.written");
 
@@ -224,21 +225,22 @@ pub(crate) async fn record_in(
     Ok(recorded)
 }
 
-/// Closes the dead letters whose replays succeeded in the written lanes.
-async fn mark_replays_delivered(
+/// Closes the dead letters whose replays have ended in the written lanes.
+async fn close_letters(
     transaction: &Transaction<'_>,
     batch: &Batch,
     previous_seq: &HashMap<i64, i64>,
 ) -> Result<(), DatabaseError> {
-    let delivered: Vec<Uuid> =
-        batch.replays_delivered.iter().filter(|(lane, _)| previous_seq.contains_key(lane)).map(|(_, id)| *id).collect();
-
-    if !delivered.is_empty() {
-        statement!(
-            MARK_REPLAYS_DELIVERED = "
-            UPDATE outbox_dlq SET state = 'delivered', updated_at = clock_timestamp() WHERE delivery_id = ANY ($1)"
-        );
-        transaction.run(&MARK_REPLAYS_DELIVERED, &[&delivered]).await?;
+    statement!(
+        CLOSE_LETTERS = "UPDATE outbox_dlq SET state = $2, updated_at = clock_timestamp() WHERE delivery_id = ANY ($1)"
+    );
+    for state in [DeadLetterState::Dismissed, DeadLetterState::Delivered] {
+        let ended =
+            batch.replays_ended.iter().filter(|(lane, _, new)| *new == state && previous_seq.contains_key(lane));
+        let delivery_ids = Vec::from_iter(ended.map(|(_, delivery_id, _)| *delivery_id));
+        if !delivery_ids.is_empty() {
+            transaction.run(&CLOSE_LETTERS, &[&delivery_ids, &state.as_str()]).await?;
+        }
     }
     Ok(())
 }

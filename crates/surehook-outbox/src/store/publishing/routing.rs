@@ -7,6 +7,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use crate::model::endpoint::TEMPLATE;
+use crate::model::option_value::{OptionValue, UnknownOptions};
 use crate::model::routing::{Decision, Event, Subscription};
 use crate::store::endpoints::endpoint_columns::read_version;
 use crate::store::installation::encryption::Cipher;
@@ -15,7 +16,7 @@ use crate::store::installation::encryption::template::{self, TemplateSecrets};
 /// The columns of endpoint `e` that [`read_subscription`] reads.
 pub(crate) const COLUMNS: &str = "
     e.endpoint_id, e.format, e.event_types, e.routing::text, e.key_id, e.template_secrets,
-    e.updated_at, e.url_changed_at";
+    e.updated_at, e.url_changed_at, e.send";
 
 /// Decides which webhooks each event becomes for each routed endpoint.
 pub trait Router: Send + Sync {
@@ -96,6 +97,7 @@ pub(super) fn read_subscription(client: &impl Sql, row: &Row) -> Result<Subscrip
     let secrets = TemplateSecrets::from_row(client, row)?;
     Ok(read_row!(row => Subscription {
         endpoint_id, format, event_types;
+        send: OptionValue::read(row, "send", &mut UnknownOptions::default())?,
         routing: secrets.reveal(row.try_get("routing")?)?,
         path_keys: secrets.into_active_keys(),
         version: read_version(row)?,

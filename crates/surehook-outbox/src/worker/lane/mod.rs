@@ -5,6 +5,7 @@
 //! retry is due, and ends. The next claim, by any worker, starts at 6, and 7 waits behind it.
 
 mod body;
+mod gating;
 mod overtaking;
 mod report;
 mod sending;
@@ -32,6 +33,7 @@ use super::settings_checks::{ClaimedSettings, SettingsState};
 use super::unrecorded::LaneAccount;
 use crate::model::delivery::Delivery;
 use crate::model::retry::{AttemptOutcome, DeathReason, Head};
+use crate::model::send_mode::{WITHHELD, WITHHELD_BY_GATE};
 use crate::model::target::Target;
 use crate::store::lanes::claim::{ClaimedLane, Range};
 use crate::store::lanes::record::Release;
@@ -306,7 +308,7 @@ impl LaneRun {
         };
 
         if self.is_withheld(&delivery) {
-            return self.withhold(&delivery, *head);
+            return self.withhold(&delivery, *head, WITHHELD);
         }
 
         if self.lane.crashes >= CRASHES_MAX && seq == self.lane.done_seq + 1 {
@@ -334,6 +336,7 @@ impl LaneRun {
         let seq = delivery.seq;
         match not_sent {
             NotSent::Dead(reason, message) => return self.dead_letter_unsent(delivery, seq, head, reason, &message),
+            NotSent::Withheld => return self.withhold(&delivery, head, WITHHELD_BY_GATE),
             NotSent::Postponed(release) => self.release_unless_lost(seq - 1, head, release),
             NotSent::Waiting(reason, release) => {
                 self.report(seq - 1, head, Some(reason.into()), Report::default(), Some(release));

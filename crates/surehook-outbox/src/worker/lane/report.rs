@@ -14,6 +14,7 @@ use crate::model::send_mode::{WITHHELD, WITHHELD_CODE};
 use crate::store::lanes::claim;
 use crate::store::lanes::failing_lanes::OrdinaryDelivery;
 use crate::store::lanes::record::{Attempt, DeadLetter, Ends, LaneState, Release};
+use crate::store::operate::DeadLetterState;
 use crate::worker::ObservedAttempt;
 use crate::worker::assess::Assessment;
 use crate::worker::reports::Report;
@@ -89,7 +90,7 @@ impl LaneRun {
         };
 
         if succeeded && delivery.replay {
-            report.replays_delivered.push((self.lane.lane_id, delivery.delivery_id));
+            report.replays_ended.push((self.lane.lane_id, delivery.delivery_id, DeadLetterState::Delivered));
         }
         if verdict.next == Next::PauseEndpoint {
             let message = "it answered 410 Gone; resume it when it accepts webhooks again".into();
@@ -138,12 +139,15 @@ impl LaneRun {
         if is_last { Step::Released } else { Step::Continue }
     }
 
-    /// Skips a delivery that the endpoint sends only on request.
-    pub(super) fn withhold(&self, delivery: &Delivery, head: Head) -> Step {
+    /// Skips a delivery because of the endpoint's `send`.
+    pub(super) fn withhold(&self, delivery: &Delivery, head: Head, reason: &str) -> Step {
         // This may have been the probe, and the next request can be weeks away.
         self.shared.limiter.close_circuit(self.target.endpoint_id);
         let mut report = Report::default();
-        self.add_withheld(&mut report, delivery.seq, delivery.delivery_id, head);
+        self.add_withheld(&mut report, delivery.seq, delivery.delivery_id, head, reason);
+        if delivery.replay {
+            report.replays_ended.push((self.lane.lane_id, delivery.delivery_id, DeadLetterState::Dismissed));
+        }
         self.advance(delivery.seq, report)
     }
 
@@ -153,14 +157,14 @@ impl LaneRun {
         let mut seq = self.lane.done_seq;
         for delivery in moved {
             seq += 1;
-            self.add_withheld(&mut report, seq, delivery.delivery_id, Head::default());
+            self.add_withheld(&mut report, seq, delivery.delivery_id, Head::default(), WITHHELD);
         }
         self.report(seq, Head::default(), None, report, None);
         seq
     }
 
-    fn add_withheld(&self, report: &mut Report, seq: i64, delivery_id: Uuid, head: Head) {
-        let attempt = self.unsent_attempt(seq, delivery_id, head, Ends::Skipped, WITHHELD);
+    fn add_withheld(&self, report: &mut Report, seq: i64, delivery_id: Uuid, head: Head, reason: &str) {
+        let attempt = self.unsent_attempt(seq, delivery_id, head, Ends::Skipped, reason);
         report.attempts.push(Attempt { cause_code: Some(WITHHELD_CODE), ..attempt });
     }
 

@@ -8,6 +8,8 @@
 //! | The read lacks the body or the event | Headers and body are loaded together | A dead letter |
 //! | The path belongs to another URL | It is rendered again | A dead letter |
 //! | The settings have changed, or are unconfirmed | The lane is claimed again | It waits |
+//!
+//! An endpoint with a gate also gets no request that the gate has not admitted.
 
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
@@ -17,11 +19,11 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt;
 use surehook_runtime::crash::point;
 
-use super::LaneRun;
+use super::{LaneRun, jitter};
 use crate::http::{Details, Sent};
 use crate::model::delivery::{DATABASE_IS_SLOW, Delivery};
 use crate::model::endpoint_url::subscriber_name;
-use crate::model::retry::{AttemptResponse, DeathReason, Head};
+use crate::model::retry::{self, AttemptResponse, DeathReason, Head, Next};
 use crate::model::target::request::{CheckedRequest, Obstacle, PathState};
 use crate::store::lanes::record::Release;
 use crate::store::operate::new_paths::{PathUpdate, update_path};
@@ -44,6 +46,8 @@ pub(super) enum NotSent {
     Postponed(Release),
     /// It stays pending, and its lane shows this reason.
     Waiting(&'static str, Release),
+    /// The endpoint's gate does not want it.
+    Withheld,
     /// It cannot be sent.
     Dead(DeathReason, String),
 }
@@ -105,7 +109,30 @@ impl LaneRun {
             return Err(NotSent::Postponed(Release::Now));
         }
         point("send.ready");
+        if target.send.is_gated() {
+            return Box::pin(self.attempt_through_gate(request, delivery, head)).await;
+        }
         self.attempt(request, head).await.ok_or(NotSent::Postponed(Release::Now))
+    }
+
+    /// The gate is asked last, so that no wait lies between its answer and the request.
+    async fn attempt_through_gate(
+        &mut self,
+        request: CheckedRequest<'_>,
+        delivery: &Delivery,
+        head: &mut Head,
+    ) -> Result<(Sent, Details), NotSent> {
+        self.pass_gate(delivery).await?;
+        if !self.is_claim_valid() {
+            self.leave_gate(delivery, false).await;
+            return Err(NotSent::Postponed(Release::Now));
+        }
+
+        // An abandoned request is not reported, because it may still be running.
+        let (sent, details) = self.attempt(request, head).await.ok_or(NotSent::Postponed(Release::Now))?;
+        let next = retry::evaluate_for(&self.target, *head, sent.answer, jitter).next;
+        self.leave_gate(delivery, next == Next::Published).await;
+        Ok((sent, details))
     }
 
     /// A worker that has no renderer leaves the delivery as it is.
@@ -131,8 +158,7 @@ impl LaneRun {
         Ok(())
     }
 
-    /// Waits for the rate limit. Returns whether the settings are current, the lease covers another request, and the
-    /// worker is not fenced.
+    /// Waits for the rate limit. Returns whether the claim is still valid.
     async fn may_send(&mut self) -> bool {
         if let Some(at) = self.shared.limiter.pace(&self.target) {
             let stop = self.shared.stops.graceful.clone();
@@ -148,6 +174,11 @@ impl LaneRun {
             self.shared.stops.graceful.run_until_cancelled(check).await;
         }
 
+        self.is_claim_valid()
+    }
+
+    /// Whether the settings are current, the lease covers another request, and the worker is not fenced.
+    fn is_claim_valid(&self) -> bool {
         self.settings_state() == SettingsState::Current
             && Instant::now() + self.target.timeout() < self.lease.lease_ends()
             && self.shared.fence.generation() == Some(self.generation)

@@ -6,7 +6,6 @@
 
 use super::LaneRun;
 use crate::model::delivery::Delivery;
-use crate::model::send_mode::SendMode;
 use crate::store::lanes::failing_lanes::{self, OrdinaryDelivery};
 
 /// How many withheld deliveries pass a failing head at once.
@@ -22,7 +21,7 @@ impl LaneRun {
     /// The first deliveries behind the lane's head that will be withheld.
     pub(super) async fn withheld_behind(&self, head: &Delivery) -> Vec<OrdinaryDelivery> {
         let mode = self.target.send;
-        if mode == SendMode::Always {
+        if !mode.leaves_to_forge() {
             return Vec::new();
         }
 

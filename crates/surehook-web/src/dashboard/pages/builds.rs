@@ -128,6 +128,7 @@ fn row(visit: &Visit, event_id: Uuid, events: &[EventView], builds: &[ExpectedBu
         is_rescued: false,
         endpoint: Some(first.endpoint_name.clone()),
         detail: "the event has expired".into(),
+        deployments: Vec::new(),
         target_url: None,
     };
     let expired = PushRow {

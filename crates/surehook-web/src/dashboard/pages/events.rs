@@ -146,7 +146,7 @@ fn progress_table(visit: &Visit, lines: &[EndpointProgress], missing: &[Expected
     html! {
         ul.issues aria-label="Endpoints" {
             @for line in lines {
-                @let tone = if line.is_inconclusive() { Tone::Neutral } else { status::progress_tone(line.state) };
+                @let tone = if line.is_inconclusive() { Tone::Neutral } else { status::progress_tone(line.shown_state()) };
                 @let description = html! {
                     div.row {
                         strong {

@@ -130,6 +130,7 @@ impl Render for PushRow<'_> {
                         @if let Some(url) = own_build { a href=(url) rel="noreferrer" { "Open build" } }
                     }
                     small { @if let Some(name) = endpoint { (name) ": " } bdi { (outcome.detail) } }
+                    @for deployment in &outcome.deployments { small { bdi { (deployment) } } }
                     (self.extra)
                 }
                 td { (ui::time(self.pushed_at)) }

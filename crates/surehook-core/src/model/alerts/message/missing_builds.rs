@@ -321,6 +321,7 @@ fn webhook_outcome(outcome: &WebhookOutcome) -> Option<String> {
             return Some("surehook tried to send the webhook, but it was not delivered".into());
         }
         WebhookOutcome::NeverSent => "the endpoint only alerts",
+        WebhookOutcome::AwaitsPass => "the endpoint deploys only a commit that has passed",
         WebhookOutcome::Unneeded => "the build had started",
         WebhookOutcome::Withheld(Some(obstacle)) => obstacle.describe(),
         WebhookOutcome::Withheld(None) => "it could repeat a build or cancel a newer one",

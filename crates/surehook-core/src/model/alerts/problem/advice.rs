@@ -80,7 +80,7 @@ impl Kind {
             (Cause::Proxy, AlertEndpointFailing | CircuitOpen | EndpointFailing | OldestPending) => vec![
                 "Show the last error: surehook endpoint show {name}",
                 PROXY_FIX,
-                "Then check it: surehook endpoint test {name}",
+                "Then try again: surehook endpoint retry {name}",
             ],
             (Cause::Proxy, DeadLetters) => vec![PROXY_FIX, "Then replay them: surehook dlq replay --endpoint {name}"],
             (Cause::Proxy, _) => [&[PROXY_FIX], self.remedy()].concat(),

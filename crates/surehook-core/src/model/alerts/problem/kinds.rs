@@ -76,7 +76,7 @@ kinds! {
     Some(Error), explained_by: [DeadLetters, CircuitOpen, EndpointGone, OldestPending],
     remedy: [
         "Show the last error: surehook endpoint show {name}",
-        "Correct the receiver, URL or secret, then check it: surehook endpoint test {name}",
+        "Correct the receiver, URL or secret, then try again: surehook endpoint retry {name}",
     ];
     /// An endpoint has been unreachable or busy for a minute, and gets only probes.
     CircuitOpen = "circuit_open", "A receiver is unavailable, and its webhooks wait",
@@ -102,7 +102,7 @@ kinds! {
     ClientCertificateExpiring = "client_certificate_expiring", "A client certificate needs to be renewed",
     Some(Warning), explained_by: [], remedy: [
         "Store a renewed one: surehook endpoint set {name} --client-cert-file FILE --client-key-file FILE",
-        "Then check it: surehook endpoint test {name}",
+        "Then check it, unless it is a deploy hook: surehook endpoint test {name}",
     ];
     /// The stored filter or templates of an endpoint cannot be read, so it receives no pushes.
     EndpointInvalid = "endpoint_invalid", "Settings are unreadable, so no push is sent",
@@ -123,6 +123,13 @@ kinds! {
     Some(Warning), explained_by: [], remedy: [
         "Check that its file is valid, that it is enabled, and that its triggers still match. Its next run resolves the alert.",
         "If it was stopped on purpose (--repo selects one repository): surehook build dismiss --endpoint {name} --stopped",
+    ];
+    /// The newest commit of a ref is not sent to an `if-passed` endpoint, and its build has neither failed nor is missing.
+    DeploymentHeld = "deployment_held", "A deployment is held",
+    Some(Warning), explained_by: [], remedy: [
+        "Show what its build lacks: surehook status COMMIT",
+        "Run the build, or push a new commit. It is sent once it passes.",
+        "To deploy it as it is: surehook delivery redeliver DELIVERY --force",
     ];
     /// An endpoint that expects usual builds keeps getting statuses that it does not match or cannot read, so it notices no missing build.
     StatusesUnmatched = "statuses_unmatched", "No status matches, so no missing build is noticed",

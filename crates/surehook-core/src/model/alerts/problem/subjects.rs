@@ -55,6 +55,7 @@ impl Kind {
             | Self::StatusesUnmatched
             | Self::RepositoriesUnwatched
             | Self::WorkflowStopped
+            | Self::DeploymentHeld
             | Self::EndpointUnused => Some(SubjectType::Endpoint),
             Self::RepositoryUnavailable
             | Self::RepositoryHeld

@@ -7,6 +7,7 @@ use jiff::SignedDuration;
 use uuid::Uuid;
 
 use super::demand::Demand;
+use super::deployed::DeployedCommit;
 use super::ending::Ending;
 use super::sightings::{SharedPush, Sighting};
 use super::status::Report;
@@ -27,6 +28,8 @@ pub struct BuildFacts {
     pub shared: HashMap<Uuid, Vec<SharedPush>>,
     /// The events that ended the ref or pull request. An update after one of them is a new subject.
     pub endings: BTreeMap<PushOrder, Ending>,
+    /// The requests to deploy hooks for commits that had passed.
+    pub deployed: Vec<DeployedCommit>,
     /// The possible error in the difference between the times of two statuses.
     pub time_error: SignedDuration,
     /// By the event of an update in question, and the endpoint. Without an entry, the head needs a build.

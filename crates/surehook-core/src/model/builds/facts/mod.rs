@@ -11,6 +11,7 @@ pub(super) mod ci_files;
 pub(super) mod class;
 pub(super) mod context_glob;
 pub mod demand;
+pub(super) mod deployed;
 pub(super) mod ending;
 pub(super) mod gathered;
 pub(super) mod history;

@@ -22,20 +22,26 @@ pub struct PushFilter {
 impl PushFilter {
     /// Checks everything but the ref. The error says why the push does not pass.
     pub fn check_changes(&self, push: &PushEvent) -> Result<(), String> {
-        if self.skip_deletions && push.deleted {
-            return Err(format!("{} was deleted, and the filter has --skip-deletions", push.name));
-        }
-        if self.skip_ci {
-            check_skip_request(push)?;
-        }
+        self.check_marks(push)?;
         if !lists_every_change(push) || self.selects_change(&Vec::from_iter(changed_paths(push))) {
             return Ok(());
         }
         Err(format!("no changed file matches the filter {}", self.path_options().join(" ")))
     }
 
+    /// Like [`Self::check_changes`], without the paths.
+    pub fn check_marks(&self, push: &PushEvent) -> Result<(), String> {
+        if self.skip_deletions && push.deleted {
+            return Err(format!("{} was deleted, and the filter has --skip-deletions", push.name));
+        }
+        if self.skip_ci {
+            check_skip_request(push)?;
+        }
+        Ok(())
+    }
+
     /// Whether a change of these paths passes: one is selected, or may be a submodule or link that holds a selected file.
-    pub(crate) fn selects_change(&self, paths: &[&String]) -> bool {
+    pub fn selects_change(&self, paths: &[&String]) -> bool {
         if self.paths.is_empty() || paths.iter().any(|path| self.selects(path)) {
             return true;
         }

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::rule::{COUNTED_DELIVERY, Counted, OutdatedRule, SubjectKind};
 
 /// A query for the `prefix` and `version` of the ref `pushed.ref`, if that is a tag with a version.
-pub(in crate::store) const TAG_VERSION: Fragment = fragment!(include_str!("sql/tags_version.sql"));
+pub const TAG_VERSION: Fragment = fragment!(include_str!("sql/tags_version.sql"));
 
 /// A query for the outdated tags among `{PUSHES}`, at the endpoint of `own`. It also contains `{IS_IN_QUESTION}` and
 /// `{COUNTED_DELIVERY}`.

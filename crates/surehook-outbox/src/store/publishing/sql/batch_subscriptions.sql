@@ -10,7 +10,7 @@
 -- first, because only they can be left to the job service.
 SELECT {COLUMNS}, e.name, now() FROM (
     SELECT e.endpoint_id, e.name, e.format, e.event_types, e.routing, e.key_id, e.template_secrets,
-           e.updated_at, e.url_changed_at,
+           e.updated_at, e.url_changed_at, e.send,
            sum(size.bytes) OVER (ORDER BY size.bytes, e.endpoint_id ROWS UNBOUNDED PRECEDING) AS total_bytes
       -- OFFSET 0 hides the values from the planner, which would otherwise plan every call anew, at 20 times the cost of
       -- running it.

@@ -21,8 +21,13 @@ const CONFLICT: &[(&str, &str)] =
     &[("auto", "Delivered, if it can be a duplicate"), ("success", "Delivered"), ("strike", "Rejected")];
 const NOT_FOUND: &[(&str, &str)] = &[("auto", "Unavailable, if the URL has worked"), ("reject", "Rejected")];
 const PULL_REQUESTS: &[(&str, &str)] = &[("all", "All"), ("no-forks", "Not those from forks"), ("none", "None")];
-const SEND: &[(&str, &str)] =
-    &[("always", "Always"), ("if-missing", "If a build is missing"), ("never", "Never, only alert")];
+const SEND: &[(&str, &str)] = &[
+    ("always", "Always"),
+    ("if-missing", "If a build is missing"),
+    ("never", "Never, only alert"),
+    ("latest", "Only the newest update"),
+    ("if-passed", "Only the newest update, once it has passed"),
+];
 const EXPECTED_BUILDS: &[(&str, &str)] = &[("usual", "The kinds that the CI usually builds"), ("all", "All")];
 const BUILD_PER: &[(&str, &str)] = &[("ref", "A build for each ref"), ("commit", "One build of their commit")];
 const SIGNATURE_PREFIX: &[(&str, &str)] = &[("", "None"), ("sha256=", "sha256=, as Flux expects")];
@@ -248,7 +253,7 @@ pub(super) fn filters(values: &Params) -> Markup {
 
 pub(super) fn builds(values: &Params) -> Markup {
     let send = Field::new("send", "Send webhooks")
-        .hint("With the last two, the CI server keeps the forge's webhook. A new endpoint without a URL only alerts.");
+        .hint("To send only missing builds or none, the CI server keeps the forge's webhook. The last two are for deploy hooks. A new endpoint without a URL only alerts.");
     let fields = html! {
         (expected_status(values.text("expect_status")))
         (send.select(values.text("send"), SEND))

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use maud::{Markup, Render as _, html};
 use surehook_app::deliveries::{DeliveryQuery, DeliveryStatus, explain};
 use surehook_app::diagnosis::Action;
-use surehook_app::endpoints::{self, EndpointDetail, EndpointView};
+use surehook_app::endpoints::{self, DeployedRefView, EndpointDetail, EndpointView};
 use surehook_app::health::{HealthProblem, HealthState, summary};
 use surehook_app::pushes::build_list::BuildQuery;
 use surehook_app::views::mask::Mask;
@@ -83,7 +83,7 @@ async fn list(visit: Visit) -> PageResult {
 }
 
 async fn show(visit: Visit) -> PageResult {
-    let EndpointDetail { endpoint, now, excused_updates, warnings, .. } =
+    let EndpointDetail { endpoint, now, excused_updates, deployed_refs, warnings, .. } =
         endpoints::show(visit.admin()?, visit.params().text("id")).await?;
     let endpoint = endpoint.masked(Mask::Hide);
     let backlog =
@@ -107,6 +107,7 @@ async fn show(visit: Visit) -> PageResult {
         (delay)
         (problems(&endpoint))
         (ui::warnings(&ui::spelled(&warnings)))
+        @if !deployed_refs.is_empty() { (deployments(&deployed_refs)) }
         @if !excused_updates.is_empty() { (builds::excused(&visit, &endpoint.record.name, &excused_updates)) }
         div.row { (statistics::range_tabs(&visit)) }
         (charts)
@@ -116,6 +117,20 @@ async fn show(visit: Visit) -> PageResult {
             @if signs_webhooks { (ui::card("Signing secret", rotation(&visit, &endpoint))) }
         }
     }))
+}
+
+fn deployments(refs: &[DeployedRefView]) -> Markup {
+    let rows = html! {
+        @for deployed in refs {
+            tr {
+                td { bdi { (deployed.short_ref()) } small { (deployed.repository) } }
+                td { @if let Some(commit) = &deployed.commit { code { (format!("{commit:.7}")) } } @else { "None" } }
+                td { (ui::time_or(deployed.sent_at, "Never")) }
+                td { (deployed.lead()) @if let Some(reason) = &deployed.reason { small { bdi { (reason) } } } }
+            }
+        }
+    };
+    ui::card("Deployments", ui::table("Deployments", &["Ref", "Last sent", "Accepted", "Ahead"], rows))
 }
 
 async fn latest_pushes(visit: &Visit, endpoint: &EndpointView) -> Result<Markup, AppError> {
@@ -139,7 +154,9 @@ async fn latest_deliveries(visit: &Visit, endpoint: &EndpointView) -> Result<Mar
     let query = DeliveryQuery { endpoint: Some(id.clone()), ..DeliveryQuery::default() };
     let latest = visit.caller().deliveries(query, PageRequest::first(LATEST_SHOWN)).await?.items;
     if latest.is_empty() {
-        return Ok(ui::empty("No deliveries yet", html! { p { "Send a test, or push a commit." } }));
+        let advice =
+            if endpoint.record.options.send.is_gated() { "Push a commit." } else { "Send a test, or push a commit." };
+        return Ok(ui::empty("No deliveries yet", html! { p { (advice) } }));
     }
     let filter = if endpoint.health == HealthState::Removed { &id } else { &endpoint.record.name };
     Ok(html! {
@@ -241,7 +258,7 @@ fn controls(visit: &Visit, endpoint: &EndpointView) -> Markup {
     let verb = if is_paused { "resume" } else { "pause" };
     html! {
         @if endpoint.pending > 0 && !is_paused { (visit.button(&format!("{path}/retry"), "Retry all now")) }
-        @if !endpoint.record.url.is_empty() { (visit.button(&format!("{path}/test"), "Send test")) }
+        @if !endpoint.record.url.is_empty() && !endpoint.record.options.send.is_gated() { (visit.button(&format!("{path}/test"), "Send test")) }
         @if endpoint.record.options.expect_status.is_some() {
             (visit.button(&format!("{path}/check-builds"), "Check builds"))
         }
@@ -269,7 +286,10 @@ fn settings(endpoint: &EndpointView) -> Markup {
         ("Paths", chips(&filter.paths)),
         ("[skip ci]", html! { @if filter.skip_ci { "Honored" } }),
         ("Deletions", html! { @if filter.skip_deletions { "Skipped" } }),
-        ("Send webhooks", html! { @if record.options.expect_status.is_some() { (record.options.send) } }),
+        (
+            "Send webhooks",
+            html! { @if record.options.expect_status.is_some() || record.options.send.is_gated() { (record.options.send) } },
+        ),
         ("Expected status", chips(record.options.expect_status.as_slice())),
         (
             "Updates that need a build",

@@ -122,6 +122,8 @@ pub(crate) enum DeliveryCommand {
         #[arg(long)]
         new_id: bool,
         /// Send it even if it is outdated by a higher tag or a newer event of its ref or pull request
+        ///
+        /// With --send latest or if-passed, this is a rollback: it gets a new id, and supersedes everything that was pushed before it
         #[arg(long = "force")]
         anyway: bool,
     },

@@ -85,7 +85,14 @@ pub(crate) async fn run(globals: &Globals, command: EventCommand, out: Out) -> R
             let (page, now) =
                 with_client(globals, async |client| Ok((client.list_events(query, page).await?, client.now().await?)))
                     .await?;
-            out.page(&page, "No events found.", |event| list_row(event, now))?;
+            let has_deployments = page.items.iter().any(|event| !deployments(event).is_empty());
+            out.page(&page, "No events found.", |event| {
+                let mut row = list_row(event, now);
+                if has_deployments {
+                    row.push(("DEPLOYMENT", cell(&deployments(event).join("; "), LINE_CHARS_MAX)));
+                }
+                row
+            })?;
         }
         EventCommand::Show { event_id } => {
             let (detail, now) =
@@ -99,6 +106,10 @@ pub(crate) async fn run(globals: &Globals, command: EventCommand, out: Out) -> R
         }
     }
     Ok(())
+}
+
+fn deployments(event: &EventView) -> &[String] {
+    event.outcome.as_ref().map_or(&[], |outcome| &outcome.deployments)
 }
 
 fn list_row(event: &EventView, now: Timestamp) -> Row {
@@ -130,6 +141,7 @@ fn detail_text(EventDetail { event, endpoints, payload, .. }: &EventDetail, now:
         rows.push(("title", cell(&change.title, LINE_CHARS_MAX)));
         rows.push(("author", cell(change.author.as_deref().unwrap_or("-"), LINE_CHARS_MAX)));
         rows.push(("result", cell(&format!("{outcome}: {}", outcome.detail), LINE_CHARS_MAX)));
+        rows.extend(outcome.deployments.iter().map(|text| ("deployment", cell(text, LINE_CHARS_MAX))));
     }
     format!("{}\n\n{}\n\n{payload:#}", properties(&rows), outcome_table(endpoints))
 }

@@ -35,7 +35,8 @@ const PUSH_WAIT_MAX: Duration = Duration::from_secs(120);
     surehook status 3f2a91c --repo team/app --server https://git.example.com\n\n\
     The server, the repository and the token default to those that `git push` uses in the current directory.\n\
     Exits with 1 if the commit has not been pushed. With --wait, exits with 0 only if the build has passed and \
-    every webhook was delivered. With --wait=delivery, the webhooks are enough.")]
+    every webhook was delivered. With --wait=delivery, the webhooks are enough. Both ignore the endpoints with \
+    --send latest or if-passed; --wait=deploy waits until those have accepted the commit.")]
 pub(crate) struct StatusArgs {
     /// A commit id, or any revision of the current clone
     #[arg(value_name = "COMMIT", default_value = "HEAD")]
@@ -61,6 +62,7 @@ pub(crate) struct StatusArgs {
 enum Goal {
     Build,
     Delivery,
+    Deploy,
 }
 
 impl Goal {
@@ -68,6 +70,7 @@ impl Goal {
         match self {
             Self::Build => progress.result,
             Self::Delivery => progress.delivery_result,
+            Self::Deploy => progress.deploy_result,
         }
     }
 }
@@ -140,6 +143,13 @@ fn conclude(progress: &CommitProgress, query: &CommitQuery, goal: Option<Goal>) 
         ProgressResult::NotPushed => return Err(not_pushed(commit, query)),
         _ if goal.is_none() => return Ok(ExitCode::SUCCESS),
         ProgressResult::Success => return Ok(ExitCode::SUCCESS),
+        ProgressResult::NotSent | ProgressResult::Failure if goal == Some(Goal::Deploy) => {
+            let outcomes = progress.pushes.iter().filter_map(|push| push.outcome.as_ref());
+            let reasons =
+                Vec::from_iter(outcomes.flat_map(|outcome| &outcome.deployments).map(|text| format!("At {text}.")));
+            let advice = "No endpoint with --send latest or if-passed has a webhook for it.";
+            ("was not deployed", if reasons.is_empty() { advice.to_owned() } else { reasons.join(" ") })
+        }
         ProgressResult::NotSent if goal == Some(Goal::Build) && has_delivery => {
             ("has no build", explanation.to_owned())
         }
@@ -163,7 +173,7 @@ async fn wait(
     let started = Instant::now();
     let mut shown = HashMap::new();
     let mut is_unavailable = false;
-    let mut has_named_goal = goal == Goal::Delivery;
+    let mut has_named_goal = goal != Goal::Build;
     if progress.predates_connection {
         eprintln!("Commit {:.7} predates the connection to surehook. Waiting for a new push of it.", progress.commit);
     } else if progress.result == ProgressResult::NotPushed {
@@ -177,7 +187,7 @@ async fn wait(
         };
         for (push, line) in progress.pushes.iter().flat_map(|push| push.endpoints.iter().map(move |line| (push, line)))
         {
-            let state = (line.state, line.status_code);
+            let state = (line.state, line.word(), line.status_code);
             if shown.insert((push.event_id, line.endpoint_id), state) != Some(state) {
                 eprintln!("{}: {}", ref_cell(&push.push), cells(line).join("  ").trim_end());
             }

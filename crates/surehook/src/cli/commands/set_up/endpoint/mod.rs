@@ -43,6 +43,7 @@ pub(crate) enum EndpointCommand {
         surehook endpoint add job --repo team/app --url 'https://ci.example.com/build?commit={{ after }}'\n  \
         surehook endpoint add audit --repo '*' --event-type push --url https://audit.example.com/ --secret-file secret.txt\n  \
         surehook endpoint add services --repo 'team/svc-*' --repo tools/ci --url https://ci.example.com/hook\n  \
+        surehook endpoint add prod --repo team/app --branch main --url https://example.com/deploy --send if-passed\n  \
         surehook endpoint add ci2 --repo team/app --url https://ci2.example.com/hook --backfill 7d\n\n\
         The secret comes from --secret-file, --secret or SUREHOOK_SECRET, in that order. Without them, one is \
         generated and printed once. With --owner, SUREHOOK_SECRET is refused. The format cannot be changed later.")]
@@ -138,7 +139,7 @@ pub(crate) enum EndpointCommand {
         surehook endpoint test ci --latest\n\n\
         The request is sent once, from this machine or from --server. Exits with 1 if it is not accepted.\n\
         Read the response body: some receivers return 2xx for a request that they ignore.\n\
-        An expected status is also compared with the existing builds of all repositories, which can take minutes. Without a URL, that is the whole test.")]
+        An expected status is also compared with the existing builds of all repositories, which can take minutes. Without a URL, or for a deploy hook without --force, that is the whole test.")]
     Test(TestArgs),
     /// Generate a new signing secret, and keep the old one until --finish
     #[command(after_help = "Examples:\n  \

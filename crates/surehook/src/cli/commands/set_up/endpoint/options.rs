@@ -24,7 +24,7 @@ pub(crate) struct OptionArgs {
     /// The customer that the endpoint belongs to, as your application names them. Turns off its alerts, and cannot be changed or removed
     #[arg(long, value_name = "OWNER")]
     owner: Option<String>,
-    /// The timeout of one attempt, up to 1h [default: 60s, or 10s with --alerts]
+    /// The timeout of one attempt, up to 1h [default: 60s, 10s with --alerts, or 10m for a deploy hook]
     #[arg(long, value_name = "TIME", value_parser = parse_ms, help_heading = "Retries and order")]
     timeout: Option<i32>,
     /// The longest delay between attempts [default: 5m, or 10h with an owner]
@@ -108,12 +108,14 @@ pub(crate) struct OptionArgs {
     expect_status: Option<String>,
     /// The updates that need that status; usual: only the kinds that a repository's CI is known to build [default: all]
     ///
-    /// With usual, another update without a build is listed as unconfirmed. It opens no alert, and if-missing does not send it
+    /// usual is the default with --send if-passed. With usual, another update without a build is listed as unconfirmed. It opens no alert, and if-missing does not send it
     #[arg(long, value_name = "WHICH", value_parser = ExpectedBuilds::OFFERED.to_vec(), help_heading = "Builds")]
     expect_builds: Option<String>,
     /// When to send webhooks; if-missing and never need --expect-status [default: always, or never without a URL]
     ///
     /// With if-missing and never, the CI server keeps the forge's own webhook. never only alerts. if-missing sends a ref's newest push or pull request once if its build has not started by the deadline and nobody has moved on, and alerts after a second deadline. A CI server that reports late can then build twice
+    ///
+    /// latest and if-passed are for deploy hooks. latest sends only the newest update of each ref, and if-passed only once its commit has passed
     #[arg(long, value_name = "WHEN", value_parser = SendMode::OFFERED.to_vec(), help_heading = "Builds")]
     send: Option<String>,
     #[arg(long, value_name = "TIME", value_parser = parse_deadline, help_heading = "Builds")]
@@ -251,7 +253,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     let expect_pull_requests = expect_status.as_ref().map(|_| expect_pull_requests.to_string());
     let expect_builds = expect_status.as_ref().map(|_| expect_builds.to_string());
     let expect_build_per = expect_status.as_ref().map(|_| expect_build_per.to_string());
-    let send = expect_status.as_ref().map(|_| send.to_string());
+    let send = (expect_status.is_some() || send.is_gated()).then(|| send.to_string());
     let alerts = if owner.is_some() { "off, because it has an owner" } else { "" };
     vec![
         ("owner", cell(&owner.unwrap_or_default(), 255)),

@@ -1,6 +1,7 @@
 //! `surehook endpoint test`: sends one webhook and prints the request and the response.
 
 use clap::Args;
+use surehook_app::endpoints::EndpointRecord;
 use surehook_app::endpoints::probe::{TestAttempt, TestSubject};
 use surehook_app::views::mask::Mask;
 use uuid::Uuid;
@@ -24,7 +25,7 @@ pub(crate) struct TestArgs {
     /// Send this event
     #[arg(long, value_name = "ID", value_parser = parse_id)]
     event: Option<Uuid>,
-    /// Send the event even if it is outdated by a higher tag or a newer event of its ref or pull request
+    /// Send the event even if it is outdated by a higher tag or a newer event of its ref or pull request. An endpoint with --send latest or if-passed needs it for any test
     #[arg(long)]
     force: bool,
 }
@@ -37,8 +38,11 @@ pub(super) async fn run(client: Client<'_>, args: TestArgs, mask: Mask, out: Out
     let expecting = record.filter(|record| record.options.expect_status.is_some());
     let checked = expecting.is_some().then_some(args.name.as_str());
     let asks_to_send = args.ping || args.latest || args.event.is_some();
-    if !asks_to_send && expecting.is_some_and(|record| record.url.is_empty()) {
-        let text = format!("Endpoint {} has no URL, so nothing was sent.", args.name);
+    let only_checks =
+        |record: &EndpointRecord| record.url.is_empty() || (record.options.send.is_gated() && !args.force);
+    if let Some(record) = expecting.filter(|record| !asks_to_send && only_checks(record)) {
+        let reason = if record.url.is_empty() { "has no URL" } else { "deploys" };
+        let text = format!("Endpoint {} {reason}, so nothing was sent.", args.name);
         return print_with_required_check(client, &args.name, &serde_json::Map::new(), &text, out).await;
     }
     let report = client.test_endpoint(&args.name, subject, args.force).await?.masked(mask);

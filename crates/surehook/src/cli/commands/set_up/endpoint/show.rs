@@ -171,8 +171,26 @@ fn describe(detail: &EndpointDetail, mask: Mask) -> String {
         properties(&rows)
     });
     let [status, settings] = sections;
-    let parts = [Some(status), losses(detail), Some(settings)];
+    let parts = [Some(status), deployed_refs(detail), losses(detail), Some(settings)];
     Vec::from_iter(parts.into_iter().flatten()).join("\n\n")
+}
+
+/// The table of the last commit sent for each ref. `None` if there is no such ref.
+fn deployed_refs(detail: &EndpointDetail) -> Option<String> {
+    if detail.deployed_refs.is_empty() {
+        return None;
+    }
+    let table = tabulate(&detail.deployed_refs, |deployed| {
+        vec![
+            ("REPOSITORY", cell(&deployed.repository, 60)),
+            ("REF", cell(deployed.short_ref(), 40)),
+            ("LAST SENT", format!("{:.7}", deployed.commit.as_deref().unwrap_or("-"))),
+            ("ACCEPTED", when_or(deployed.sent_at, detail.endpoint.as_of, "-")),
+            ("AHEAD", deployed.lead()),
+            ("REASON", cell(deployed.reason.as_deref().unwrap_or("-"), 120)),
+        ]
+    });
+    Some(table.to_string())
 }
 
 /// The table of the repositories that have lost builds. `None` if there are none.

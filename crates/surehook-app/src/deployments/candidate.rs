@@ -1,0 +1,143 @@
+//! Finds the one update of a ref that an endpoint may get, and reads whether it is ready.
+//!
+//! It reads the ref's pushes and not the endpoint's deliveries, because a push that a filter skips can still remove an
+//! earlier commit.
+
+use std::path::Path;
+
+use surehook_capture::repository::heads;
+use surehook_capture::routing::Routing;
+use surehook_core::model::builds::{Update, short_ref_name};
+use surehook_core::model::deployments::DeploymentState::{Cleared, Held, Stuck, Superseded, Unneeded};
+use surehook_core::model::deployments::{Readiness, keeps_previous_head};
+use surehook_core::model::endpoints::filter::PushFilter;
+use surehook_runtime::{Database, DatabaseError};
+
+use super::sql::{Decision, DeployedRef, Deployment, Push};
+use crate::builds::{self, read_repository};
+
+/// One search for a ref's candidate.
+struct Search<'a> {
+    database: &'a Database,
+    deployed: &'a DeployedRef,
+    row: &'a Deployment,
+    filter: PushFilter,
+}
+
+/// `None` while the ref on disk cannot be read, or has an update that is not captured yet.
+pub(super) async fn decide(
+    database: &Database,
+    deployed: &DeployedRef,
+    row: &Deployment,
+) -> Result<Option<Decision>, DatabaseError> {
+    let filter = Routing::load(&database.session().await?, deployed.endpoint_id).await?.filter;
+    let search = Search { database, deployed, row, filter };
+    if !search.is_captured().await? {
+        return Ok(None);
+    }
+
+    let mut decision = Decision {
+        readiness: Readiness::new(Superseded, "the ref has moved since"),
+        candidate: None,
+        head_sequence: 0,
+        commits: Vec::new(),
+        ends_rollback: false,
+    };
+    let mut expected_value = row.ref_value.clone();
+    for event_id in deployed.latest_pushes(database).await? {
+        let push = Push::read(database, event_id).await?;
+        let Some(push) = push.filter(|push| Some(&push.event.after) == expected_value.as_ref()) else { break };
+
+        decision.readiness = Box::pin(search.readiness(&push)).await?;
+        decision.head_sequence = decision.head_sequence.max(push.event.sequence);
+        decision.commits.extend([&push.event.after, push.commit().unwrap_or_default()].map(String::from));
+        let is_passed_over = decision.readiness.state == Unneeded && keeps_previous_head(&push.event);
+        if decision.readiness.may_be_unneeded && keeps_previous_head(&push.event) {
+            decision.commits.push(push.event.before.clone());
+        }
+        expected_value = Some(push.event.before.clone());
+        decision.candidate = Some(push);
+        if !is_passed_over {
+            break;
+        }
+    }
+
+    if let Some(push) = &decision.candidate {
+        if decision.readiness.state == Cleared && !search.changes_paths(push).await? {
+            decision.readiness = Readiness::new(Unneeded, "no selected path has changed since the last commit sent");
+        }
+        let may_have_been_sent = search.predates_restore(push) && push.event.sequence > row.forced_sequence;
+        decision.ends_rollback = decision.readiness.state == Cleared || may_have_been_sent;
+    }
+    Ok(Some(decision))
+}
+
+impl Search<'_> {
+    /// A failover can lose the record of pushes that the receiver has got. The repository still has them.
+    async fn is_captured(&self) -> Result<bool, DatabaseError> {
+        if self.row.is_repository_gone {
+            return Ok(true);
+        }
+        let name = self.deployed.name.clone();
+        let value = self.row.ref_value.clone().unwrap_or_default();
+        let read = move |git_dir: &Path, id| heads::has_value(git_dir, id, &name, &value);
+        Ok(read_repository(self.database, self.deployed.repository_id, read).await?.unwrap_or(false))
+    }
+
+    async fn readiness(&self, push: &Push) -> Result<Readiness, DatabaseError> {
+        let Self { database, row, .. } = *self;
+        if push.event.sequence <= row.forced_sequence {
+            return Ok(Readiness::new(Superseded, "superseded by a forced redelivery"));
+        }
+        if let Some(tag) = self.higher_tag(push).await? {
+            return Ok(Readiness::new(Superseded, format!("superseded by {}", short_ref_name(&tag))));
+        }
+        if let Err(reason) = self.filter.check_marks(&push.event) {
+            return Ok(Readiness::new(Unneeded, reason));
+        }
+        if !row.needs_build || push.event.deleted {
+            return Ok(Readiness::new(Cleared, "it is the newest update"));
+        }
+
+        let Some(update) = Update::of_push(push.event_id, push.pushed_at, push.event.clone()) else {
+            return Ok(Readiness::new(Held, "it cannot have a build"));
+        };
+        let mut readiness =
+            Box::pin(builds::readiness(database, self.deployed.endpoint_id, &update, row.as_of)).await?;
+        if readiness.state == Stuck && row.sent_event_id == Some(push.event_id) {
+            readiness.state = Held;
+        }
+        Ok(if self.predates_restore(push) { readiness.with_lost_statuses() } else { readiness })
+    }
+
+    async fn higher_tag(&self, push: &Push) -> Result<Option<String>, DatabaseError> {
+        if push.event.tag().is_none() || push.event.deleted {
+            return Ok(None);
+        }
+        match &self.row.higher_tag {
+            Some(name) => Ok(Some(String::from_utf8_lossy(name).into_owned())),
+            None => self.deployed.unrecorded_higher_tag(self.database).await,
+        }
+    }
+
+    /// Whether the endpoint's paths differ between the commit that the receiver has and this one. Unknown changes count.
+    async fn changes_paths(&self, push: &Push) -> Result<bool, DatabaseError> {
+        let is_exempt = self.filter.paths.is_empty()
+            || push.event.branch().is_none()
+            || self.row.requested_event_id == Some(push.event_id)
+            || self.predates_restore(push);
+        let Some((base, head)) = self.row.base_sha.clone().zip(push.commit().map(String::from)) else {
+            return Ok(true);
+        };
+        if is_exempt {
+            return Ok(true);
+        }
+        let read = move |git_dir: &Path, id| heads::changed_paths(git_dir, id, &base, &head);
+        let paths = read_repository(self.database, self.deployed.repository_id, read).await?;
+        Ok(paths.is_none_or(|paths| self.filter.selects_change(&Vec::from_iter(&paths))))
+    }
+
+    fn predates_restore(&self, push: &Push) -> bool {
+        self.row.recaptured_at.is_some_and(|at| push.pushed_at <= at)
+    }
+}

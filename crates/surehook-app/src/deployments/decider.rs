@@ -1,0 +1,83 @@
+//! Stores the decisions that are due, and moves the deliveries that they concern. Each step can be repeated.
+
+use surehook_core::model::deployments::DeploymentState;
+use surehook_outbox::store::operate::{self, DeliveryStatus, ReplaySettings};
+use surehook_runtime::{Database, DatabaseError};
+use uuid::Uuid;
+
+use super::candidate;
+use super::sql::{self, DUE_MAX, DeployedRef, Deployment};
+use crate::deliveries::sql::webhooks;
+
+/// Decides about the refs of a storage's repositories. Returns whether more are due.
+pub async fn decide_due(database: &Database, storage_id: Uuid) -> Result<bool, DatabaseError> {
+    let due = DeployedRef::due(database, storage_id).await?;
+
+    // One ref that keeps failing must not hold back the others.
+    let mut result = Ok(due.len() == DUE_MAX);
+    for deployed in &due {
+        if let Err(error) = Box::pin(decide(database, deployed)).await {
+            deployed.postpone(database).await?;
+            result = Err(error);
+        }
+    }
+    result
+}
+
+async fn decide(database: &Database, deployed: &DeployedRef) -> Result<(), DatabaseError> {
+    // The row is read first, so that any later change of the other facts outdates the decision.
+    let Some(row) = deployed.read(database).await? else { return Ok(()) };
+    let Some(decision) = candidate::decide(database, deployed, &row).await? else {
+        return deployed.postpone(database).await;
+    };
+    if !deployed.save(database, &row, &decision).await? {
+        return Ok(());
+    }
+
+    let Some(row) = deployed.read(database).await? else { return Ok(()) };
+    let is_releasing = release_cleared(database, deployed, &row).await?;
+    let is_retrying = end_superseded_retry(database, deployed, &row).await?;
+
+    let may_pass = matches!(row.state, DeploymentState::Waiting | DeploymentState::Held | DeploymentState::Stuck);
+    // A push that needed no build can still get one.
+    let may_be_built = row.needs_build && (row.state == DeploymentState::Unneeded || row.sequence < row.head_sequence);
+    match &decision.candidate {
+        Some(push) if may_pass => sql::request_read(database, push).await,
+        _ if is_releasing || is_retrying || may_be_built => Ok(()),
+        _ => deployed.close(database, &row).await,
+    }
+}
+
+/// Queues the withheld webhooks of the cleared update. Returns whether any of its webhooks is pending now.
+async fn release_cleared(database: &Database, deployed: &DeployedRef, row: &Deployment) -> Result<bool, DatabaseError> {
+    let Some(event_id) = row.cleared_event() else { return Ok(false) };
+
+    let mut is_pending = false;
+    for webhook in webhooks::list(database, deployed.endpoint_id, event_id).await? {
+        is_pending |= webhook.status == DeliveryStatus::Pending;
+        if webhook.is_withheld_by_gate && webhook.ended_at >= Some(row.started_at) {
+            // The outbox need not look for newer events, because the gate decides.
+            let queued = operate::redeliver(database, webhook.delivery_id, &ReplaySettings::default()).await?;
+            is_pending |= queued.skip_word().is_none();
+            crate::wake_workers(database).await;
+        }
+    }
+    Ok(is_pending)
+}
+
+/// Ends the back-off of a request that may no longer be sent, so that the gate withholds it and its lane moves on.
+/// Returns whether the last request is still pending.
+async fn end_superseded_retry(
+    database: &Database,
+    deployed: &DeployedRef,
+    row: &Deployment,
+) -> Result<bool, DatabaseError> {
+    let Some(event_id) = row.requested_event_id else { return Ok(false) };
+
+    let pending = sql::pending_deliveries(database, deployed.endpoint_id, event_id).await?;
+    for &delivery_id in pending.iter().filter(|&&delivery_id| !row.admits(event_id, delivery_id)) {
+        operate::retry_now(database, delivery_id).await?;
+        crate::wake_workers(database).await;
+    }
+    Ok(!pending.is_empty())
+}

@@ -1,0 +1,87 @@
+//! Enforces the guarantee: unless a person forces it, a deploy hook never gets an older update after a newer one, and
+//! `if-passed` never gets a commit that has not passed.
+//!
+//! A worker asks before every request, however the delivery came into its lane. The request is recorded before it
+//! starts, so a worker that is killed leaves both its update and its time-out behind.
+
+use std::time::Duration;
+
+use surehook_core::model::deployments::DeploymentState;
+use surehook_outbox::worker::{Gate, GateFuture, GatedRequest, Passage};
+use surehook_runtime::{Database, DatabaseError};
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use super::sql::{DeployedRef, Deployment, Push};
+
+pub(super) const AWAITS_TIMEOUT: &str = "an abandoned request may still be running, so this one waits for its time-out";
+/// A worker keeps its lane for this long while the server decides.
+const DECISION_WAIT_MAX: Duration = Duration::from_secs(2);
+const DECISION_POLL_MIN: Duration = Duration::from_millis(20);
+/// The request starts a moment after it is recorded.
+const START_DELAY_MAX: Duration = Duration::from_secs(2);
+
+/// The [`Gate`] of surehook's workers.
+pub struct DeploymentGate;
+
+impl Gate for DeploymentGate {
+    fn admit<'a>(&'a self, database: &'a Database, request: &'a GatedRequest) -> GateFuture<'a, Passage> {
+        Box::pin(admit(database, request))
+    }
+
+    fn ended<'a>(&'a self, database: &'a Database, request: &'a GatedRequest, is_accepted: bool) -> GateFuture<'a, ()> {
+        Box::pin(async move {
+            let Some(push) = Push::read(database, request.event_id).await? else { return Ok(()) };
+            DeployedRef::of(request.endpoint_id, &push.event).end_request(database, &push, is_accepted).await
+        })
+    }
+}
+
+impl Deployment {
+    /// Whether the decision lets this delivery be sent.
+    pub(super) fn admits(&self, event_id: Uuid, delivery_id: Uuid) -> bool {
+        self.forced_delivery_ids.contains(&delivery_id) || self.cleared_event() == Some(event_id)
+    }
+
+    /// The one update that may be sent without force. The numbers are compared again, in case a request or a rollback
+    /// has followed the decision.
+    pub(super) fn cleared_event(&self) -> Option<Uuid> {
+        let is_newest = self.sequence >= self.requested_sequence && self.sequence > self.forced_sequence;
+        let is_highest = self.higher_tag.is_none() || self.commit_sha.is_none();
+        self.event_id.filter(|_| self.state == DeploymentState::Cleared && is_newest && is_highest)
+    }
+}
+
+async fn admit(database: &Database, request: &GatedRequest) -> Result<Passage, DatabaseError> {
+    let Some(push) = Push::read(database, request.event_id).await? else { return Ok(Passage::Withhold) };
+    let deployed = DeployedRef::of(request.endpoint_id, &push.event);
+
+    let started = Instant::now();
+    while started.elapsed() < DECISION_WAIT_MAX {
+        let row = match deployed.read(database).await? {
+            Some(row) if row.is_current => row,
+            row => {
+                deployed.ask(&database.session().await?, &push.event).await?;
+                if row.is_some_and(|row| row.awaits_recapture) {
+                    return Ok(Passage::Wait("it waits for a capture after the restore"));
+                }
+                sleep(DECISION_POLL_MIN.max(started.elapsed() / 4)).await;
+                continue;
+            }
+        };
+
+        if !row.admits(request.event_id, request.delivery_id) {
+            return Ok(Passage::Withhold);
+        }
+        if row.is_busy {
+            return Ok(Passage::Wait(AWAITS_TIMEOUT));
+        }
+
+        let is_forced = row.forced_delivery_ids.contains(&request.delivery_id);
+        let passed = push.commit().filter(|_| row.needs_build && !is_forced);
+        if deployed.start_request(database, &row, (&push, passed), request.timeout + START_DELAY_MAX).await? {
+            return Ok(Passage::Send);
+        }
+    }
+    Ok(Passage::Wait("it waits for the repository's server to confirm that it is the newest update"))
+}

@@ -1,0 +1,29 @@
+//! Sends a deploy hook only the newest good update of each ref: `--send latest` and `--send if-passed`.
+//!
+//! ```text
+//! push ─► delivery ─► gate ─► request
+//!             ▲        │ ▲
+//!  queues it  │   asks ▼ │ admits
+//!    again    └───── decider ◄─ statuses, builds, the ref on disk
+//! ```
+//!
+//! - `gate` is asked by a worker before every request, and is the only place that admits one. It needs only the database.
+//! - `decider` runs on the repository's server. It stores the one update that a ref may send, which `candidate` finds by
+//!   the rules in core's `model/deployments`, and queues that update's withheld webhooks again.
+//! - `resend` handles an operator's redelivery or replay. A forced one is a rollback.
+//! - `view` says what became of an update, and `task` runs the decider.
+
+mod candidate;
+mod decider;
+mod gate;
+mod resend;
+pub(crate) mod sql;
+mod task;
+mod view;
+
+pub use self::decider::decide_due;
+pub use self::gate::DeploymentGate;
+pub(crate) use self::resend::resend;
+pub use self::task::Deployments;
+pub(crate) use self::view::progress;
+pub use self::view::{DeploymentProgress, DeploymentStage};

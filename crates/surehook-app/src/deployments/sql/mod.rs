@@ -1,0 +1,406 @@
+//! Reads and writes the table `deployments`.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use jiff::Timestamp;
+use surehook_core::model::builds::short_ref_name;
+use surehook_core::model::deployments::{DeploymentState, Readiness};
+use surehook_core::model::pushes::payload::PushEvent;
+use surehook_outbox::store::operate::outdated::tags::TAG_VERSION;
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::postgres::session::Params;
+use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, Sql, read_row, statement};
+use uuid::Uuid;
+
+use crate::builds::sql::events::{IS_PUSH_TO_REF, inspect_pushes};
+
+const STUCK_MAX: u32 = 1_000;
+const DECISION_AGE_MAX_S: u32 = 10;
+pub(super) const DUE_MAX: usize = 50;
+/// The most pushes in a row that need no build, and through which an older one is still sent.
+const PUSHES_MAX: u32 = 100;
+/// The most refs that `endpoint show` lists.
+const REFS_SHOWN: u32 = 20;
+
+/// Whether the tag `{OTHER_REF}` was deleted before the ref of cursor `f` was pushed. A version that was tagged by
+/// mistake must not hold back every later release.
+const WAS_DELETED_EARLIER: &str = "
+    EXISTS (SELECT FROM repository_refs AS other
+             WHERE other.repository_id = f.repository_id AND other.ref = {OTHER_REF}
+               AND encode(other.value, 'hex') !~ '[^0]' AND other.updated_at <= f.updated_at)";
+
+statement!(pub(super) HAS_OPEN_DEPLOYMENTS = "SELECT EXISTS (SELECT FROM deployments WHERE due_at IS NOT NULL)");
+statement!(
+    /// A deployment is stuck, or is still reported as stuck.
+    pub(crate) HAS_STUCK_DEPLOYMENTS = "
+    SELECT EXISTS (SELECT FROM deployments WHERE due_at IS NOT NULL AND state = 'stuck')
+        OR EXISTS (SELECT FROM alerts WHERE kind = 'deployment_held' AND resolved_at IS NULL)"
+);
+
+/// One ref at one endpoint.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct DeployedRef {
+    pub(super) endpoint_id: Uuid,
+    pub(super) repository_id: Uuid,
+    pub(super) name: Vec<u8>,
+}
+
+/// A stored push.
+pub(super) struct Push {
+    pub(super) event_id: Uuid,
+    pub(super) pushed_at: Timestamp,
+    pub(super) event: PushEvent,
+}
+
+/// A row of `deployments`, whose comments describe the fields, with the facts around it.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent columns")]
+pub(super) struct Deployment {
+    pub(super) as_of: Timestamp,
+    pub(super) revision: i64,
+    pub(super) started_at: Timestamp,
+    pub(super) state: DeploymentState,
+    pub(super) detail: String,
+    pub(super) event_id: Option<Uuid>,
+    pub(super) sequence: i64,
+    pub(super) commit_sha: Option<String>,
+    pub(super) head_sequence: i64,
+    pub(super) commits: Vec<String>,
+    pub(super) requested_event_id: Option<Uuid>,
+    pub(super) requested_sequence: i64,
+    pub(super) base_sha: Option<String>,
+    pub(super) sent_event_id: Option<Uuid>,
+    pub(super) forced_delivery_ids: Vec<Uuid>,
+    pub(super) forced_sequence: i64,
+    /// The decision is recent, and no push, status or change of the endpoint has followed it.
+    pub(super) is_current: bool,
+    /// Further decisions are due.
+    pub(super) is_open: bool,
+    /// A request for this repository has neither ended nor timed out.
+    pub(super) is_busy: bool,
+    /// The highest tag above this one that was requested.
+    pub(super) higher_tag: Option<Vec<u8>>,
+    /// The endpoint sends only what has passed.
+    pub(super) needs_build: bool,
+    pub(super) awaits_recapture: bool,
+    pub(super) recaptured_at: Option<Timestamp>,
+    pub(super) is_repository_gone: bool,
+    /// The ref's capture cursor.
+    pub(super) ref_seq: Option<i64>,
+    pub(super) ref_value: Option<String>,
+}
+
+/// A deployment in the state [`DeploymentState::Stuck`].
+pub(crate) struct StuckDeployment {
+    pub(crate) endpoint_id: Uuid,
+    pub(crate) endpoint: String,
+    pub(crate) repository_id: Uuid,
+    pub(crate) repository: String,
+    pub(crate) ref_name: String,
+    pub(crate) commit_sha: String,
+    pub(crate) detail: String,
+}
+
+/// What an endpoint has got of one ref.
+pub(crate) struct LastSent {
+    pub(crate) repository: String,
+    pub(crate) ref_name: String,
+    pub(crate) commit: Option<String>,
+    pub(crate) sent_at: Option<Timestamp>,
+    pub(crate) pushes_ahead: usize,
+    pub(crate) reason: Option<String>,
+}
+
+/// What the decider stores.
+pub(super) struct Decision {
+    pub(super) readiness: Readiness,
+    /// `None` if the ref's newest update has no stored event.
+    pub(super) candidate: Option<Push>,
+    pub(super) head_sequence: i64,
+    /// The objects whose statuses can change it.
+    pub(super) commits: Vec<String>,
+    pub(super) ends_rollback: bool,
+}
+
+impl Push {
+    /// `None` for another kind of event, and for one that has expired or was erased.
+    pub(super) async fn read(database: &Database, event_id: Uuid) -> Result<Option<Self>, DatabaseError> {
+        let mut found = None;
+        inspect_pushes(database, &[event_id], |_, pushed_at, event| found = Some(Self { event_id, pushed_at, event }))
+            .await?;
+        Ok(found)
+    }
+
+    /// `None` for a deletion.
+    pub(super) fn commit(&self) -> Option<&str> {
+        let head = self.event.head_commit.as_ref().map_or(&self.event.after, |commit| &commit.id);
+        (!self.event.deleted).then_some(head)
+    }
+}
+
+impl DeployedRef {
+    pub(super) fn of(endpoint_id: Uuid, push: &PushEvent) -> Self {
+        let exact = push.ref_base64.as_ref().and_then(|text| base64::prelude::BASE64_STANDARD.decode(text).ok());
+        Self { endpoint_id, repository_id: push.repository.id, name: exact.unwrap_or_else(|| push.name.clone().into()) }
+    }
+
+    pub(super) async fn due(database: &Database, storage_id: Uuid) -> Result<Vec<Self>, DatabaseError> {
+        statement!(LIST_DUE = include_str!("due.sql"), DUE_MAX);
+        let rows = fetch_planned(Plan::Indexed, database, &LIST_DUE, &[&storage_id]).await?;
+        rows.iter()
+            .map(|row| Ok(read_row!(row => DeployedRef { endpoint_id, repository_id; name: row.try_get("ref")? })))
+            .collect()
+    }
+
+    pub(super) async fn read(&self, database: &Database) -> Result<Option<Deployment>, DatabaseError> {
+        statement!(
+            READ_DEPLOYMENT = include_str!("read.sql"),
+            DECISION_AGE_MAX_S,
+            WAS_DELETED_EARLIER,
+            OTHER_REF = "o.ref"
+        );
+        let params: Params<'_> = &[&self.endpoint_id, &self.repository_id, &self.name];
+        let Some(row) = database.session().await?.fetch_optional(&READ_DEPLOYMENT, params).await? else {
+            return Ok(None);
+        };
+        let state = row.try_get::<_, &str>("state")?.parse().unwrap_or(DeploymentState::Waiting);
+        Ok(Some(read_row!(row => Deployment {
+            as_of, revision, started_at, detail, event_id, sequence, commit_sha, head_sequence, commits,
+            requested_event_id, requested_sequence, base_sha, sent_event_id, forced_delivery_ids, forced_sequence,
+            is_current, is_busy, is_open, higher_tag, needs_build, awaits_recapture, recaptured_at,
+            is_repository_gone, ref_seq, ref_value; state,
+        })))
+    }
+
+    /// Asks for a new decision, on behalf of this push. Idempotent.
+    pub(super) async fn ask(&self, client: &impl Sql, push: &PushEvent) -> Result<(), DatabaseError> {
+        statement!(ASK_FOR_DECISION = include_str!("ask.sql"), TAG_VERSION);
+        let params: Params<'_> = &[&self.endpoint_id, &self.repository_id, &self.name, &push.name, &push.before];
+        client.run(&ASK_FOR_DECISION, params).await.map(drop)
+    }
+
+    /// The events of the ref's latest pushes, newest first, whichever endpoints they were for.
+    pub(super) async fn latest_pushes(&self, database: &Database) -> Result<Vec<Uuid>, DatabaseError> {
+        // Times can be equal, or go back with the clock, so the numbers decide the order.
+        statement!(
+            LIST_LATEST_PUSHES = "
+            SELECT event_id FROM (SELECT event_id, padded_sequence FROM surehook_push_events WHERE {IS_PUSH_TO_REF}
+                                   ORDER BY created_at DESC FETCH FIRST {PUSHES_MAX} ROWS WITH TIES) AS latest
+             ORDER BY padded_sequence DESC LIMIT {PUSHES_MAX}",
+            IS_PUSH_TO_REF,
+            PUSHES_MAX
+        );
+        let name = String::from_utf8_lossy(&self.name);
+        let params: Params<'_> = &[&self.repository_id, &Timestamp::UNIX_EPOCH, &name.as_bytes()];
+        let rows = fetch_planned(Plan::Indexed, database, &LIST_LATEST_PUSHES, params).await?;
+        rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    }
+
+    /// Complements [`Deployment::higher_tag`].
+    pub(super) async fn unrecorded_higher_tag(&self, database: &Database) -> Result<Option<String>, DatabaseError> {
+        statement!(
+            FIND_HIGHER_TAG = include_str!("higher_tag.sql"),
+            TAG_VERSION,
+            WAS_DELETED_EARLIER,
+            OTHER_REF = "convert_to(pushed.ref, 'UTF8')"
+        );
+        let params: Params<'_> = &[&self.endpoint_id, &self.repository_id, &self.name];
+        let row = fetch_planned(Plan::Indexed, database, &FIND_HIGHER_TAG, params).await?.pop();
+        Ok(row.map(|row| row.try_get(0)).transpose()?)
+    }
+
+    /// Returns false if the row has changed since `read`.
+    pub(super) async fn save(
+        &self,
+        database: &Database,
+        read: &Deployment,
+        decision: &Decision,
+    ) -> Result<bool, DatabaseError> {
+        statement!(SAVE_DECISION = include_str!("save.sql"));
+        let Decision { readiness, candidate, head_sequence, commits, ends_rollback } = decision;
+        let candidate = candidate.as_ref();
+        let params: Params<'_> = &[
+            &self.endpoint_id,
+            &self.repository_id,
+            &self.name,
+            &read.revision,
+            &read.ref_seq,
+            &read.as_of,
+            &<&str>::from(readiness.state),
+            &readiness.detail,
+            &candidate.map(|push| push.event_id),
+            &candidate.map_or(0, |push| push.event.sequence),
+            &candidate.and_then(Push::commit),
+            head_sequence,
+            commits,
+            &readiness.changes_at,
+            ends_rollback,
+        ];
+        Ok(database.session().await?.run(&SAVE_DECISION, params).await? == 1)
+    }
+
+    /// Withdraws the decision, and tries again soon.
+    pub(super) async fn postpone(&self, database: &Database) -> Result<(), DatabaseError> {
+        statement!(
+            POSTPONE_DECISION = "
+            UPDATE deployments
+               SET decided_at = NULL, due_at = clock_timestamp() + least(interval '10 seconds',
+                       greatest(interval '500 milliseconds', (clock_timestamp() - changed_at) / 4))
+             WHERE endpoint_id = $1 AND repository_id = $2 AND ref = $3 AND due_at IS NOT NULL"
+        );
+        let params: Params<'_> = &[&self.endpoint_id, &self.repository_id, &self.name];
+        database.session().await?.run(&POSTPONE_DECISION, params).await.map(drop)
+    }
+
+    /// Ends the regular decisions, unless the row has changed since `read`, or the gate may still wait for one.
+    pub(super) async fn close(&self, database: &Database, read: &Deployment) -> Result<(), DatabaseError> {
+        statement!(
+            CLOSE_DEPLOYMENT = "
+            UPDATE deployments SET due_at = NULL, decided_at = NULL
+             WHERE endpoint_id = $1 AND repository_id = $2 AND ref = $3 AND revision = $4 AND decided_at IS NOT NULL
+               AND changed_at < now() - interval '{DECISION_AGE_MAX_S} seconds'",
+            DECISION_AGE_MAX_S
+        );
+        let params: Params<'_> = &[&self.endpoint_id, &self.repository_id, &self.name, &read.revision];
+        database.session().await?.run(&CLOSE_DEPLOYMENT, params).await.map(drop)
+    }
+
+    /// Returns false if the row has changed since `read`. `passed` is the push's commit, if its build has cleared it.
+    pub(super) async fn start_request(
+        &self,
+        database: &Database,
+        read: &Deployment,
+        (push, passed): (&Push, Option<&str>),
+        timeout: Duration,
+    ) -> Result<bool, DatabaseError> {
+        statement!(START_REQUEST = include_str!("start_request.sql"));
+        let params: Params<'_> = &[
+            &self.endpoint_id,
+            &self.repository_id,
+            &self.name,
+            &read.revision,
+            &push.event_id,
+            // A tag that was only deleted has not been sent.
+            &if push.event.deleted { 0 } else { push.event.sequence },
+            &timeout.as_secs_f64(),
+            &passed,
+        ];
+        Ok(database.session().await?.fetch_optional(&START_REQUEST, params).await?.is_some())
+    }
+
+    /// Idempotent. The decider looks again soon, because a newer push may have superseded a request that has failed.
+    pub(super) async fn end_request(
+        &self,
+        database: &Database,
+        push: &Push,
+        is_accepted: bool,
+    ) -> Result<(), DatabaseError> {
+        statement!(END_REQUEST = include_str!("end_request.sql"));
+        let params: Params<'_> = &[
+            &self.endpoint_id,
+            &self.repository_id,
+            &self.name,
+            &push.event_id,
+            &push.event.sequence,
+            &push.commit(),
+            &is_accepted,
+        ];
+        database.session().await?.run(&END_REQUEST, params).await.map(drop)
+    }
+
+    /// Lets these deliveries pass, and supersedes every push so far. The row must exist.
+    pub(super) async fn force(&self, client: &impl Sql, delivery_ids: &[Uuid]) -> Result<(), DatabaseError> {
+        statement!(
+            FORCE_DELIVERIES = "
+            UPDATE deployments
+               SET revision = revision + 1, forced_delivery_ids = $4,
+                   forced_sequence = (SELECT last_sequence FROM repositories WHERE repository_id = $2)
+             WHERE endpoint_id = $1 AND repository_id = $2 AND ref = $3"
+        );
+        let params: Params<'_> = &[&self.endpoint_id, &self.repository_id, &self.name, &delivery_ids];
+        client.run(&FORCE_DELIVERIES, params).await.map(drop)
+    }
+}
+
+/// Keeps reading the statuses of a push that could still be sent, if its repository is on a forge.
+pub(super) async fn request_read(database: &Database, push: &Push) -> Result<(), DatabaseError> {
+    statement!(REQUEST_READ = include_str!("request_read.sql"));
+    let Some(commit) = push.commit() else { return Ok(()) };
+    let params: Params<'_> = &[&push.event.repository.id, &commit, &push.pushed_at];
+    database.session().await?.run(&REQUEST_READ, params).await.map(drop)
+}
+
+/// Whether a deployment waits for a read of statuses that has not started.
+pub(crate) async fn awaits_read(database: &Database) -> Result<bool, DatabaseError> {
+    statement!(
+        AWAITS_READ = "
+        SELECT EXISTS (SELECT FROM deployments AS d JOIN status_reads AS q USING (repository_id)
+                        WHERE d.due_at IS NOT NULL AND q.sha = ANY (d.commits)
+                          AND q.requested_at > greatest(q.started_at, now() - interval '10 seconds'))"
+    );
+    Ok(database.session().await?.fetch_one(&AWAITS_READ, &[]).await?.try_get(0)?)
+}
+
+/// Those of these endpoints that send `latest` or `if-passed`.
+pub(crate) async fn deploying(database: &Database, endpoint_ids: &[Uuid]) -> Result<Vec<Uuid>, DatabaseError> {
+    statement!(
+        LIST_DEPLOYING =
+            "SELECT endpoint_id FROM endpoints WHERE endpoint_id = ANY ($1) AND send IN ('latest', 'if-passed')"
+    );
+    let rows = database.session().await?.fetch_all(&LIST_DEPLOYING, &[&endpoint_ids]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// The pending deliveries of an event at an endpoint. A rollback can add one beside a retry.
+pub(super) async fn pending_deliveries(
+    database: &Database,
+    endpoint_id: Uuid,
+    event_id: Uuid,
+) -> Result<Vec<Uuid>, DatabaseError> {
+    statement!(
+        LIST_PENDING = "
+        SELECT d.delivery_id FROM outbox_deliveries AS d
+         WHERE d.event_id = $2
+           AND (SELECT l.endpoint_id = $1 AND d.seq > l.done_seq FROM outbox_lanes AS l WHERE l.lane_id = d.lane_id)"
+    );
+    let rows = fetch_planned(Plan::Indexed, database, &LIST_PENDING, &[&endpoint_id, &event_id]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// Ordered by endpoint.
+pub(crate) async fn stuck(database: &Database) -> Result<Vec<StuckDeployment>, DatabaseError> {
+    statement!(
+        LIST_STUCK = "
+        SELECT endpoint_id, e.name AS endpoint, repository_id, r.name AS repository, d.ref, d.commit_sha, d.detail
+          FROM deployments AS d JOIN endpoints AS e USING (endpoint_id) JOIN repositories AS r USING (repository_id)
+         WHERE d.due_at IS NOT NULL AND d.state = 'stuck' AND d.commit_sha IS NOT NULL AND r.state = 'active'
+           AND NOT surehook_leaves_page_to_others(d.endpoint_id, d.event_id)
+         ORDER BY endpoint_id, r.name, d.ref LIMIT {STUCK_MAX}",
+        STUCK_MAX
+    );
+    let mut found = Vec::new();
+    for row in database.session().await?.fetch_all(&LIST_STUCK, &[]).await? {
+        let ref_name = short_ref_name(&String::from_utf8_lossy(row.try_get("ref")?)).to_owned();
+        found.push(read_row!(row => StuckDeployment {
+            endpoint_id, endpoint, repository_id, repository, commit_sha, detail; ref_name
+        }));
+    }
+    Ok(found)
+}
+
+/// For the refs that have changed last, by name.
+pub(crate) async fn last_sent(database: &Database, endpoint_id: Uuid) -> Result<Vec<LastSent>, DatabaseError> {
+    statement!(LIST_LAST_SENT = include_str!("last_sent.sql"), REFS_SHOWN);
+    let rows = database.session().await?.fetch_all(&LIST_LAST_SENT, &[&endpoint_id]).await?;
+
+    let mut found = Vec::new();
+    for row in rows {
+        let deployed = read_row!(row => DeployedRef { repository_id; endpoint_id, name: row.try_get("ref")? });
+        let sent_event_id: Option<Uuid> = row.try_get("sent_event_id")?;
+        let pushes = deployed.latest_pushes(database).await?;
+        let pushes_ahead = pushes.into_iter().take_while(|&event_id| Some(event_id) != sent_event_id).count();
+        let ref_name = String::from_utf8_lossy(&deployed.name).into_owned();
+        found.push(read_row!(row => LastSent { repository, commit, sent_at, reason; ref_name, pushes_ahead }));
+    }
+    Ok(found)
+}

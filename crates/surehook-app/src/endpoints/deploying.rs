@@ -1,0 +1,94 @@
+//! The defaults, limits and view of an endpoint that deploys: one with `--send latest` or `--send if-passed`.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use surehook_capture::payload::formats::Format;
+use surehook_core::message;
+use surehook_core::model::builds::short_ref_name;
+use surehook_core::model::message::{Part, Setting};
+use surehook_core::model::pushes::payload::EVENT_TYPE;
+use surehook_outbox::model::endpoint::{Endpoint, EndpointChange};
+use surehook_outbox::model::send_mode::SendMode;
+use utoipa::ToSchema;
+
+use super::kinds::{PUSH_TYPE, carries_both};
+use crate::deployments::sql::{self, LastSent};
+use crate::wording::count;
+use crate::{App, AppError};
+
+/// The event types that select only ref updates.
+const REF_UPDATE_TYPES: [&str; 5] = [EVENT_TYPE, PUSH_TYPE, "tag_push", "create", "delete"];
+
+row_view! {
+    /// What an endpoint that deploys has got of one ref.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub struct DeployedRefView from (sent: LastSent) {
+        pub repository: String,
+        /// The full name of the ref.
+        #[serde(rename = "ref")]
+        pub ref_name: String,
+        /// The commit that the receiver has accepted last. Null if there is none, or the last webhook was a deletion.
+        pub commit: Option<String>,
+        /// When it accepted that webhook.
+        pub sent_at: Option<Timestamp>,
+        /// The later pushes to the ref within the retention period, up to 100.
+        pub pushes_ahead: usize,
+        /// Why the ref's newest update is not sent, for people.
+        pub reason: Option<String>,
+    }
+}
+
+impl DeployedRefView {
+    pub fn short_ref(&self) -> &str {
+        short_ref_name(&self.ref_name)
+    }
+
+    /// How far the ref is ahead, for people.
+    pub fn lead(&self) -> String {
+        if self.pushes_ahead == 0 { "up to date".into() } else { count(self.pushes_ahead, "push", "pushes") }
+    }
+}
+
+/// Empty unless the endpoint deploys.
+pub(super) async fn refs(app: &App, endpoint: &Endpoint) -> Result<Vec<DeployedRefView>, AppError> {
+    if !endpoint.send.is_gated() {
+        return Ok(Vec::new());
+    }
+    Ok(sql::last_sent(&app.database, endpoint.endpoint_id).await?.into_iter().map(Into::into).collect())
+}
+
+/// Selects only pushes if the change makes an endpoint deploy that would otherwise take every event.
+pub(super) fn select_pushes(change: &mut EndpointChange, stored_types: Option<&[String]>, format: &str) {
+    let has_types = change.event_types.as_ref().map_or(stored_types.is_some(), Option::is_some);
+    if change.send.is_some_and(SendMode::is_gated) && !has_types && carries_both(Format::parse(format)) {
+        change.event_types = Some(Some(vec![PUSH_TYPE.into()]));
+    }
+}
+
+/// Only the updates of a ref replace each other, so any other event would never be sent.
+pub(super) fn check(endpoint: &Endpoint) -> Result<(), AppError> {
+    let send = endpoint.send;
+    let is_ref_update = |name: &String| REF_UPDATE_TYPES.contains(&name.as_str());
+    let has_other_events = match &endpoint.event_types {
+        Some(names) => !names.iter().all(is_ref_update),
+        None => carries_both(Format::parse(&endpoint.format)),
+    };
+    // The id of a repository is a UUID.
+    let has_application_scope = endpoint.has_default_scope
+        || endpoint.aggregate_id.as_ref().is_some_and(|id| id.parse::<uuid::Uuid>().is_err());
+    if !send.is_gated() || !(has_other_events || has_application_scope) {
+        return Ok(());
+    }
+
+    let problem = format!(
+        "An endpoint that sends {} takes only the pushes of repositories: no pull requests, relayed events or events of \
+         an application.",
+        send.as_str()
+    );
+    let pushes = Part::List(Setting::EventTypes, vec![PUSH_TYPE.into()]);
+    Err(AppError::invalid(problem).about(Setting::Send).hint(message![
+        "Use ",
+        pushes,
+        ", and add another endpoint for the rest."
+    ]))
+}

@@ -1,0 +1,47 @@
+//! The interface through which a program decides about each request to an endpoint whose `send` is gated.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use surehook_runtime::{Database, DatabaseError};
+use uuid::Uuid;
+
+/// Decides about every attempt at an endpoint that sends `latest` or `if-passed`, also for a retry, replay or redelivery.
+///
+/// A surehook server provides it. A worker without one leaves those deliveries to other workers. Each call has four
+/// seconds.
+pub trait Gate: Send + Sync {
+    /// Called before the request. After an error, nothing is sent and the worker asks again later.
+    fn admit<'a>(&'a self, database: &'a Database, request: &'a GatedRequest) -> GateFuture<'a, Passage>;
+
+    /// Called once an admitted request has ended, or will not be made. It is not called for one that was abandoned.
+    fn ended<'a>(&'a self, database: &'a Database, request: &'a GatedRequest, is_accepted: bool) -> GateFuture<'a, ()>;
+}
+
+/// The future that a [`Gate`] returns.
+pub type GateFuture<'a, T> = BoxFuture<'a, Result<T, DatabaseError>>;
+
+/// An attempt that a worker is about to make.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct GatedRequest {
+    /// The receiver.
+    pub endpoint_id: Uuid,
+    /// The event.
+    pub event_id: Uuid,
+    /// The id under which it is sent.
+    pub delivery_id: Uuid,
+    /// The longest time that the request can take.
+    pub timeout: Duration,
+}
+
+/// The answer of a [`Gate`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Passage {
+    /// The request is made.
+    Send,
+    /// The delivery stays pending for this reason, and the worker asks again in a few seconds.
+    Wait(&'static str),
+    /// The delivery ends as withheld.
+    Withhold,
+}

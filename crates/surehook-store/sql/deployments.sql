@@ -1,0 +1,93 @@
+-- The triggers that withdraw the decision about a deployment when its facts change, and who pages for its build.
+
+-- The new revision also keeps a decision that is being made from being stored.
+CREATE OR REPLACE FUNCTION surehook_reconsider_deployments()
+RETURNS trigger
+LANGUAGE plpgsql
+SET enable_seqscan = off
+SET search_path FROM CURRENT
+AS $$
+DECLARE
+    changed text;
+BEGIN
+    IF TG_TABLE_NAME = 'commit_statuses' THEN
+        changed := NEW.sha;
+    ELSE
+        changed := NEW.commit_sha;
+    END IF;
+    UPDATE deployments
+       SET revision = revision + 1, decided_at = NULL, changed_at = clock_timestamp(), due_at = clock_timestamp()
+     WHERE repository_id = NEW.repository_id AND due_at IS NOT NULL AND (decided_at IS NULL OR changed = ANY (commits));
+    IF FOUND THEN
+        NOTIFY surehook_schedule;
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION surehook_reconsider_deployments IS
+    'Internal. Makes the deployments due that wait for the commit of a status or build.';
+
+CREATE OR REPLACE FUNCTION surehook_hasten_status_read()
+RETURNS trigger
+LANGUAGE plpgsql
+SET enable_seqscan = off
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    IF EXISTS (SELECT FROM deployments
+                WHERE repository_id = NEW.repository_id AND due_at IS NOT NULL AND NEW.sha = ANY (commits)) THEN
+        NOTIFY surehook_schedule;
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION surehook_hasten_status_read IS
+    'Internal. Wakes the reader of statuses if a deployment waits for the requested commit.';
+
+-- It runs as the owner, because an application may change its own endpoints without access to the server's tables.
+CREATE OR REPLACE FUNCTION surehook_restart_deployments()
+RETURNS trigger
+LANGUAGE plpgsql
+SECURITY DEFINER
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    IF NEW.state = 'removed' THEN
+        DELETE FROM deployments WHERE endpoint_id = NEW.endpoint_id;
+        RETURN NULL;
+    END IF;
+    UPDATE deployments
+       SET revision = revision + 1, started_at = clock_timestamp(), decided_at = NULL, due_at = NULL,
+           state = 'unneeded', detail = 'the endpoint''s --send has changed since', base_sha = NULL
+     WHERE endpoint_id = NEW.endpoint_id;
+    RETURN NULL;
+END $$;
+REVOKE EXECUTE ON FUNCTION surehook_restart_deployments FROM PUBLIC;
+COMMENT ON FUNCTION surehook_restart_deployments IS
+    'Internal. Ends the deployments of an endpoint whose send has changed, so that nothing old is released.';
+
+-- A deploy hook knows nothing of the CI server's queue, so an endpoint that sends to that server pages instead. Of
+-- several deploy hooks, the one with the lowest id does.
+CREATE OR REPLACE FUNCTION surehook_leaves_page_to_others(endpoint uuid, event uuid)
+RETURNS boolean
+LANGUAGE plpgsql STABLE
+SET enable_seqscan = off
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM endpoints WHERE endpoint_id = endpoint AND send = 'if-passed') THEN
+        RETURN false;
+    END IF;
+    RETURN EXISTS (SELECT FROM expected_builds AS b JOIN repositories AS r USING (repository_id)
+                    WHERE b.event_id = event AND b.endpoint_id = endpoint AND b.pushed_at <= r.recaptured_at)
+        OR EXISTS (SELECT FROM expected_builds AS b JOIN endpoints AS e USING (endpoint_id)
+                    WHERE b.event_id = event AND e.expect_status IS NOT NULL AND e.state <> 'removed'
+                      AND (b.state IN ('expected', 'running', 'missing') OR b.state = 'dismissed' AND b.was_missed)
+                      AND (e.send <> 'if-passed' OR e.endpoint_id < endpoint))
+        -- The CI server has not even got its webhook.
+        OR EXISTS (SELECT FROM outbox_deliveries AS d
+                     JOIN outbox_lanes AS l ON l.lane_id = d.lane_id JOIN endpoints AS e USING (endpoint_id)
+                    WHERE d.event_id = event AND d.seq > l.done_seq
+                      AND e.expect_status IS NOT NULL AND e.send = 'always' AND e.state = 'active');
+END $$;
+COMMENT ON FUNCTION surehook_leaves_page_to_others IS
+    'Internal. Whether a missing build opens no alert at an endpoint with send if-passed, because another endpoint '
+    'awaits it, or a restore may have lost its statuses.';
