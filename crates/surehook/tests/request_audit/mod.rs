@@ -7,17 +7,18 @@
 //! | `site` | The processes and the API |
 //! | `receivers` | The hosts, which log what arrives |
 //! | `traffic` | Pushes and published events |
+//! | `pipeline` | The pushes and commit statuses of a repository that deploys |
 //! | `operator` | The commands that one endpoint gets, in a seeded order |
 //! | `database_faults` | Expired history, and lanes that change during a claim |
 //! | `record` | What the test did, and when |
 //! | `oracle` | Compares the arrivals with the record |
 //!
-//! The seed determines the commands and the amount of work, but not the timing. The audit uses only what release 0.10.0
-//! has too, so `TEST_SUREHOOK` can name that release.
+//! The seed determines the commands and the amount of work, but not the timing.
 
 mod database_faults;
 mod operator;
 mod oracle;
+mod pipeline;
 mod profiles;
 mod receivers;
 mod record;
@@ -29,6 +30,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use surehook_testkit::rng::{SeededRng, fresh_seed};
+use surehook_testkit::{DEADLINE, try_eventually};
 
 use self::operator::{Operator, erase_and_register_again};
 use self::profiles::PROFILES;
@@ -73,10 +75,10 @@ async fn audit(seed: u64) {
     }
 
     // Every endpoint starts with deliveries that are weeks old, so that retention has work.
-    join_all(operators.iter_mut().map(Operator::send_events)).await;
+    join_all(operators.iter_mut().map(Operator::send_early_events)).await;
     site.until_idle().await;
     join_all(operators.iter_mut().map(Operator::pause)).await;
-    join_all(operators.iter_mut().map(Operator::send_events)).await;
+    join_all(operators.iter_mut().map(Operator::send_early_events)).await;
     site.expire_history().await;
 
     site.receivers.set_troubled(true);
@@ -94,7 +96,7 @@ async fn audit(seed: u64) {
     assert!(record.is_complete(), "SUREHOOK_SEED={seed} left a part of the audit untested: {record}");
 }
 
-/// Replays dead letters until none is left. The oracle reports those that keep failing as lost.
+/// Replays dead letters until none is left, and waits for the deploy hooks. The oracle reports what is still missing.
 async fn deliver_the_rest(site: &Site, operators: &mut [Operator<'_>]) {
     const REPLAYS_MAX: usize = 3;
     site.until_idle().await;
@@ -102,4 +104,12 @@ async fn deliver_the_rest(site: &Site, operators: &mut [Operator<'_>]) {
         join_all(operators.iter_mut().map(Operator::repair_and_replay)).await;
         site.until_idle().await;
     }
+
+    // A withheld webhook is not pending, so the site can be idle while a head is still to be released.
+    let are_deployed = async || {
+        let findings = oracle::examine(&site.record.borrow(), &site.receivers.arrivals());
+        (!findings.lacks_a_head()).then_some(())
+    };
+    try_eventually(DEADLINE, are_deployed).await;
+    site.until_idle().await;
 }

@@ -23,6 +23,9 @@ const SLOW_REQUESTS: usize = 8;
 const FAST_EVENTS: usize = 3;
 const FAST_REQUESTS: usize = 1;
 
+/// A rollback or redelivery to a deploy hook concerns one of this many latest deliveries, so that it races with the CI.
+const RECENT_DELIVERIES: usize = 4;
+
 #[derive(Clone, Copy, Debug)]
 enum Action {
     /// A new host, path and token. A URL template becomes a plain URL and the reverse, where both are possible.
@@ -39,6 +42,10 @@ enum Action {
     KillWorker,
     /// Resumes with a delivery in every lane, while one lane keeps changing.
     DisturbClaims,
+    /// A forced redelivery to a deploy hook.
+    RollBack,
+    /// Asks in every way to send a deploy hook's webhooks again, without the force of a rollback.
+    Resend,
 }
 
 pub(super) struct Operator<'a> {
@@ -75,7 +82,7 @@ impl<'a> Operator<'a> {
         let index = site.record.borrow().endpoints.len();
         let mut hosts = Vec::new();
         for _ in 0..HOSTS_PER_ENDPOINT {
-            hosts.push(site.receivers.start_host(index, profile.is_slow, rng.split()).await);
+            hosts.push(site.receivers.start_host(index, profile, rng.split()).await);
         }
         let mut operator = Self { site, profile, index, hosts, rng, values: 0 };
 
@@ -115,6 +122,9 @@ impl<'a> Operator<'a> {
 
     fn actions(&self) -> Vec<Action> {
         use Action::*;
+        if self.profile.gate().is_some() {
+            return vec![Move, Edit, Rotate, Pause, Pause, KillWorker, RollBack, RollBack, Resend, Resend, Resend];
+        }
         let mut actions = vec![Move, Move, MoveAndReplaceSecret, Edit, Pause, Replay, Redeliver, Redeliver];
         // PagerDuty's secret is its routing key, and no test sends it an alert.
         if self.profile.format != Format::Pagerduty {
@@ -160,16 +170,33 @@ impl<'a> Operator<'a> {
             Action::Redeliver => self.redeliver().await,
             Action::Test => self.test(json!("latest")).await,
             Action::KillWorker => {
+                let requests = self.site.receivers.count(self.index);
                 // A killed run of retention would keep its lease for the rest of the audit.
                 self.site.until_retention_has_run().await;
+                // A deploy hook has no backlog, so the kill must wait for a request.
+                if self.profile.gate().is_some() {
+                    self.until_requests(requests + 1).await;
+                }
                 self.site.kill_worker(self.below(WORKERS));
             }
             Action::DisturbClaims => self.disturb_claims().await,
+            Action::RollBack => self.roll_back().await,
+            Action::Resend => self.resend().await,
+        }
+    }
+
+    /// Sends the events that will expire.
+    pub(super) async fn send_early_events(&mut self) {
+        match self.profile.source {
+            Source::Deployments { repository, .. } => {
+                self.site.traffic.pipelines[repository].lock().await.run_early_round(self.site, repository).await;
+            }
+            _ => self.send_events().await,
         }
     }
 
     /// Sends events that every template can render.
-    pub(super) async fn send_events(&mut self) {
+    async fn send_events(&mut self) {
         send_events(self.site, self.profile, self.rng.split(), false).await;
     }
 
@@ -232,11 +259,11 @@ impl<'a> Operator<'a> {
         self.site.dead_letters(&format!("endpoint={}&state=dead", self.profile.name)).await
     }
 
-    /// Most pushes are outdated by now, so every replay and redelivery is forced.
+    /// Most pushes are outdated by now, so every replay and redelivery is forced, unless that would be a rollback.
     async fn replay_each(&self) {
         for letter in self.dead_letters().await {
             let route = format!("dead-letters/{}/replay", letter["delivery_id"].as_str().unwrap());
-            self.site.try_call("POST", &route, json!({ "force": true })).await;
+            self.site.try_call("POST", &route, json!({ "force": self.profile.gate().is_none() })).await;
         }
     }
 
@@ -249,16 +276,46 @@ impl<'a> Operator<'a> {
     async fn redeliver(&mut self) {
         let ids = self.site.receivers.accepted_ids(self.index);
         let original_id = self.rng.pick(&ids).clone();
-        let options = json!({ "force": true, "new_id": self.rng.one_in(2) });
+        self.try_to_redeliver(original_id, true).await;
+    }
+
+    async fn roll_back(&mut self) {
+        let site = self.site;
+        let roll_back = async || {
+            let accepted = site.receivers.accepted_ids(self.index);
+            let recent = Vec::from_iter(accepted.into_iter().rev().take(RECENT_DELIVERIES));
+            if recent.is_empty() {
+                return None;
+            }
+            let original_id = self.rng.pick(&recent).clone();
+            self.try_to_redeliver(original_id, true).await.then_some(())
+        };
+        site.until("a rollback", roll_back).await;
+    }
+
+    /// The oracle judges whatever these commands send by the same rules as any other request.
+    async fn resend(&mut self) {
+        let list = format!("deliveries?endpoint={}&limit={RECENT_DELIVERIES}", self.profile.name);
+        for delivery in self.site.call("GET", &list, Value::Null).await.body["items"].as_array().unwrap() {
+            self.try_to_redeliver(delivery["delivery_id"].as_str().unwrap().to_owned(), false).await;
+        }
+        self.replay_each().await;
+        self.replay_in_bulk().await;
+        for subject in ["ping", "latest"] {
+            self.site.try_call("POST", &self.route("/test"), json!({ "subject": subject })).await;
+        }
+    }
+
+    /// Returns whether it was queued.
+    async fn try_to_redeliver(&mut self, original_id: String, is_forced: bool) -> bool {
+        let options = json!({ "force": is_forced, "new_id": self.rng.one_in(2) });
         let reply = self.site.try_call("POST", &format!("deliveries/{original_id}/redeliver"), options).await;
         if reply.is_done {
             let id = reply.body["delivery_id"].as_str().unwrap().to_owned();
-            self.site.record.borrow_mut().redeliveries.push(Redelivery {
-                original_id,
-                id,
-                started: reply.span.started,
-            });
+            let redelivery = Redelivery { endpoint: self.index, original_id, id, command: reply.span, is_forced };
+            self.site.record.borrow_mut().redeliveries.push(redelivery);
         }
+        reply.is_done
     }
 
     async fn test(&self, subject: Value) {
@@ -364,6 +421,9 @@ async fn send_events(site: &Site, profile: Profile, mut rng: SeededRng, may_lack
     match profile.source {
         Source::Pushes(repositories) => site.push(rng.pick::<&str>(repositories), count).await,
         Source::Alerts => site.raise_alert().await,
+        Source::Deployments { repository, .. } => {
+            site.traffic.pipelines[repository].lock().await.run_round(site, repository, &mut rng).await;
+        }
         Source::Orders { group, lanes } => {
             let mut orders = Vec::new();
             for number in 0..count {

@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 
-pub(super) const REPOSITORIES: [&str; 3] = ["team/app", "team/lib", "dune/site"];
+use super::pipeline::JOB_GLOB;
+
+pub(super) const REPOSITORIES: [&str; 5] = ["team/app", "team/lib", "dune/site", "ops/staging", "ops/prod"];
 pub(super) const ORDER_TYPE: &str = "order.placed";
 pub(super) const ALERT_TYPE: &str = "surehook.alert";
 pub(super) const ALERT_AGGREGATE: &str = "pages/1";
@@ -36,6 +38,18 @@ pub(super) enum Source {
         lanes: usize,
     },
     Alerts,
+    /// The pushes that a deploy hook may get, from a repository of its own.
+    Deployments {
+        repository: &'static str,
+        gate: Gate,
+    },
+}
+
+/// The `send` of a deploy hook.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Gate {
+    Latest,
+    IfPassed,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +62,7 @@ pub(super) struct Profile {
     pub(super) is_slow: bool,
 }
 
-pub(super) const PROFILES: [Profile; 13] = [
+pub(super) const PROFILES: [Profile; 15] = [
     Profile::new("native", Format::Native, Source::Pushes(&["team/lib", "dune/site"])),
     Profile::new("github", Format::Github, Source::Pushes(&["team/app"])).slow(),
     Profile::new("gitea", Format::Gitea, Source::Pushes(&["dune/site"])).owned_by("dune"),
@@ -59,6 +73,8 @@ pub(super) const PROFILES: [Profile; 13] = [
     Profile::new("deploy", Format::BodyTemplate, Source::Orders { group: "shop", lanes: 1 }).slow(),
     Profile::new("fragile", Format::FailingTemplate, Source::Orders { group: "depot", lanes: 2 }),
     Profile::new("fleet", Format::BodyTemplate, Source::Orders { group: "fleet", lanes: MANY_LANES }),
+    Profile::new("staging", Format::Github, Source::Deployments { repository: "ops/staging", gate: Gate::Latest }),
+    Profile::new("prod", Format::Native, Source::Deployments { repository: "ops/prod", gate: Gate::IfPassed }),
     Profile::customer("acme", Format::Native).slow(),
     Profile::customer("bolt", Format::Native),
     Profile::customer("cask", Format::BodyTemplate),
@@ -88,6 +104,13 @@ impl Profile {
         self.owner.is_some() && matches!(self.source, Source::Orders { .. })
     }
 
+    pub(super) fn gate(&self) -> Option<Gate> {
+        match self.source {
+            Source::Deployments { gate, .. } => Some(gate),
+            _ => None,
+        }
+    }
+
     pub(super) fn has_many_lanes(&self) -> bool {
         matches!(self.source, Source::Orders { lanes: MANY_LANES, .. })
     }
@@ -105,6 +128,7 @@ impl Profile {
             Source::Pushes(repositories) => repositories.contains(&aggregate),
             Source::Orders { group, .. } => aggregate.split('/').next() == Some(group),
             Source::Alerts => aggregate == ALERT_AGGREGATE,
+            Source::Deployments { repository, .. } => aggregate == repository,
         }
     }
 
@@ -115,6 +139,12 @@ impl Profile {
             Source::Orders { .. } if self.owner.is_some() => json!({ "event_types": [ORDER_TYPE] }),
             Source::Orders { group, .. } => json!({ "repository": format!("{group}/*"), "event_types": [ORDER_TYPE] }),
             Source::Alerts => json!({}),
+            Source::Deployments { repository, gate: Gate::Latest } => {
+                json!({ "repository": repository, "send": "latest" })
+            }
+            Source::Deployments { repository, gate: Gate::IfPassed } => {
+                json!({ "repository": repository, "send": "if-passed", "expect_status": JOB_GLOB })
+            }
         };
         settings["owner"] = json!(self.owner);
         settings["allow_private"] = json!(true);
@@ -122,7 +152,8 @@ impl Profile {
         settings["max_attempts"] = json!(1);
         settings["max_unanswered"] = json!(100_000);
         settings["retry_max_delay_ms"] = json!(100);
-        settings["timeout_ms"] = json!(120_000);
+        // After a kill, a deploy hook gets nothing for the length of its time-out.
+        settings["timeout_ms"] = json!(if self.gate().is_some() { 10_000 } else { 120_000 });
 
         let format = match self.format {
             Format::Native => "native",

@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 use surehook_testkit::rng::SeededRng;
 
+use super::profiles::Profile;
+
 const SLOW_RESPONSE: Duration = Duration::from_millis(300);
 
 /// A request, and the receiver's reaction.
@@ -41,7 +43,8 @@ pub(super) struct Receivers {
 
 impl Receivers {
     /// Starts a host for an endpoint.
-    pub(super) async fn start_host(&self, endpoint: usize, is_slow: bool, mut rng: SeededRng) -> SocketAddr {
+    pub(super) async fn start_host(&self, endpoint: usize, profile: Profile, mut rng: SeededRng) -> SocketAddr {
+        let is_slow = profile.is_slow || profile.gate().is_some();
         let receiver = Receiver::accepting().await;
         let host = receiver.address();
         let log = Arc::clone(&self.log);
@@ -49,7 +52,7 @@ impl Receivers {
 
         receiver.set_script(move |request| {
             let is_troubled = is_troubled.load(Ordering::SeqCst);
-            let reaction = if is_troubled { Reaction::draw(&mut rng, is_slow) } else { Reaction::Accepted };
+            let reaction = if is_troubled { Reaction::draw(&mut rng, &profile) } else { Reaction::Accepted };
             let delay = if is_troubled && is_slow { SLOW_RESPONSE } else { Duration::ZERO };
             let responded = Instant::now() + delay;
             log.lock().unwrap().push(Arrival { endpoint, host, request: request.clone(), reaction, responded });
@@ -87,12 +90,13 @@ impl Arrival {
 }
 
 impl Reaction {
-    /// A slow host has no transient failures, because each would end the claim of its lane.
-    fn draw(rng: &mut SeededRng, is_slow: bool) -> Self {
-        match rng.below(25) {
+    /// A slow host has no transient failures, because each would end the claim of its lane. A deploy hook gets few
+    /// requests, so more of them fail.
+    fn draw(rng: &mut SeededRng, profile: &Profile) -> Self {
+        match rng.below(if profile.gate().is_some() { 8 } else { 25 }) {
             0 => Self::Rejected,
-            1 if !is_slow => Self::Busy,
-            2 if !is_slow => Self::Reset,
+            1 if !profile.is_slow => Self::Busy,
+            2 if !profile.is_slow => Self::Reset,
             _ => Self::Accepted,
         }
     }

@@ -25,6 +25,8 @@ pub(super) struct Record {
     pub(super) endpoints: Vec<Endpoint>,
     /// The events of one aggregate are in the order in which they must arrive.
     pub(super) events: Vec<Event>,
+    /// The pushes to repositories that deploy, oldest first.
+    pub(super) heads: Vec<Head>,
     /// The start of each `endpoint test`, by the webhook id that it reported.
     pub(super) tests: HashMap<String, Instant>,
     pub(super) redeliveries: Vec<Redelivery>,
@@ -69,11 +71,29 @@ pub(super) enum Content {
     Alert,
 }
 
+/// A push to a repository that deploys.
+pub(super) struct Head {
+    pub(super) event: usize,
+    pub(super) branch: String,
+    pub(super) push: Span,
+    /// Oldest first.
+    pub(super) green: Vec<Green>,
+}
+
+/// A period in which every job of a commit may have had a success as its last status.
+#[derive(Clone, Copy)]
+pub(super) struct Green {
+    pub(super) from: Instant,
+    pub(super) until: Option<Instant>,
+}
+
 pub(super) struct Redelivery {
+    pub(super) endpoint: usize,
     pub(super) original_id: String,
     /// The id under which it is sent, which can be a new one.
     pub(super) id: String,
-    pub(super) started: Instant,
+    pub(super) command: Span,
+    pub(super) is_forced: bool,
 }
 
 pub(super) struct DeadLetter {
@@ -112,9 +132,15 @@ impl Record {
         index
     }
 
+    /// The forced redeliveries to deploy hooks.
+    pub(super) fn rollbacks(&self) -> impl Iterator<Item = &Redelivery> {
+        let deploys = |found: &Redelivery| self.endpoints[found.endpoint].profile.gate().is_some();
+        self.redeliveries.iter().filter(move |found| found.is_forced && deploys(found))
+    }
+
     /// Whether each of the commands that can be refused has succeeded at least once.
     pub(super) fn is_complete(&self) -> bool {
-        !self.tests.is_empty() && !self.redeliveries.is_empty() && !self.dead_letters.is_empty()
+        !self.tests.is_empty() && self.redeliveries.len() > self.rollbacks().count() && !self.dead_letters.is_empty()
     }
 }
 
@@ -123,10 +149,11 @@ impl fmt::Display for Record {
         let versions: usize = self.endpoints.iter().map(|endpoint| endpoint.versions.len()).sum();
         write!(
             formatter,
-            "{} events, {versions} versions of settings, {} tests, {} redeliveries and {} dead letters",
+            "{} events, {versions} versions of settings, {} tests, {} redeliveries, {} rollbacks and {} dead letters",
             self.events.len(),
             self.tests.len(),
-            self.redeliveries.len(),
+            self.redeliveries.len() - self.rollbacks().count(),
+            self.rollbacks().count(),
             self.dead_letters.len()
         )
     }

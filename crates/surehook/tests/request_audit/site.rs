@@ -119,12 +119,17 @@ impl Site {
         reply
     }
 
-    /// Calls the API, which may refuse with 404 or 409. A busy server is asked again.
+    /// Calls the API, which may refuse with 404 or 409.
     pub(super) async fn try_call(&self, method: &'static str, route: &str, body: Value) -> Reply {
+        self.request(method, &format!("v1/{route}"), body).await
+    }
+
+    /// Like [`Self::try_call`], for any route below `/api`. A busy server is asked again.
+    pub(super) async fn request(&self, method: &'static str, route: &str, body: Value) -> Reply {
         let _turn = self.commands.acquire().await.unwrap();
         let started = Instant::now();
         let send = async || {
-            let url = format!("http://{}/api/v1/{route}", self.address);
+            let url = format!("http://{}/api/{route}", self.address);
             let headers = [format!("Authorization: Bearer {}", self.token)];
             let body = if body.is_null() { String::new() } else { body.to_string() };
             let request = move || crate::http::request(method, &url, &headers, body.as_bytes());

@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
+use super::pipeline::Pipeline;
 use super::profiles::{ALERT_AGGREGATE, ALERT_TYPE, ORDER_TYPE, REPOSITORIES};
 use super::record::{Content, Record};
 use super::site::Site;
@@ -28,6 +29,8 @@ const ENQUEUE_ALERT: &str = "
 pub(super) struct Traffic {
     /// For each repository, the commit of each branch.
     branches: HashMap<&'static str, Mutex<HashMap<String, String>>>,
+    /// For each repository. Only those that deploy use theirs.
+    pub(super) pipelines: HashMap<&'static str, Mutex<Pipeline>>,
     publishing: Mutex<()>,
 }
 
@@ -45,7 +48,8 @@ impl Traffic {
             world.git.init_bare(repository).await;
             branches.insert(repository, Mutex::default());
         }
-        Self { branches, publishing: Mutex::default() }
+        let pipelines = HashMap::from(REPOSITORIES.map(|repository| (repository, Mutex::default())));
+        Self { branches, pipelines, publishing: Mutex::default() }
     }
 }
 
@@ -56,33 +60,40 @@ impl Order {
 }
 
 impl Site {
-    /// Adds a commit to each of `count` unrelated branches, in one push. Their events are ordered by the commits' times.
+    /// Adds a commit to each of `count` unrelated branches, in one push.
     pub(super) async fn push(&self, repository: &str, count: usize) {
+        self.push_branches(repository, &Vec::from_iter((0..count).map(|number| format!("b{number:02}")))).await;
+    }
+
+    /// Adds a commit to each branch, in one push. Returns the events, which are ordered by the commits' times, and the
+    /// commits.
+    pub(super) async fn push_branches(&self, repository: &str, names: &[String]) -> Vec<(usize, String)> {
         let mut branches = self.traffic.branches[repository].lock().await;
         let clone = self.world.git.at(self.world.git.path().join(repository));
 
         let mut script = String::new();
         let mut indexes = Vec::new();
-        for number in 0..count {
-            let branch = format!("b{number:02}");
-            let parent = branches.get(&branch);
+        for branch in names {
+            let parent = branches.get(branch);
             let before = parent.map_or(NO_COMMIT, String::as_str).to_owned();
             let content = Content::Push { branch: branch.clone(), before, after: String::new() };
             let index = self.record.borrow_mut().add_event(repository, content);
-            write_commit(&mut script, &branch, parent, index);
+            write_commit(&mut script, branch, parent, index);
             indexes.push(index);
         }
         let commits = clone.feed(&["fast-import", "--quiet"], script.as_bytes()).await;
+        let pushed = Vec::from_iter(indexes.into_iter().zip(commits.lines().map(String::from)));
 
         let mut arguments = vec!["push".to_owned(), "--quiet".to_owned(), self.git_url(repository)];
-        for (index, commit) in indexes.into_iter().zip(commits.lines()) {
-            if let Content::Push { branch, after, .. } = &mut self.record.borrow_mut().events[index].content {
-                commit.clone_into(after);
-                branches.insert(branch.clone(), commit.to_owned());
+        for (index, commit) in &pushed {
+            if let Content::Push { branch, after, .. } = &mut self.record.borrow_mut().events[*index].content {
+                after.clone_from(commit);
+                branches.insert(branch.clone(), commit.clone());
                 arguments.push(branch.clone());
             }
         }
         clone.ok(arguments).await;
+        pushed
     }
 
     /// Publishes the orders in one transaction.

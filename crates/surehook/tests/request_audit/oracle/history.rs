@@ -13,6 +13,7 @@ type Delivery = (usize, usize);
 
 pub(super) struct History<'a> {
     record: &'a Record,
+    arrivals: &'a [Arrival],
     /// All requests by their webhook id, in the order of arrival.
     by_id: BTreeMap<&'a str, Vec<&'a Arrival>>,
     /// The requests of each delivery, without tests and without redeliveries under a new id.
@@ -24,7 +25,7 @@ pub(super) struct History<'a> {
 impl<'a> History<'a> {
     pub(super) fn new(record: &'a Record, arrivals: &'a [Arrival]) -> Self {
         let mut history =
-            Self { record, by_id: BTreeMap::new(), by_delivery: HashMap::new(), unblocked: HashMap::new() };
+            Self { record, arrivals, by_id: BTreeMap::new(), by_delivery: HashMap::new(), unblocked: HashMap::new() };
         for arrival in arrivals {
             history.by_id.entry(arrival.id()).or_default().push(arrival);
             if let Some(event) = history.event_of(arrival)
@@ -45,6 +46,9 @@ impl<'a> History<'a> {
 
     /// The latest time that certainly precedes the start of this request.
     pub(super) fn earliest_start(&self, arrival: &Arrival) -> Instant {
+        if self.deploys(arrival.endpoint) {
+            return self.earliest_deployment(arrival);
+        }
         if let Some(started) = self.id_issued(arrival.id()) {
             return started;
         }
@@ -54,9 +58,23 @@ impl<'a> History<'a> {
         }
     }
 
+    /// A deploy hook has one lane, whose order depends on the builds. It never has two requests in flight, even after
+    /// a kill.
+    fn earliest_deployment(&self, arrival: &Arrival) -> Instant {
+        let is_earlier =
+            |other: &&Arrival| other.endpoint == arrival.endpoint && other.request.arrived < arrival.request.arrived;
+        let responses = self.arrivals.iter().filter(is_earlier).map(|other| other.responded);
+        let pushed = self.event_of(arrival).map(|event| self.record.events[event].started);
+        responses.chain(pushed).chain(self.id_issued(arrival.id())).max().unwrap_or(arrival.request.arrived)
+    }
+
+    fn deploys(&self, endpoint: usize) -> bool {
+        self.record.endpoints[endpoint].profile.gate().is_some()
+    }
+
     /// The start of the test or redelivery that made up this id, if one did.
     fn id_issued(&self, id: &str) -> Option<Instant> {
-        self.renaming(id).map(|redelivery| redelivery.started).or(self.record.tests.get(id).copied())
+        self.renaming(id).map(|redelivery| redelivery.command.started).or(self.record.tests.get(id).copied())
     }
 
     /// The redelivery that made up this id.
@@ -107,13 +125,15 @@ impl<'a> History<'a> {
         self.examine_dead_letters(findings);
     }
 
-    /// Every event was accepted by each of its recipients, under one id. An erasure cancels pending deliveries.
+    /// Every event was accepted by each of its recipients, under one id. An erasure cancels pending deliveries, and
+    /// `deployments` knows what a deploy hook must get.
     fn examine_deliveries(&self, findings: &mut Findings) {
         for (index, event) in self.record.events.iter().enumerate() {
             for &recipient in &event.recipients {
                 let endpoint = &self.record.endpoints[recipient];
                 let requests = self.requests_of((recipient, index));
-                if first_response(requests, &[Reaction::Accepted]).is_none() && !endpoint.is_erased {
+                let is_owed = !endpoint.is_erased && !self.deploys(recipient);
+                if is_owed && first_response(requests, &[Reaction::Accepted]).is_none() {
                     findings.add(Fault::Lost, endpoint.profile.name, format!("{} was never accepted", event.mark));
                 }
                 if requests.iter().any(|arrival| arrival.id() != requests[0].id()) {
@@ -137,13 +157,14 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Every redelivery arrived, with a body of its original.
+    /// Every redelivery arrived, with a body of its original. One to a deploy hook can be superseded.
     fn examine_redeliveries(&self, findings: &mut Findings) {
-        for redelivery in &self.record.redeliveries {
+        for redelivery in self.record.redeliveries.iter().filter(|found| !self.deploys(found.endpoint)) {
             let originals = self.requests_with(&redelivery.original_id);
             let name = self.name_of(originals[0]);
             let requests = self.requests_with(&redelivery.id);
-            let Some(repeated) = requests.iter().find(|arrival| arrival.request.arrived > redelivery.started) else {
+            let started = redelivery.command.started;
+            let Some(repeated) = requests.iter().find(|arrival| arrival.request.arrived > started) else {
                 findings.add(Fault::Lost, name, format!("the redelivery {} never arrived", redelivery.id));
                 continue;
             };

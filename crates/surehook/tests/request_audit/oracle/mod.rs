@@ -6,9 +6,11 @@
 //! | `addressing` | To which versions of the settings do the host, path, headers and signatures belong? |
 //! | `timeline` | Was one of those versions in force when the request can have started? |
 //! | `history` | When can it have started? Is anything lost, changed or dead without a reason? |
+//! | `deployments` | Did a deploy hook get only the newest good update, and each head in the end? |
 
 mod addressing;
 mod content;
+mod deployments;
 mod history;
 mod timeline;
 
@@ -39,6 +41,10 @@ enum Fault {
     UnexplainedDeadLetter,
     Reordered,
     Lost,
+    OlderAfterNewer,
+    NotPassed,
+    Superseded,
+    HeadNotDeployed,
 }
 
 /// The description of each finding, by its kind and endpoint.
@@ -57,6 +63,7 @@ pub(super) fn examine(record: &Record, arrivals: &[Arrival]) -> Findings {
         }
     }
     history.examine(&mut findings);
+    deployments::examine(record, &history, arrivals, &mut findings);
     findings
 }
 
@@ -105,6 +112,10 @@ fn examine_request(record: &Record, history: &History<'_>, arrival: &Arrival) ->
 impl Findings {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    pub(super) fn lacks_a_head(&self) -> bool {
+        self.0.keys().any(|(fault, _)| *fault == Fault::HeadNotDeployed)
     }
 
     fn add(&mut self, fault: Fault, endpoint: &'static str, description: String) {
