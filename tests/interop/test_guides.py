@@ -3,15 +3,16 @@
 import os
 import re
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from harness import mock_forge
 from harness.directories import public_directory
 from harness.history import Clone
-from harness.processes import TIMEOUT_S, environment, run
+from harness.processes import TIMEOUT_S, environment, run, wait_for
 from harness.surehook import Repository, start
-from harness.web import recorder
+from harness.web import call, recorder
 
 pytestmark = pytest.mark.guides
 
@@ -126,6 +127,39 @@ def test_endpoints_guide_sends_a_ping_and_removes_the_endpoint(reader):
     reader.follow("endpoints.md")
     assert [request.headers["x-github-event"] for request in reader.requests] == ["ping"]
     assert reader.surehook("endpoint", "list") == []
+
+
+def test_deploy_guide_sends_what_has_passed_and_rolls_back(reader: Reader) -> None:
+    surehook, clone = reader.surehook, reader.clone
+    repository = Repository(surehook, "app")
+    clone.git("remote", "add", "origin", repository.remote)
+    authorization = f"Bearer {repository.status_token()}"
+    reader.follow("deploy-hooks.md", end=1)
+
+    def sent() -> list[str]:
+        return [request.payload["after"] for request in reader.requests]
+
+    def push_and_pass() -> str:
+        clone.commit("Change it", "main.c")
+        commit, earlier = clone.git("rev-parse", "HEAD"), sent()
+        with ThreadPoolExecutor() as background:
+            output = background.submit(reader.follow, "deploy-hooks.md", first=1, end=2)
+            wait_for(
+                "the withheld webhook", lambda: surehook("delivery", "list", "--commit", commit, "--state=skipped")
+            )
+            assert sent() == earlier
+            status = {"context": "ci/test", "state": "success"}
+            call(f"{surehook.status_url}/repos/team/app/statuses/{commit}", status, Authorization=authorization)
+            assert commit[:7] in output.result()
+        return commit
+
+    good, bad = push_and_pass(), push_and_pass()
+    listed = reader.follow("deploy-hooks.md", first=2, end=3, commit=good)
+    [delivery] = re.findall(r"^[0-9a-f-]{8,}", listed, re.MULTILINE)
+    reader.follow("deploy-hooks.md", first=3, delivery=delivery)
+    wait_for("the rollback", lambda: len(sent()) > 2)
+    fix = push_and_pass()
+    assert sent() == [good, bad, good, fix]
 
 
 def test_watch_guide_starts_and_stops_a_watch_and_an_import(reader):
