@@ -1,12 +1,13 @@
 //! The developers and the CI server of a repository that deploys. They push and report statuses in a seeded order.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 use surehook_testkit::rng::SeededRng;
 
 use super::record::{Green, Head, Span};
 use super::site::Site;
+use crate::workers::fleet::hold_fault;
 
 /// The glob of an endpoint that sends only what has passed. It selects [`JOBS`].
 pub(super) const JOB_GLOB: &str = "ci/*";
@@ -16,6 +17,8 @@ const BOT: &str = "bot/review";
 const STEPS_PER_ROUND: usize = 8;
 /// A status goes to one of this many latest pushes, whether or not it has been superseded.
 const RECENT_BUILDS: usize = 3;
+/// Usually long enough for surehook to see a failure, and to withhold the webhook.
+const BEFORE_RERUN: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Pipeline {
@@ -33,8 +36,8 @@ struct Build {
 }
 
 impl Pipeline {
-    /// Works on `main` and on a new branch, whose head passes last. No later round pushes to that branch, so a loss
-    /// of its head is not hidden.
+    /// Works on `main` and on a new branch, whose head passes last, often on a rerun. No later round pushes to that
+    /// branch, so a loss of its head is not hidden.
     pub(super) async fn run_round(&mut self, site: &Site, repository: &str, rng: &mut SeededRng) {
         // This supersedes the early pushes, which nothing can send once they have expired.
         if self.rounds == 0 {
@@ -55,7 +58,13 @@ impl Pipeline {
                 _ => _ = build.post(site, BOT, "success").await,
             }
         }
-        self.builds[last_of_branch].pass(site).await;
+
+        let head = &mut self.builds[last_of_branch];
+        if rng.one_in(2) {
+            head.fail(site).await;
+            hold_fault(BEFORE_RERUN).await;
+        }
+        head.pass(site).await;
     }
 
     /// Pushes to `main` twice, and passes both builds.
