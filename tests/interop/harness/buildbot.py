@@ -52,6 +52,16 @@ class Buildbot:
         """The requested builds of each repository. There is one builder, so each build set is one build."""
         return Counter(buildset["sourcestamps"][0]["project"] for buildset in self.list("buildsets"))
 
+    def rebuild(self, commit: str) -> None:
+        """Runs the last build of a commit again, as its button does."""
+        sets = [each["bsid"] for each in self.list("buildsets") if each["sourcestamps"][0]["revision"] == commit]
+        [request] = [each for each in self.list("buildrequests") if each["buildsetid"] == max(sets)]
+        [build] = [each for each in self.list("builds") if each["buildrequestid"] == request["buildrequestid"]]
+        call(
+            f"{self.url}/api/v2/builds/{build['buildid']}",
+            {"jsonrpc": "2.0", "id": 1, "method": "rebuild", "params": {}},
+        )
+
     def longest_wait_s(self) -> int:
         claimed = [request for request in self.list("buildrequests") if request["claimed"]]
         return int(max(request["claimed_at"] - request["submitted_at"] for request in claimed))

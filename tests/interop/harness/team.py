@@ -204,11 +204,15 @@ class Team:
 
 @contextmanager
 def start(
-    directory: Path, repositories: list[str], settings: str = BUILDBOT_SETTINGS, keeps_own_webhook: bool = False
+    directory: Path,
+    repositories: list[str],
+    settings: str = BUILDBOT_SETTINGS,
+    keeps_own_webhook: bool = False,
+    gitea_settings: str = "",
 ) -> Iterator[tuple[Team, dict[str, Clone]]]:
     """The repositories have one commit each, which was pushed before surehook and Buildbot were set up."""
     with (
-        gitea.start(directory / "gitea.log") as forge,
+        gitea.start(directory / "gitea.log", extra_settings=gitea_settings) as forge,
         tempfile.TemporaryDirectory(prefix="surehook-team.", dir="/var/tmp") as data,
         recorder() as (alerts_url, messages),
         ExitStack() as running,
