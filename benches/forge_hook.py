@@ -59,12 +59,12 @@ class GiteaApi:
 
     def add_hook(self, org: str, url: str, secret: str) -> None:
         config = {"url": url, "content_type": "json", "secret": secret}
-        events = ["push", "create", "delete", "repository"]
+        events = ["push", "create", "delete", "repository", "status"]
         self.post(f"orgs/{org}/hooks", {"type": "gitea", "active": True, "events": events, "config": config})
 
 
-def connect(server: Servers, forge: Contender, org: str, receiver: str, pushes: int) -> Client:
-    """Creates the organization and its repository, follows them, and returns a client of that repository."""
+def follow_organization(server: Servers, forge: Contender, org: str, pushes: int) -> tuple[GiteaApi, Client]:
+    """Creates the organization and its repository, and follows them with a webhook. The client is that repository's."""
     url, authorization = forge.create(f"personal-{org}")
     token = base64.b64decode(authorization.removeprefix("Basic ")).decode().partition(":")[2]
     api = GiteaApi(urlsplit(url).netloc, token)
@@ -78,9 +78,15 @@ def connect(server: Servers, forge: Contender, org: str, receiver: str, pushes: 
     (server.root / "token").write_text(token)
     address = ["--kind=gitea", f"--url=http://{api.address}", "--allow-private", f"--org={org}"]
     added = server.surehook("forge", "add", org, *address, f"--token-file={server.root}/token")
+    api.add_hook(org, server.url + urlsplit(added["hook_url"]).path, added["hook_secret"])
+    return api, client
+
+
+def connect(server: Servers, forge: Contender, org: str, receiver: str, pushes: int) -> Client:
+    """Makes both surehook and Gitea send the pushes of a new organization to the receiver."""
+    api, client = follow_organization(server, forge, org, pushes)
     endpoint = [f"--repo={org}/*", "--format=gitea", f"--url={receiver}/{org}/surehook", "--allow-private"]
     server.surehook("endpoint", "add", "ci", *endpoint)
-    api.add_hook(org, server.url + urlsplit(added["hook_url"]).path, added["hook_secret"])
     api.add_hook(org, f"{receiver}/{org}/gitea", "")
     return client
 
