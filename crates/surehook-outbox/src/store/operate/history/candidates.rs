@@ -31,6 +31,7 @@ pub(super) enum Source {
     Lanes,
     Events,
     EventType,
+    Successes,
     DeadLetters,
     Skips,
 }
@@ -48,6 +49,34 @@ impl Source {
 
     pub(super) fn is_by_time(self) -> bool {
         matches!(self, Self::Time | Self::Aggregates)
+    }
+
+    /// The sources that can be narrower than this one. They take turns with it, at the same cursor.
+    pub(super) fn alternatives(self, selection: &DeliverySelection) -> Vec<Self> {
+        let mut sources = Vec::new();
+        if self.is_by_time() && selection.status == Some(DeliveryStatus::Published) {
+            sources.push(Self::Successes);
+        }
+        if self.is_by_time() && selection.event_type.is_some() {
+            sources.push(Self::EventType);
+        }
+        sources
+    }
+
+    /// The cursor after reading `keys` from `after` on, or `None` at the end of the list.
+    pub(super) fn next_cursor(
+        self,
+        after: Option<DeliveryKey>,
+        keys: &[DeliveryKey],
+        limit: i64,
+    ) -> Option<DeliveryKey> {
+        let last = *keys.last()?;
+        match (self, last) {
+            // The latest attempts may all be newer than the cursor.
+            (Self::Successes, (at, 0, _)) => Some(after.filter(|after| after.0 <= at).unwrap_or(last)),
+            (Self::Successes, _) => None,
+            _ => (i64::try_from(keys.len()) == Ok(limit)).then_some(last),
+        }
     }
 
     /// Reads the next `limit` candidates.
@@ -70,6 +99,7 @@ impl Source {
             Self::Skips => (Plan::Indexed, &READ_SKIPS, &[aggregate_ids]),
             Self::Events => (Plan::Indexed, &READ_BY_EVENTS, &[aggregate_ids, event_ids]),
             Self::EventType => (Plan::Indexed, &READ_BY_EVENT_TYPE, &[event_type]),
+            Self::Successes => (Plan::Indexed, &READ_BY_SUCCESSES, &[]),
             Self::Lanes => (Plan::Indexed, &read_by_lanes(selection.status), &[aggregate_ids, &endpoint_ids]),
             Self::DeadLetters => (Plan::Custom, &READ_DEAD_LETTERS, &[aggregate_ids, &endpoint_ids]),
         };
@@ -132,6 +162,8 @@ statement!(
     IN_RANGE,
     NEWEST
 );
+
+statement!(READ_BY_SUCCESSES = include_str!("sql/candidates_by_successes.sql"), IN_RANGE);
 
 // A dead letter has the key of its delivery, so no delivery is read. `$7` can name endpoints.
 statement!(

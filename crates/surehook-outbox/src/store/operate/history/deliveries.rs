@@ -70,9 +70,8 @@ pub async fn deliveries_except(
     let mut missing = limit.min(LIMIT_MAX + 1);
     let mut source = Source::first_for(selection);
     let mut budget = missing.saturating_mul(2);
-    // The event type or the other conditions can be the narrower ones, so their sources take turns at the same cursor.
-    let alternates = selection.event_type.is_some() && source.is_by_time();
-    let mut is_turn_of_type = false;
+    let alternatives = source.alternatives(selection);
+    let mut turn: usize = 0;
     while missing > 0 {
         // Reading by time is cheap if matches are common, and reading by lane if lanes are few. Switching when the first
         // has cost about as much as the second keeps the total near the cheaper one.
@@ -81,18 +80,18 @@ pub async fn deliveries_except(
             budget = 2 * missing;
         }
         let batch = budget.min(BATCH_MAX);
-        let current = if is_turn_of_type { Source::EventType } else { source };
+        let current = turn.checked_sub(1).map_or(source, |index| alternatives[index]);
         let keys = current.read(database, selection, endpoint_ids, after, batch).await?;
         for delivery in matching(database, selection, endpoint_ids, &keys, missing).await? {
             found.push(delivery);
             missing -= 1;
         }
-        if i64::try_from(keys.len()) != Ok(batch) {
+        after = current.next_cursor(after, &keys, batch);
+        if after.is_none() {
             break;
         }
-        after = keys.last().copied();
         budget = budget.saturating_mul(GROWTH);
-        is_turn_of_type = alternates && !is_turn_of_type;
+        turn = (turn + 1) % (alternatives.len() + 1);
     }
     Ok(found)
 }
