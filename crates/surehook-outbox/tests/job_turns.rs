@@ -1,6 +1,6 @@
 //! The job service is shared: neither a large job nor one endpoint's held lanes delay the events of another endpoint.
 
-use surehook_outbox::store::jobs::{Stepped, create_replay};
+use surehook_outbox::store::jobs::{NewReplay, Stepped, create_replay};
 use surehook_testkit::eventually;
 
 use crate::common::{DEADLINE, Outbox};
@@ -22,7 +22,12 @@ async fn a_replay_at_full_speed_does_not_starve_the_held_lanes_of_others() {
     let outbox = Outbox::new().await;
     dead_letters(&outbox, "http://receiver.invalid/", 1, 20).await;
     outbox.sql.batch_execute("UPDATE endpoints SET event_types = '{none}'").await.unwrap();
-    let job = create_replay(&outbox.database, &of(ALL), None).await.unwrap();
+    let job = create_replay(&outbox.database, &NewReplay { rate: 1, ..of(ALL) }, None).await.unwrap();
+    // Each step takes one letter, and the next is due at once.
+    let hurry = "
+        CREATE FUNCTION hurry() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.next_at = now(); RETURN NEW; END';
+        CREATE TRIGGER hurry BEFORE UPDATE ON outbox_jobs FOR EACH ROW EXECUTE FUNCTION hurry()";
+    outbox.sql.batch_execute(hurry).await.unwrap();
     // After its first item the job waits for no other transaction, so it is always due.
     eventually(DEADLINE, async || matches!(step_once(&outbox, &job).await, Stepped::Did { done: 1, .. }).then_some(()))
         .await;

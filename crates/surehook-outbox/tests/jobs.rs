@@ -33,6 +33,11 @@ pub(crate) fn of(filter: DeadLetterFilter) -> NewReplay {
     NewReplay { filter, anyway: false, new_ids: false, rate: 100_000 }
 }
 
+/// Each step takes one letter. [`make_due`] saves the second between them.
+fn one_by_one() -> NewReplay {
+    NewReplay { rate: 1, ..of(ALL) }
+}
+
 /// The heads of all lanes die, one after another, until nothing is pending.
 async fn dead_letter_all(outbox: &Outbox) {
     for statement in [
@@ -66,6 +71,10 @@ pub(crate) async fn dead_letters(outbox: &Outbox, url: &str, lanes: usize, each:
 
 pub(crate) async fn step_once(outbox: &Outbox, job: &Job) -> Stepped {
     step(&outbox.database, Some(job.job_id), subject_of, "test", None).await.unwrap()
+}
+
+async fn make_due(outbox: &Outbox) {
+    outbox.sql.execute("UPDATE outbox_jobs SET next_at = now()", &[]).await.unwrap();
 }
 
 /// Works on a job until it has ended, and says how it stands.
@@ -131,8 +140,9 @@ async fn two_nodes_replay_each_dead_letter_once_and_in_order() {
 async fn interrupted_replay_step_is_rolled_back_and_repeated() {
     let outbox = Outbox::new().await;
     dead_letters(&outbox, "http://127.0.0.1:9/", 1, 3).await;
-    let job = create_replay(&outbox.database, &of(ALL), None).await.unwrap();
+    let job = create_replay(&outbox.database, &one_by_one(), None).await.unwrap();
     assert!(matches!(step_once(&outbox, &job).await, Stepped::Did { done: 1, ended: false, .. }));
+    make_due(&outbox).await;
     // The next step waits for the lane, which somebody else holds; its session is then cut off, as by a kill.
     let other = outbox.test_database.client().await;
     other.batch_execute("BEGIN; SELECT FROM outbox_lanes FOR UPDATE").await.unwrap();
@@ -155,6 +165,36 @@ async fn interrupted_replay_step_is_rolled_back_and_repeated() {
     assert_eq!((job.items_done, job.state), (3, JobState::Done));
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_dlq WHERE replays = 1 AND state = 'replaying'").await, 3);
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_deliveries WHERE replay").await, 3);
+}
+
+#[tokio::test]
+async fn a_replay_step_ends_before_a_lane_that_a_producer_holds() {
+    let outbox = Outbox::new().await;
+    dead_letters(&outbox, "http://127.0.0.1:9/", 3, 2).await;
+    let job = create_replay(&outbox.database, &of(ALL), None).await.unwrap();
+    let producer = outbox.test_database.client().await;
+    producer.batch_execute("BEGIN; SELECT FROM outbox_lanes WHERE ordering_key = 'repo-2' FOR UPDATE").await.unwrap();
+    assert!(matches!(step_once(&outbox, &job).await, Stepped::Did { done: 2, .. }));
+
+    producer.batch_execute("COMMIT").await.unwrap();
+    assert_eq!(run_to_completion(&outbox, &job).await.items_done, 6);
+    assert_eq!(outbox.count("SELECT count(*) FROM outbox_lanes WHERE last_seq - done_seq = 2").await, 3);
+}
+
+#[tokio::test]
+async fn a_replay_step_does_not_wait_for_a_lane_that_a_producer_is_creating() {
+    let outbox = Outbox::new().await;
+    dead_letters(&outbox, "http://127.0.0.1:9/", 3, 1).await;
+    outbox.sql.batch_execute("DELETE FROM outbox_lane_keys; DELETE FROM outbox_lanes").await.unwrap();
+    let job = create_replay(&outbox.database, &of(ALL), None).await.unwrap();
+    let producer = outbox.test_database.client().await;
+    let create = "BEGIN; SELECT outbox_make_lanes(array_agg(endpoint_id), '{repo-2}', NULL) FROM endpoints";
+    producer.batch_execute(create).await.unwrap();
+    assert!(matches!(step_once(&outbox, &job).await, Stepped::Did { done: 1, .. }));
+
+    producer.batch_execute("COMMIT").await.unwrap();
+    assert_eq!(run_to_completion(&outbox, &job).await.items_done, 3);
+    assert_eq!(outbox.count("SELECT count(*) FROM outbox_lanes WHERE last_seq - done_seq = 1").await, 3);
 }
 
 trait Interrupted {
@@ -213,7 +253,7 @@ fn now_minus(hours: i64) -> Timestamp {
 async fn replay_job_does_not_repeat_a_delivery_that_dies_again() {
     let outbox = Outbox::new().await;
     dead_letters(&outbox, "http://127.0.0.1:9/", 1, 2).await;
-    let job = create_replay(&outbox.database, &of(ALL), None).await.unwrap();
+    let job = create_replay(&outbox.database, &one_by_one(), None).await.unwrap();
     step_once(&outbox, &job).await;
     dead_letter_all(&outbox).await;
     outbox.record_without_wake("repo-0", b"late 1").await;
@@ -301,7 +341,7 @@ async fn outdated_dead_letters_are_skipped_and_counted() {
 async fn cancelled_job_resumes_at_its_position() {
     let outbox = Outbox::new().await;
     dead_letters(&outbox, "http://127.0.0.1:9/", 1, 4).await;
-    let job = create_replay(&outbox.database, &of(ALL), None).await.unwrap();
+    let job = create_replay(&outbox.database, &one_by_one(), None).await.unwrap();
     step_once(&outbox, &job).await;
     let JobOutcome::Done(cancelled) = cancel(&outbox.database, job.job_id).await.unwrap() else { panic!() };
     assert_eq!((cancelled.state, cancelled.items_done), (JobState::Cancelled, 1));
@@ -444,7 +484,7 @@ async fn replay_step_reads_dead_letters_by_index() {
         )
         .await
         .unwrap();
-    let job = create_replay(&outbox.database, &of(ALL), None).await.unwrap();
+    let job = create_replay(&outbox.database, &one_by_one(), None).await.unwrap();
     // A session counts its scans for all to see when it ends: those so far, then those of the steps. A pooler would keep it.
     outbox.database.close().await;
     outbox.sql.batch_execute("SELECT pg_stat_force_next_flush()").await.unwrap();
@@ -454,6 +494,7 @@ async fn replay_step_reads_dead_letters_by_index() {
     let before = scans(&outbox).await;
     let database = surehook_outbox::Database::connect(outbox.test_database.url(), "outbox-test", 1).unwrap();
     for _ in 0..5 {
+        make_due(&outbox).await;
         let stepped = step(&database, Some(job.job_id), subject_of, "test", None).await.unwrap();
         assert!(matches!(stepped, Stepped::Did { done: 1, .. }));
     }

@@ -3,6 +3,8 @@
 //! One transaction does it, so no worker sends a pending delivery before an older dead letter, and no new event is
 //! enqueued before the backfill holds its lane.
 
+use std::collections::HashSet;
+
 use jiff::Timestamp;
 use surehook_runtime::postgres::reader_plans::disable_jit;
 use surehook_runtime::{Database, DatabaseError, RunStatement as _, Transaction, admission, statement};
@@ -15,9 +17,7 @@ use crate::model::subject::subject_of;
 use crate::store::column;
 use crate::store::endpoints::scoped_events::IS_BUILT_IN;
 use crate::store::endpoints::{self, EndpointError, endpoint_rows};
-use crate::store::operate::outdated::Placement;
-use crate::store::operate::outdated::tags::HigherTags;
-use crate::store::operate::{ReplaySettings, SubjectOf, replay_placed};
+use crate::store::operate::{REPLAY_BATCH_MAX, ReplaySettings, SubjectOf, replay_batch};
 
 /// The result of [`catch_up`].
 #[derive(Debug)]
@@ -210,16 +210,15 @@ async fn replay_in_order(
     statement!(LIST_REMAINING_LETTERS = include_str!("sql/catch_up_remaining_letters.sql"));
     let settings = ReplaySettings { subject_of: Some(subject_of), new_id: false };
     let letters = transaction.fetch_all(&LIST_REMAINING_LETTERS, &[&endpoint_id]).await?;
-    let events = column(&letters, |letter| (endpoint_id, letter.get::<_, Uuid>("event_id")));
-    let higher_tags = HigherTags::read(transaction, &events).await?;
-    for letter in letters {
-        let delivery_id = letter.try_get("delivery_id")?;
-        let placement = if letter.try_get("is_sent_in_order")? { Placement::InEventOrder } else { Placement::Last };
-        let replay = replay_placed(transaction, delivery_id, &settings, placement, Some(&higher_tags));
-        let outcome = admission::transient(replay).await?;
-        if outcome.skip_word().is_none() {
-            replayed += 1;
-        }
+    let delivery_ids: Vec<Uuid> = column(&letters, |letter| letter.get("delivery_id"));
+    let sorted_later = letters.iter().filter(|letter| letter.get("is_sent_in_order"));
+    let sorted_later: HashSet<Uuid> = sorted_later.map(|letter| letter.get("delivery_id")).collect();
+    let mut remaining = delivery_ids.as_slice();
+    while !remaining.is_empty() {
+        let batch = &remaining[..remaining.len().min(REPLAY_BATCH_MAX.into())];
+        let outcomes = admission::transient(replay_batch(transaction, batch, &sorted_later, &settings)).await?;
+        replayed += outcomes.iter().filter(|outcome| outcome.skip_word().is_none()).count() as u64;
+        remaining = &remaining[outcomes.len()..];
     }
     statement!(SORT_LANES = include_str!("sql/catch_up_sort_lanes.sql"));
     transaction.run(&SORT_LANES, &[&lane_ids]).await?;

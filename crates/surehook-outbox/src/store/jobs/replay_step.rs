@@ -1,8 +1,10 @@
-//! Runs one replay step, which handles the next dead letter in event order.
+//! Runs one replay step, which handles the next dead letters in event order: as many as the job may queue in a second.
 //!
 //! The job makes a single pass, so it must not start while an older transaction could still commit a dead letter behind
 //! the cursor. That usually takes milliseconds. It waits only for transactions that have written dead letters, not for
 //! others such as bulk loads or index builds.
+
+use std::collections::HashSet;
 
 use jiff::Timestamp;
 use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, statement};
@@ -12,7 +14,8 @@ use uuid::Uuid;
 use super::older_transactions::{self, OlderTransactions};
 use super::step::Progress;
 use super::{Job, JobState};
-use crate::store::operate::{DeadLetterReason, ReplaySettings, SubjectOf, replay_in};
+use crate::store::column;
+use crate::store::operate::{DeadLetterReason, REPLAY_BATCH_MAX, ReplaySettings, SubjectOf, replay_batch};
 
 pub(super) async fn work(
     transaction: &Transaction<'_>,
@@ -37,20 +40,24 @@ pub(super) async fn work(
             OlderTransactions::Open | OlderTransactions::Ended => {}
         }
     }
-    let next = next_letter(transaction, job, &cursor).await?;
-    let mut progress = Progress::default();
-    let Some(next) = next else {
-        progress.ends = Some(JobState::Done);
-        return Ok(progress);
-    };
-    let delivery_id: Uuid = next.try_get("delivery_id")?;
+
+    let letters = next_letters(transaction, job, &cursor).await?;
+    if letters.is_empty() {
+        return Ok(Progress { ends: Some(JobState::Done), ..Progress::default() });
+    }
+    let delivery_ids: Vec<Uuid> = column(&letters, |letter| letter.get("delivery_id"));
     let settings = ReplaySettings { subject_of: (!job.anyway).then_some(subject_of), new_id: job.new_ids };
-    match replay_in(transaction, delivery_id, &settings).await?.skip_word() {
-        None => progress.done = 1,
-        Some(reason) => {
-            progress.skipped.insert(reason, 1);
+    let outcomes = replay_batch(transaction, &delivery_ids, &HashSet::new(), &settings).await?;
+
+    let mut progress = Progress::default();
+    for outcome in &outcomes {
+        match outcome.skip_word() {
+            None => progress.done += 1,
+            Some(reason) => *progress.skipped.entry(reason).or_default() += 1,
         }
     }
+
+    let last = &letters[outcomes.len() - 1];
     statement!(
         SAVE_CURSOR = "
         UPDATE outbox_jobs
@@ -62,10 +69,10 @@ pub(super) async fn work(
             &SAVE_CURSOR,
             &[
                 &job.job_id,
-                &next.try_get::<_, Timestamp>("event_created_at")?,
-                &next.try_get::<_, i64>("lane_id")?,
-                &next.try_get::<_, i64>("seq")?,
-                &delivery_id,
+                &last.try_get::<_, Timestamp>("event_created_at")?,
+                &last.try_get::<_, i64>("lane_id")?,
+                &last.try_get::<_, i64>("seq")?,
+                &last.try_get::<_, Uuid>("delivery_id")?,
             ],
         )
         .await?;
@@ -88,22 +95,22 @@ async fn has_open_writer(transaction: &Transaction<'_>, job: &Job) -> Result<boo
     Ok(transaction.fetch_one(&HAS_OPEN_WRITER, &[&job.job_id]).await?.try_get(0)?)
 }
 
-async fn next_letter(transaction: &Transaction<'_>, job: &Job, cursor: &Row) -> Result<Option<Row>, DatabaseError> {
+async fn next_letters(transaction: &Transaction<'_>, job: &Job, cursor: &Row) -> Result<Vec<Row>, DatabaseError> {
     // Selects only failures older than the job, so a replay that fails again is not repeated. The cursor is passed as
     // parameters so that the index `outbox_dlq_in_order` provides the order.
     statement!(
-        FIND_NEXT_LETTER = "
+        LIST_NEXT_LETTERS = "
         SELECT delivery_id, event_created_at, lane_id, seq FROM outbox_dlq
          WHERE state = 'dead' AND ($1::uuid IS NULL OR endpoint_id = $1) AND ($2::text IS NULL OR aggregate_id = $2)
            AND ($3::text IS NULL OR reason = $3) AND ($4::timestamptz IS NULL OR failed_at >= $4)
            AND failed_at < $5::timestamptz
            AND (event_created_at, lane_id, seq, delivery_id) > ($6::timestamptz, $7::bigint, $8::bigint, $9::uuid)
            AND ($10::text IS NULL OR cause = $10)
-         ORDER BY event_created_at, lane_id, seq, delivery_id LIMIT 1"
+         ORDER BY event_created_at, lane_id, seq, delivery_id LIMIT $11"
     );
     transaction
-        .fetch_optional(
-            &FIND_NEXT_LETTER,
+        .fetch_all(
+            &LIST_NEXT_LETTERS,
             &[
                 &job.endpoint_id,
                 &job.aggregate_id,
@@ -115,6 +122,7 @@ async fn next_letter(transaction: &Transaction<'_>, job: &Job, cursor: &Row) -> 
                 &cursor.try_get::<_, i64>("seq")?,
                 &cursor.try_get::<_, Uuid>("delivery_id")?,
                 &cursor.try_get::<_, Option<&str>>("cause")?,
+                &i64::from(job.rate).clamp(1, REPLAY_BATCH_MAX.into()),
             ],
         )
         .await

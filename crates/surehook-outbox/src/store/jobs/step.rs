@@ -1,7 +1,7 @@
 //! Runs one step of the next due job.
 //!
 //! A step makes no HTTP request, so the lock on the job's row is enough, and no lease is needed. It locks the job, then
-//! a lane, then a dead letter. Workers use the same order, which prevents deadlocks.
+//! lanes, then dead letters. Workers use the same order, which prevents deadlocks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -227,6 +227,9 @@ async fn work(
 
     let next_at = if progress.waits {
         now + (now.duration_since(job.created_at) / 20).clamp(POLL_INTERVAL[0], POLL_INTERVAL[1])
+    } else if job.kind == JobKind::Replay {
+        // One step may already queue a second's worth, so no unused capacity carries over.
+        pace::next(now, now, progress.done, job.rate)
     } else {
         pace::next(job.next_at, now, progress.done, job.rate)
     };

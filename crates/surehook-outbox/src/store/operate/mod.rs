@@ -61,7 +61,7 @@ pub use preview::{ReplayPreview, preview_replay, replay_refusal};
 pub use redeliver::redeliver;
 #[doc(hidden)]
 pub use replay::replay_in;
-pub(in crate::store) use replay::replay_placed;
+pub(in crate::store) use replay::{BATCH_MAX as REPLAY_BATCH_MAX, replay_batch};
 pub use replay::{ReplaySettings, Replayed, SubjectOf, replay};
 
 /// Returns the database's current time, which decides what is due.

@@ -4,8 +4,8 @@ use surehook_runtime::{Database, DatabaseError, RunStatement as _, Transaction, 
 use uuid::Uuid;
 
 use super::dead_letters::{DeadLetterState, find_dead_letter};
-use super::outdated::{Original, Topic};
-use super::replay::{ReplaySettings, Replayed, replay_in};
+use super::outdated::{Original, OutdatedCheck, Placement};
+use super::replay::{ReplaySettings, Replayed, read_letters, replay_in};
 
 /// Appends a finished delivery to its lane, with the same body. A dead letter is [replayed](super::replay()).
 ///
@@ -35,8 +35,11 @@ pub async fn redeliver_in(
     let entry = newest_entry(transaction, delivery_id).await?;
     Ok(match (find_dead_letter(transaction, delivery_id).await?, entry) {
         (Some(letter), _) if letter.state == DeadLetterState::Delivered && letter.body_bytes.is_some() => {
-            let topic = topic(transaction, Original::from(&letter), settings).await?;
-            match outdated(transaction, topic.as_ref(), 0).await? {
+            let Some(letter) = read_letters(transaction, &[delivery_id]).await?.pop() else {
+                return Ok(Replayed::Unknown);
+            };
+            let check = start_check(transaction, &letter.original, settings).await?;
+            match outdated(transaction, check, letter.original).await? {
                 Some(outdated) => outdated,
                 None => replay_in(transaction, delivery_id, &ReplaySettings { subject_of: None, ..*settings }).await?,
             }
@@ -54,7 +57,6 @@ struct Entry {
     original: Original,
     lane_id: i64,
     seq: i64,
-    last_seq: i64,
     pending: bool,
     endpoint_removed: bool,
 }
@@ -70,8 +72,11 @@ async fn newest_entry(transaction: &Transaction<'_>, delivery_id: Uuid) -> Resul
          WHERE d.delivery_id = $1 ORDER BY d.lane_id DESC, d.seq DESC LIMIT 1"
     );
     let Some(row) = transaction.fetch_optional(&FIND_NEWEST_ENTRY, &[&delivery_id]).await? else { return Ok(None) };
-    let original = read_row!(row => Original { endpoint_id, ordering_key, event_id, event_created_at; delivery_id });
-    Ok(Some(read_row!(row => Entry { lane_id, seq, last_seq, pending, endpoint_removed; original })))
+    let original = read_row!(row => Original {
+        endpoint_id, ordering_key, event_id, event_created_at, last_seq;
+        delivery_id, placement: Placement::Last,
+    });
+    Ok(Some(read_row!(row => Entry { lane_id, seq, pending, endpoint_removed; original })))
 }
 
 async fn append(
@@ -84,10 +89,7 @@ async fn append(
         return Ok(Replayed::BodyMissing);
     }
     // Most payloads are compared before the lane is locked, because producers wait for that lock.
-    let topic = topic(transaction, original.clone(), settings).await?;
-    if let Some(outdated) = outdated(transaction, topic.as_ref(), 0).await? {
-        return Ok(outdated);
-    }
+    let check = start_check(transaction, original, settings).await?;
     statement!(LOCK_LANE = "SELECT last_seq, done_seq FROM outbox_lanes WHERE lane_id = $1 FOR UPDATE");
     let Some(lane) = transaction.fetch_optional(&LOCK_LANE, &[&entry.lane_id]).await? else {
         return Ok(Replayed::Unknown);
@@ -97,7 +99,7 @@ async fn append(
     if newest_entry(transaction, original.delivery_id).await?.is_some_and(|newest| newest.seq != entry.seq) {
         return Ok(Replayed::AlreadyReplaying);
     }
-    if let Some(outdated) = outdated(transaction, topic.as_ref(), entry.last_seq).await? {
+    if let Some(outdated) = outdated(transaction, check, Original { last_seq, ..original.clone() }).await? {
         return Ok(outdated);
     }
     let delivery_id = if settings.new_id { Uuid::new_v4() } else { original.delivery_id };
@@ -123,20 +125,21 @@ async fn retain_event(transaction: &Transaction<'_>, original: &Original) -> Res
     Ok(transaction.fetch_optional(&IS_EVENT_KEPT, &[&original.event_id, &original.event_created_at]).await?.is_some())
 }
 
-async fn topic(
+async fn start_check(
     transaction: &Transaction<'_>,
-    original: Original,
+    original: &Original,
     settings: &ReplaySettings,
-) -> Result<Option<Topic>, DatabaseError> {
-    let Some(subject_of) = settings.subject_of else { return Ok(None) };
-    Topic::read(transaction, original, subject_of).await
+) -> Result<Option<OutdatedCheck>, DatabaseError> {
+    let Some(mut check) = settings.subject_of.map(OutdatedCheck::new) else { return Ok(None) };
+    check.read(transaction, std::slice::from_ref(original)).await?;
+    Ok(Some(check))
 }
 
 async fn outdated(
     transaction: &Transaction<'_>,
-    topic: Option<&Topic>,
-    after_seq: i64,
+    check: Option<OutdatedCheck>,
+    original: Original,
 ) -> Result<Option<Replayed>, DatabaseError> {
-    let Some(topic) = topic else { return Ok(None) };
-    topic.outdated_by(transaction, after_seq).await
+    let Some(mut check) = check else { return Ok(None) };
+    Ok(check.refusals(transaction, &[original]).await?.into_values().next())
 }

@@ -1,15 +1,23 @@
-//! Replays a dead letter: queues the body stored in `outbox_dlq` again, under the same id or a new one.
+//! Replays dead letters: queues the bodies stored in `outbox_dlq` again, under the same ids or new ones.
+//!
+//! One letter is a batch of one. A batch takes a fixed number of statements, except for letters that block their lanes.
 
-use std::sync::Arc;
+use std::collections::{HashMap, HashSet};
 
 use surehook_runtime::crash::point;
-use surehook_runtime::{Database, DatabaseError, RunStatement as _, Transaction, statement};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, Statement, Transaction, read_row, statement};
+use tokio_postgres::Row;
+use tokio_postgres::error::SqlState;
 use uuid::Uuid;
 
-use super::dead_letters::{DeadLetter, DeadLetterState, find_dead_letter};
+use super::dead_letters::DeadLetterState;
+use super::dismiss::BLOCKS_LANE;
 use super::head::revive_head;
-use super::outdated::tags::HigherTags;
-use super::outdated::{Original, Placement, Topic};
+use super::outdated::{Original, OutdatedCheck, Placement};
+use crate::store::column;
+
+/// The most dead letters of one batch.
+pub(in crate::store) const BATCH_MAX: u16 = 1_000;
 
 /// Extracts a payload's subject, such as the ref of a push. An event is not replayed after a newer one with the same
 /// subject. An event without a subject is never outdated, unless it is a pull request's that a surehook server relayed.
@@ -103,164 +111,233 @@ pub async fn replay(
     Ok(done)
 }
 
-/// Like [`replay`], in a transaction that the caller commits. The `preview` module must apply the same checks.
+/// Like [`replay`], in a transaction that the caller commits.
 pub async fn replay_in(
     transaction: &Transaction<'_>,
     delivery_id: Uuid,
     settings: &ReplaySettings,
 ) -> Result<Replayed, DatabaseError> {
-    replay_placed(transaction, delivery_id, settings, Placement::Last, None).await
+    Ok(replay_batch(transaction, &[delivery_id], &HashSet::new(), settings).await?.pop().unwrap_or(Replayed::Unknown))
 }
 
-/// Like [`replay_in`], for a caller that replays many dead letters, and may move them afterwards.
-pub(in crate::store) async fn replay_placed(
+/// Replays the first of these dead letters, at least one, and returns their outcomes. The letters are in the order of
+/// their events. The caller moves those in `sorted_later` to their places in their lanes afterwards.
+pub(in crate::store) async fn replay_batch(
     transaction: &Transaction<'_>,
-    delivery_id: Uuid,
+    delivery_ids: &[Uuid],
+    sorted_later: &HashSet<Uuid>,
     settings: &ReplaySettings,
-    placement: Placement,
-    higher_tags: Option<&Arc<HigherTags>>,
-) -> Result<Replayed, DatabaseError> {
-    let Some(letter) = find_dead_letter(transaction, delivery_id).await? else { return Ok(Replayed::Unknown) };
-    if letter.body_bytes.is_none() {
-        return Ok(Replayed::BodyMissing);
+) -> Result<Vec<Replayed>, DatabaseError> {
+    let mut letters = read_letters(transaction, delivery_ids).await?;
+    let found = column(&letters, Letter::id);
+    let mut check = settings.subject_of.map(OutdatedCheck::new);
+    if let Some(check) = &mut check {
+        let covered = check.read(transaction, &column(&letters, |letter| letter.original.clone())).await?;
+        letters.truncate(covered);
     }
-    let topic = match settings.subject_of {
-        Some(subject_of) => Topic::read(transaction, Original::from(&letter), subject_of).await?,
-        None => None,
-    };
-    // Comparing payloads is slow, so only deliveries added from now on are compared under the lane's lock.
-    let guard = match topic {
-        Some(mut topic) => {
-            topic.placement = placement;
-            topic.higher_tags = higher_tags.cloned();
-            let compared_until = last_seq(transaction, &letter).await?;
-            Some((topic.outdated_by(transaction, 0).await?, topic, compared_until))
-        }
-        None => None,
-    };
     point("replay.chosen");
-    // No lock is needed: after a concurrent removal, maintenance cancels the delivery.
-    statement!(ENDPOINT_EXISTS = "SELECT 1 FROM endpoints WHERE endpoint_id = $1 AND state <> 'removed'");
-    let endpoint = transaction.fetch_optional(&ENDPOINT_EXISTS, &[&letter.endpoint_id]).await?;
-    if endpoint.is_none() {
-        return Ok(Replayed::EndpointRemoved);
-    }
-    let Some(lane) = lock(transaction, &letter).await? else { return Ok(Replayed::Unknown) };
-    match lane.letter {
-        DeadLetterState::Replaying => return Ok(Replayed::AlreadyReplaying),
-        DeadLetterState::Replaced => return Ok(Replayed::AlreadyReplaced { by: lane.replaced_by }),
-        DeadLetterState::Delivered if settings.subject_of.is_some() => return Ok(Replayed::AlreadyDelivered),
-        DeadLetterState::Delivered | DeadLetterState::Dismissed | DeadLetterState::Dead => {}
-    }
-    if let Some((outdated, topic, compared_until)) = guard {
-        let outdated = match outdated {
-            _ if lane.is_blocked_by_dead_letter && topic.is_ordered() => topic.outdated_at_head_by(transaction).await?,
-            None if lane.last_seq > compared_until => topic.outdated_by(transaction, compared_until).await?,
-            outdated => outdated,
-        };
-        if let Some(outdated) = outdated {
-            return Ok(outdated);
+
+    // The letters and their lanes may have changed before they were locked.
+    let locked = lock(transaction, &letters).await?;
+    let mut letters = read_letters(transaction, &found[..locked]).await?;
+    for Letter { original, .. } in &mut letters {
+        if original.placement == Placement::Last && sorted_later.contains(&original.delivery_id) {
+            original.placement = Placement::InEventOrder;
         }
     }
-    let done = send_again(transaction, &letter, settings, &lane).await?;
-    point("replay.written");
-    Ok(done)
+    let mut outcomes = refusals(transaction, &letters, check.as_mut()).await?;
+    letters.retain(|letter| !outcomes.contains_key(&letter.id()));
+
+    if let Some(check) = &check {
+        // A lower tag of the same push must not follow a higher one.
+        letters.sort_by_key(|letter| (letter.original.event_created_at, check.position(letter.id())));
+    }
+    if !letters.is_empty() {
+        outcomes.extend(send_again(transaction, &letters, settings).await?);
+        point("replay.written");
+    }
+
+    let handled = delivery_ids.iter().take_while(|id| Some(*id) != found.get(locked));
+    Ok(handled.map(|id| outcomes.remove(id).unwrap_or(Replayed::Unknown)).collect())
 }
 
-/// The last position in the dead letter's lane, or 0 if the lane was removed.
-async fn last_seq(transaction: &Transaction<'_>, letter: &DeadLetter) -> Result<i64, DatabaseError> {
-    statement!(
-        READ_LAST_SEQ = "
-        SELECT last_seq FROM outbox_lanes
-         WHERE lane_id = (SELECT lane_id FROM outbox_lane_keys WHERE endpoint_id = $1 AND ordering_key = $2)"
-    );
-    let row = transaction.fetch_optional(&READ_LAST_SEQ, &[&letter.endpoint_id, &letter.ordering_key]).await?;
-    row.map_or(Ok(0), |row| Ok(row.try_get(0)?))
-}
-
-/// The letter's lane and the letter, both locked.
-struct Lane {
-    lane_id: i64,
-    last_seq: i64,
-    done_seq: i64,
-    /// The dead letter is the head of the lane and blocks it.
-    is_blocked_by_dead_letter: bool,
-    /// The dead letter's state under the lock.
-    letter: DeadLetterState,
+/// A dead letter, with the state of its endpoint and lane.
+pub(super) struct Letter {
+    pub(super) original: Original,
+    state: DeadLetterState,
     replaced_by: Option<Uuid>,
+    has_body: bool,
+    is_endpoint_removed: bool,
+    /// The current lane of its ordering key, or 0. Maintenance removes idle lanes.
+    lane_id: i64,
+    done_seq: i64,
+    /// It is the head of that lane, and blocks it.
+    blocks_lane: bool,
 }
 
-/// Locks the lane and then the dead letter, in the same order as workers. Returns `None` if the dead letter is gone.
-async fn lock(transaction: &Transaction<'_>, letter: &DeadLetter) -> Result<Option<Lane>, DatabaseError> {
-    // Maintenance may have removed the idle lane.
-    statement!(CREATE_LANE = "SELECT outbox_make_lanes(ARRAY[$1::uuid], ARRAY[$2::text], NULL)");
-    transaction.run(&CREATE_LANE, &[&letter.endpoint_id, &letter.ordering_key]).await?;
-    statement!(
-        LOCK_LANE = "
-        SELECT lane_id, last_seq, done_seq, coalesce(ready_at = 'infinity', false) AS blocked
-          FROM outbox_lanes
-         WHERE lane_id = (SELECT lane_id FROM outbox_lane_keys WHERE endpoint_id = $1 AND ordering_key = $2)
-           FOR UPDATE"
-    );
-    let lane = transaction.fetch_one(&LOCK_LANE, &[&letter.endpoint_id, &letter.ordering_key]).await?;
-    statement!(
-        LOCK_LETTER = "SELECT state, lane_id, seq, replaced_by FROM outbox_dlq WHERE delivery_id = $1 FOR UPDATE"
-    );
-    let letter = transaction.fetch_optional(&LOCK_LETTER, &[&letter.delivery_id]).await?;
-    let Some(letter) = letter else { return Ok(None) };
-    let lane_id: i64 = lane.try_get("lane_id")?;
-    let done_seq: i64 = lane.try_get("done_seq")?;
-    let failed_position: (i64, i64) = (letter.try_get("lane_id")?, letter.try_get("seq")?);
-    Ok(Some(Lane {
-        lane_id,
-        last_seq: lane.try_get("last_seq")?,
-        done_seq,
-        is_blocked_by_dead_letter: lane.try_get("blocked")? && failed_position == (lane_id, done_seq + 1),
-        letter: letter.try_get("state")?,
-        replaced_by: letter.try_get("replaced_by")?,
-    }))
+impl Letter {
+    pub(super) fn id(&self) -> Uuid {
+        self.original.delivery_id
+    }
+
+    fn lane_key(&self) -> (Uuid, &str) {
+        (self.original.endpoint_id, &self.original.ordering_key)
+    }
 }
 
-/// Queues the dead letter. The caller has locked it and its lane.
+/// Reads those of these dead letters that exist, in this order.
+pub(super) async fn read_letters(client: &impl Sql, delivery_ids: &[Uuid]) -> Result<Vec<Letter>, DatabaseError> {
+    statement!(READ_LETTERS = include_str!("sql/replay_letters.sql"), BLOCKS_LANE);
+    let mut letters = Vec::new();
+    for row in client.fetch_all(&READ_LETTERS, &[&delivery_ids]).await? {
+        let mut original = read_row!(row => Original {
+            delivery_id, endpoint_id, ordering_key, event_id, event_created_at, last_seq;
+            placement: Placement::Last,
+        });
+        if row.try_get("blocks_lane")? && original.is_ordered() {
+            original.placement = Placement::Head;
+        }
+        letters.push(read_row!(row => Letter {
+            state, replaced_by, has_body, is_endpoint_removed, lane_id, done_seq, blocks_lane;
+            original,
+        }));
+    }
+    Ok(letters)
+}
+
+/// Says why each of these letters cannot be replayed, unless it can. Without a check, the replay is forced.
+pub(super) async fn refusals(
+    client: &impl Sql,
+    letters: &[Letter],
+    check: Option<&mut OutdatedCheck>,
+) -> Result<HashMap<Uuid, Replayed>, DatabaseError> {
+    let mut refusals = HashMap::new();
+    let mut others = Vec::new();
+    for letter in letters {
+        let refusal = match letter.state {
+            _ if !letter.has_body => Replayed::BodyMissing,
+            // No lock is needed: after a concurrent removal, maintenance cancels the delivery.
+            _ if letter.is_endpoint_removed => Replayed::EndpointRemoved,
+            DeadLetterState::Replaying => Replayed::AlreadyReplaying,
+            DeadLetterState::Replaced => Replayed::AlreadyReplaced { by: letter.replaced_by },
+            DeadLetterState::Delivered if check.is_some() => Replayed::AlreadyDelivered,
+            DeadLetterState::Delivered | DeadLetterState::Dismissed | DeadLetterState::Dead => {
+                others.push(letter.original.clone());
+                continue;
+            }
+        };
+        refusals.insert(letter.id(), refusal);
+    }
+    if let Some(check) = check {
+        refusals.extend(check.refusals(client, &others).await?);
+    }
+    Ok(refusals)
+}
+
+/// Locks the lanes and then the dead letters, in the same order as workers. Returns how many of the first letters that
+/// covers. It waits only for the first lane, so it cannot deadlock with a producer, or delay other lanes meanwhile.
+async fn lock(transaction: &Transaction<'_>, letters: &[Letter]) -> Result<usize, DatabaseError> {
+    statement!(LOCK_FIRST_LANE = include_str!("sql/replay_lock_lanes.sql"), WAITING = "");
+    statement!(LOCK_OTHER_LANES = include_str!("sql/replay_lock_lanes.sql"), WAITING = "SKIP LOCKED");
+    statement!(LOCK_LETTERS = "SELECT FROM outbox_dlq WHERE delivery_id = ANY ($1) ORDER BY delivery_id FOR UPDATE");
+
+    // The others are refused anyway, and a removed endpoint must get no new lane.
+    let needs_lane = |letter: &Letter| letter.has_body && !letter.is_endpoint_removed;
+    let mut seen = HashSet::new();
+    let lanes = Vec::from_iter(letters.iter().filter(|letter| needs_lane(letter) && seen.insert(letter.lane_key())));
+    let Some((first, others)) = lanes.split_at_checked(1) else { return Ok(letters.len()) };
+
+    // Maintenance may have removed an idle lane.
+    run_for_lanes(transaction, &CREATE_LANES, first).await?;
+    let mut rows = run_for_lanes(transaction, &LOCK_FIRST_LANE, first).await?;
+    if rows.is_empty() {
+        return Err(DatabaseError::Unsuitable("the dead letter's lane was just removed; try again".into()));
+    }
+    if !others.is_empty() {
+        try_create_lanes(transaction, others).await?;
+        rows.extend(run_for_lanes(transaction, &LOCK_OTHER_LANES, others).await?);
+    }
+
+    let locked: HashSet<(Uuid, &str)> = rows.iter().map(|row| (row.get(0), row.get(1))).collect();
+    let covered =
+        letters.iter().take_while(|letter| !needs_lane(letter) || locked.contains(&letter.lane_key())).count();
+    let to_send = Vec::from_iter(letters[..covered].iter().filter(|letter| needs_lane(letter)).map(Letter::id));
+    transaction.run(&LOCK_LETTERS, &[&to_send]).await?;
+    Ok(covered)
+}
+
+statement!(CREATE_LANES = "SELECT outbox_make_lanes($1, $2, NULL)");
+
+/// Creates the missing lanes of these letters, or none if a producer is creating one of them. That producer could be
+/// waiting for the lane that the caller has locked.
+async fn try_create_lanes(transaction: &Transaction<'_>, letters: &[&Letter]) -> Result<(), DatabaseError> {
+    statement!(START_ATTEMPT = "SAVEPOINT lanes; SET LOCAL lock_timeout = '20ms'");
+    statement!(KEEP_ATTEMPT = "SET LOCAL lock_timeout TO DEFAULT; RELEASE lanes");
+    statement!(UNDO_ATTEMPT = "ROLLBACK TO lanes; RELEASE lanes");
+    let missing = Vec::from_iter(letters.iter().copied().filter(|letter| letter.lane_id == 0));
+    if missing.is_empty() {
+        return Ok(());
+    }
+
+    transaction.run_batch(&START_ATTEMPT).await?;
+    match run_for_lanes(transaction, &CREATE_LANES, &missing).await {
+        Ok(_) => transaction.run_batch(&KEEP_ATTEMPT).await,
+        Err(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => transaction.run_batch(&UNDO_ATTEMPT).await,
+        Err(error) => Err(error),
+    }
+}
+
+/// Runs a statement whose parameters are the endpoints and the ordering keys of these letters.
+async fn run_for_lanes(
+    transaction: &Transaction<'_>,
+    statement: &Statement,
+    letters: &[&Letter],
+) -> Result<Vec<Row>, DatabaseError> {
+    let (endpoint_ids, ordering_keys): (Vec<Uuid>, Vec<&str>) = letters.iter().map(|letter| letter.lane_key()).unzip();
+    transaction.fetch_all(statement, &[&endpoint_ids, &ordering_keys]).await
+}
+
+/// Queues the dead letters in this order. The caller has locked them and their lanes.
 async fn send_again(
     transaction: &Transaction<'_>,
-    letter: &DeadLetter,
+    letters: &[Letter],
     settings: &ReplaySettings,
-    lane: &Lane,
-) -> Result<Replayed, DatabaseError> {
-    let delivery_id = if settings.new_id {
-        replace(transaction, letter.delivery_id).await?
+) -> Result<HashMap<Uuid, Replayed>, DatabaseError> {
+    let mut sent_ids = column(letters, Letter::id);
+    if settings.new_id {
+        sent_ids = replace(transaction, &sent_ids).await?;
     } else {
         statement!(
             MARK_REPLAYING = "
             UPDATE outbox_dlq SET state = 'replaying', replays = replays + 1, updated_at = clock_timestamp()
-             WHERE delivery_id = $1"
+             WHERE delivery_id = ANY ($1)"
         );
-        transaction.run(&MARK_REPLAYING, &[&letter.delivery_id]).await?;
-        letter.delivery_id
-    };
-    let Lane { lane_id, last_seq, done_seq, .. } = *lane;
-    if lane.is_blocked_by_dead_letter {
-        set_head_id(transaction, lane_id, done_seq + 1, delivery_id).await?;
-        revive_head(transaction, lane_id).await?;
-        return Ok(Replayed::Revived { delivery_id });
+        transaction.run(&MARK_REPLAYING, &[&sent_ids]).await?;
     }
-    statement!(
-        INSERT_REPLAY = "
-        INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, webhook_name,
-                                       aggregate_id, replay, created_at)
-        SELECT $2, $3, q.delivery_id, q.event_id, q.event_created_at, q.webhook_name, q.aggregate_id, true,
-               clock_timestamp()
-          FROM outbox_dlq AS q WHERE q.delivery_id = $1"
-    );
-    transaction.run(&INSERT_REPLAY, &[&delivery_id, &lane_id, &(last_seq + 1)]).await?;
-    statement!(
-        EXTEND_LANE = "
-        UPDATE outbox_lanes SET last_seq = last_seq + 1, ready_at = coalesce(ready_at, clock_timestamp())
-         WHERE lane_id = $1"
-    );
-    transaction.run(&EXTEND_LANE, &[&lane_id]).await?;
-    Ok(Replayed::Appended { delivery_id, ahead: last_seq - done_seq })
+
+    let mut outcomes = HashMap::new();
+    let mut lane_ends = HashMap::new();
+    let mut appended = Vec::new();
+    for (letter, delivery_id) in letters.iter().zip(sent_ids) {
+        let Letter { lane_id, done_seq, .. } = *letter;
+        if letter.blocks_lane {
+            set_head_id(transaction, lane_id, done_seq + 1, delivery_id).await?;
+            revive_head(transaction, lane_id).await?;
+            outcomes.insert(letter.id(), Replayed::Revived { delivery_id });
+        } else {
+            let last_seq = lane_ends.entry(lane_id).or_insert(letter.original.last_seq);
+            outcomes.insert(letter.id(), Replayed::Appended { delivery_id, ahead: *last_seq - done_seq });
+            *last_seq += 1;
+            appended.push((delivery_id, lane_id, *last_seq));
+        }
+    }
+
+    statement!(APPEND_REPLAYS = include_str!("sql/replay_append.sql"));
+    let delivery_ids = column(&appended, |(delivery_id, _, _)| *delivery_id);
+    let lane_ids = column(&appended, |(_, lane_id, _)| *lane_id);
+    let positions = column(&appended, |(_, _, seq)| *seq);
+    transaction.run(&APPEND_REPLAYS, &[&delivery_ids, &lane_ids, &positions]).await?;
+    Ok(outcomes)
 }
 
 /// Sets the id of a locked lane's head. If that changes it, the receiver cannot have seen it.
@@ -277,26 +354,26 @@ async fn set_head_id(transaction: &Transaction<'_>, lane_id: i64, seq: i64, id: 
     Ok(())
 }
 
-/// Copies a dead letter under a new id, marks the original as replaced, and returns the new id.
-async fn replace(transaction: &Transaction<'_>, delivery_id: Uuid) -> Result<Uuid, DatabaseError> {
-    let new_id = Uuid::new_v4();
+/// Copies dead letters under new ids, marks the originals as replaced, and returns the new ids.
+async fn replace(transaction: &Transaction<'_>, delivery_ids: &[Uuid]) -> Result<Vec<Uuid>, DatabaseError> {
+    let new_ids = column(delivery_ids, |_| Uuid::new_v4());
     statement!(
-        COPY_LETTER = "
+        COPY_LETTERS = "
         INSERT INTO outbox_dlq
                (delivery_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id,
                 aggregate_name, webhook_name, format, headers, body, reason, attempts, last_status_code, last_error,
                 lane_id, seq, event_created_at, failed_at, state, replays, updated_at, may_be_outdated)
-        SELECT $2, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id,
+        SELECT new_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id,
                aggregate_name, webhook_name, format, headers, body, reason, 0, last_status_code, last_error,
                lane_id, seq, event_created_at, failed_at, 'replaying', 1, clock_timestamp(), may_be_outdated
-          FROM outbox_dlq WHERE delivery_id = $1"
+          FROM unnest($1::uuid[], $2::uuid[]) AS copied (delivery_id, new_id) JOIN outbox_dlq USING (delivery_id)"
     );
-    transaction.run(&COPY_LETTER, &[&delivery_id, &new_id]).await?;
+    transaction.run(&COPY_LETTERS, &[&delivery_ids, &new_ids]).await?;
     statement!(
         MARK_REPLACED = "
-        UPDATE outbox_dlq SET state = 'replaced', replaced_by = $2, updated_at = clock_timestamp()
-         WHERE delivery_id = $1"
+        UPDATE outbox_dlq AS q SET state = 'replaced', replaced_by = copied.new_id, updated_at = clock_timestamp()
+          FROM unnest($1::uuid[], $2::uuid[]) AS copied (delivery_id, new_id) WHERE q.delivery_id = copied.delivery_id"
     );
-    transaction.run(&MARK_REPLACED, &[&delivery_id, &new_id]).await?;
-    Ok(new_id)
+    transaction.run(&MARK_REPLACED, &[&delivery_ids, &new_ids]).await?;
+    Ok(new_ids)
 }

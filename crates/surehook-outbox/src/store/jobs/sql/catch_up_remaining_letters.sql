@@ -4,7 +4,7 @@
 --
 -- `is_sent_in_order` is true if a letter's replay will arrive before the pending deliveries of newer events. For that,
 -- they must share a lane that catch_up_sort_lanes.sql sorts, and whose head has not arrived yet.
-SELECT q.delivery_id, q.event_id,
+SELECT q.delivery_id,
        (SELECT q.ordering_key <> q.event_id::text AND l.ready_at < 'infinity' AND l.owner IS NULL
                AND NOT l.may_have_arrived
           FROM outbox_lanes AS l WHERE l.lane_id = q.lane_id) IS TRUE AS is_sent_in_order

@@ -7,7 +7,7 @@
 --
 -- Affects one row for each replayed letter.
 WITH letters AS (
-    -- Mark the letters. The caller replays the others one by one: those in a blocked lane, whose `ready_at` is
+    -- Mark the letters. The caller replays the others with checks: those in a blocked lane, whose `ready_at` is
     -- infinity, and those of built-in events, which can be outdated.
     UPDATE outbox_dlq AS e SET state = 'replaying', replays = e.replays + 1, updated_at = clock_timestamp()
       FROM unnest($2::bigint[]) AS locked (lane_id) JOIN outbox_lanes AS l USING (lane_id)

@@ -19,7 +19,7 @@ use super::rule::{NewerDelivery, OutdatedRule, SubjectKind};
 pub(super) const EXPIRED_OUTDATING: Fragment = fragment!(include_str!("sql/expired_outdating.sql"));
 
 /// The subject query for a push.
-pub(super) const REF_SUBJECT: &str = "
+const REF_SUBJECT: &str = "
     SELECT outbox_subject_hash(e.aggregate_id, outbox_push_ref(e.payload)), e.created_at, e.position_in_call, NULL
      WHERE e.event_type = 'RepositoryPushed'";
 
@@ -35,13 +35,26 @@ const LANE_SUBJECT: &str = "
     SELECT outbox_subject_hash(e.ordering_key, outbox_lane_subject(e.payload)), e.created_at, e.position_in_call, NULL
      WHERE NOT outbox_is_repository_event(e.event_type)";
 
+/// A query that has a row if history after `own` was removed without a summary. It contains the subject query `{SUBJECT}`.
+pub(super) const LACKS_SUMMARY: Fragment = fragment!(include_str!("sql/expired_lacks_summary.sql"));
+
+/// Whether the dead letter `own.delivery_id` must count as outdated although no newer event is known. Retention of an
+/// earlier release, or an operator who detaches a partition, removes history without storing its subjects.
+pub(super) const IS_PRESUMED: &str = "
+    (SELECT may_be_outdated OR is_outdated AND event_created_at < (SELECT removed_until FROM outbox_retention)
+       FROM outbox_dlq WHERE delivery_id = own.delivery_id) IS TRUE";
+
+/// The subject query for a push or an event of a pull request.
+pub(super) fn repository_subject(rule: OutdatedRule) -> String {
+    if rule.covers(SubjectKind::PullRequest) {
+        return format!("{REF_SUBJECT} UNION ALL {PULL_REQUEST_SUBJECT}");
+    }
+    REF_SUBJECT.to_owned()
+}
+
 /// The subject query for any kind of event.
 pub(in crate::store) fn any_subject(rule: OutdatedRule) -> String {
-    let mut queries = vec![REF_SUBJECT, LANE_SUBJECT];
-    if rule.covers(SubjectKind::PullRequest) {
-        queries.push(PULL_REQUEST_SUBJECT);
-    }
-    queries.join(" UNION ALL ")
+    format!("{} UNION ALL {LANE_SUBJECT}", repository_subject(rule))
 }
 
 /// Finds the expired delivery that outdates one whose subject is compared within its lane.
@@ -67,34 +80,26 @@ pub(super) async fn find_in_lane(
     client.fetch_optional(&FIND_EXPIRED_IN_LANE, params).await?.as_ref().map(NewerDelivery::from_row).transpose()
 }
 
-/// Whether a dead letter must count as outdated although no newer event is known. Retention of an earlier release, or
-/// an operator who detaches a partition, removes history without storing its subjects.
+/// See [`IS_PRESUMED`].
 pub(super) async fn is_presumed_outdated(client: &impl Sql, delivery_id: Uuid) -> Result<bool, DatabaseError> {
-    statement!(
-        IS_PRESUMED_OUTDATED = "
-        SELECT FROM outbox_dlq
-         WHERE delivery_id = $1
-           AND (may_be_outdated OR is_outdated AND event_created_at < (SELECT removed_until FROM outbox_retention))"
-    );
-    Ok(client.fetch_optional(&IS_PRESUMED_OUTDATED, &[&delivery_id]).await?.is_some())
+    statement!(IS_PRESUMED_OUTDATED = "SELECT {IS_PRESUMED} FROM (SELECT $1::uuid AS delivery_id) AS own", IS_PRESUMED);
+    Ok(client.fetch_one(&IS_PRESUMED_OUTDATED, &[&delivery_id]).await?.try_get(0)?)
 }
 
-/// Whether an event must count as outdated at an endpoint, because retention has removed later ones without a summary.
-/// With `only_of_repository`, an alert or an application's event never does.
+/// Whether a repository's event must count as outdated at an endpoint, because retention has removed later ones without
+/// a summary.
 pub(super) async fn lacks_summary(
     client: &impl Sql,
     rule: OutdatedRule,
     (endpoint_id, event_id): (Uuid, Uuid),
-    only_of_repository: bool,
 ) -> Result<bool, DatabaseError> {
-    Ok(client
-        .fetch_optional(&find_missing_summary(rule), &[&endpoint_id, &event_id, &only_of_repository])
-        .await?
-        .is_some())
+    Ok(client.fetch_optional(&find_missing_summary(rule), &[&endpoint_id, &event_id]).await?.is_some())
 }
 
 statement! {
-    fn find_missing_summary(rule: OutdatedRule) = include_str!("sql/expired_lacks_summary.sql"),
-        SUBJECT = any_subject(rule);
+    fn find_missing_summary(rule: OutdatedRule) =
+        "SELECT FROM (SELECT $1::uuid AS endpoint_id, $2::uuid AS event_id) AS own, LATERAL ({LACKS_SUMMARY}) AS found",
+        LACKS_SUMMARY,
+        SUBJECT = repository_subject(rule);
     shapes = OutdatedRule::SHAPES.map(find_missing_summary);
 }

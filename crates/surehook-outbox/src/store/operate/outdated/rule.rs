@@ -6,13 +6,17 @@
 //!
 //! In the SQL fragments, `own` has the `endpoint_id`, `event_id` and `created_at` of the event in question.
 
+use std::collections::HashMap;
+
 use jiff::Timestamp;
 use strum::VariantArray;
 use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Sql, fragment, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::expired::{self, EXPIRED_OUTDATING, PULL_REQUEST_SUBJECT, REF_SUBJECT};
+use super::Original;
+use super::expired::{self, EXPIRED_OUTDATING, repository_subject};
+use crate::store::column;
 
 /// A query for up to `{LIMIT}` deliveries that outdate the push `own`, among the newest `{EXAMINED_MAX}` events. It
 /// contains `{COUNTED_DELIVERY}`.
@@ -20,6 +24,9 @@ const OUTDATING_PUSHES: Fragment = fragment!(include_str!("sql/rule_outdating_pu
 
 /// Like [`OUTDATING_PUSHES`], for an event of a pull request.
 pub(in crate::store) const OUTDATING_CHANGES: Fragment = fragment!(include_str!("sql/rule_outdating_changes.sql"));
+
+/// A query for the outdated ones among the deliveries `{ASKED}`.
+const OUTDATED_AMONG: Fragment = fragment!(include_str!("sql/rule_outdated_among.sql"));
 
 /// A query for the delivery by which the event `newer` outdates older ones at the endpoint of `own`, if there is one.
 /// It contains `{COUNTS_PENDING}` and `{NEEDS_NO_BUILD}`.
@@ -36,18 +43,6 @@ const NEEDS_NO_BUILD: &str = "
 pub(in crate::store) enum SubjectKind {
     Ref,
     PullRequest,
-}
-
-impl SubjectKind {
-    /// The query for the deliveries that outdate such an event: stored ones, and then an expired one.
-    pub(super) fn outdating_deliveries(self) -> String {
-        let (stored, subject) = match self {
-            Self::Ref => (OUTDATING_PUSHES, REF_SUBJECT),
-            Self::PullRequest => (OUTDATING_CHANGES, PULL_REQUEST_SUBJECT),
-        };
-        let expired = EXPIRED_OUTDATING.to_string().replace("{SUBJECT}", subject);
-        format!("({stored}) UNION ALL ({expired}) LIMIT {{LIMIT}}")
-    }
 }
 
 /// The deliveries of newer events that a check considers.
@@ -72,6 +67,7 @@ impl Counted {
 }
 
 /// A delivery that outdates an event.
+#[derive(Clone, Copy)]
 pub(super) struct NewerDelivery {
     pub(super) delivery_id: Uuid,
     pub(super) event_id: Uuid,
@@ -121,7 +117,7 @@ impl OutdatedRule {
         Ok(read_row!(row => OutdatedRule { has_ref_index, has_builds }))
     }
 
-    /// Whether [`SubjectKind::outdating_deliveries`] works for such events.
+    /// Whether the rule works for such events.
     pub(in crate::store) fn covers(self, kind: SubjectKind) -> bool {
         match kind {
             SubjectKind::Ref => self.has_ref_index,
@@ -129,13 +125,51 @@ impl OutdatedRule {
         }
     }
 
-    pub(super) fn covered_kinds(self) -> Vec<SubjectKind> {
-        Vec::from_iter([SubjectKind::Ref, SubjectKind::PullRequest].into_iter().filter(|kind| self.covers(*kind)))
-    }
-
     /// The value of `{NEEDS_NO_BUILD}` in [`COUNTED_DELIVERY`].
     pub(in crate::store) fn needs_no_build(self) -> &'static str {
         if self.has_builds { NEEDS_NO_BUILD } else { "false" }
+    }
+
+    /// A query for up to `limit` deliveries that outdate `own`, stored or expired, newest event first. It examines the
+    /// newest `examined_max` events.
+    fn outdating_deliveries(self, counted: Counted, examined_max: &str, limit: u32) -> String {
+        let expired = EXPIRED_OUTDATING.to_string().replace("{SUBJECT}", &repository_subject(self));
+        let changes = if self.has_builds { format!("UNION ALL ({OUTDATING_CHANGES})") } else { String::new() };
+        format!("({OUTDATING_PUSHES}) {changes} UNION ALL ({expired}) ORDER BY happened_at DESC, tiebreak DESC LIMIT {limit}")
+            .replace("{EXAMINED_MAX}", examined_max)
+            .replace("{LIMIT}", &limit.to_string())
+            .replace("{COUNTED_DELIVERY}", &COUNTED_DELIVERY.to_string())
+            .replace("{COUNTS_PENDING}", counted.counts_pending())
+            .replace("{NEEDS_NO_BUILD}", self.needs_no_build())
+    }
+
+    /// A query for the outdated ones among the rows of `letters`, which examines the newest `examined_max` events of
+    /// each subject.
+    pub(super) fn outdated_letters(self, counted: Counted, examined_max: &str) -> String {
+        OUTDATED_AMONG
+            .to_string()
+            .replace("{ASKED}", "SELECT delivery_id, endpoint_id, event_id, event_created_at FROM letters")
+            .replace("{SUBJECT}", &repository_subject(self))
+            .replace("{OUTDATING_DELIVERIES}", &self.outdating_deliveries(counted, examined_max, 1))
+    }
+
+    /// Finds the newest delivery that outdates each of these, by the id of the outdated one.
+    pub(super) async fn find_newest(
+        self,
+        client: &impl Sql,
+        originals: &[&Original],
+        counted: Counted,
+    ) -> Result<HashMap<Uuid, NewerDelivery>, DatabaseError> {
+        if originals.is_empty() {
+            return Ok(HashMap::new());
+        }
+        let delivery_ids = column(originals, |original| original.delivery_id);
+        let endpoint_ids = column(originals, |original| original.endpoint_id);
+        let event_ids = column(originals, |original| original.event_id);
+        let times = column(originals, |original| original.event_created_at);
+        let statement = find_outdated(self, counted);
+        let rows = client.fetch_all(&statement, &[&delivery_ids, &endpoint_ids, &event_ids, &times]).await?;
+        rows.iter().map(|row| Ok((row.try_get("outdated_id")?, NewerDelivery::from_row(row)?))).collect()
     }
 
     /// Finds up to `limit` deliveries that outdate an event at an endpoint, newest event first.
@@ -143,11 +177,10 @@ impl OutdatedRule {
         self,
         client: &impl Sql,
         (endpoint_id, event_id): (Uuid, Uuid),
-        kind: SubjectKind,
         counted: Counted,
         limit: u32,
     ) -> Result<Vec<NewerDelivery>, DatabaseError> {
-        let statement = find_outdating(self, kind, counted, limit);
+        let statement = find_outdating(self, counted, limit);
         client.fetch_all(&statement, &[&endpoint_id, &event_id]).await?.iter().map(NewerDelivery::from_row).collect()
     }
 
@@ -158,35 +191,36 @@ impl OutdatedRule {
         event_id: Uuid,
         counted: Counted,
     ) -> Result<Option<Uuid>, DatabaseError> {
-        for kind in self.covered_kinds() {
-            if let Some(newer) = self.find(client, (endpoint_id, event_id), kind, counted, 1).await?.pop() {
-                return Ok(Some(newer.event_id));
-            }
+        if self.has_ref_index
+            && let Some(newer) = self.find(client, (endpoint_id, event_id), counted, 1).await?.pop()
+        {
+            return Ok(Some(newer.event_id));
         }
-        Ok(expired::lacks_summary(client, self, (endpoint_id, event_id), true).await?.then_some(Uuid::nil()))
+        Ok(expired::lacks_summary(client, self, (endpoint_id, event_id)).await?.then_some(Uuid::nil()))
+    }
+
+    /// Every rule with every way of counting, for the shapes of statements.
+    fn counting_shapes() -> impl Iterator<Item = (Self, Counted)> {
+        Self::SHAPES.into_iter().flat_map(|rule| Counted::VARIANTS.iter().map(move |counted| (rule, *counted)))
     }
 }
 
 statement! {
+    fn find_outdated(rule: OutdatedRule, counted: Counted) = "
+        WITH letters (delivery_id, endpoint_id, event_id, event_created_at) AS (
+            SELECT unnest($1::uuid[]), unnest($2::uuid[]), unnest($3::uuid[]), unnest($4::timestamptz[]))
+        {OUTDATED_AMONG}",
+        OUTDATED_AMONG = rule.outdated_letters(counted, "ALL");
+    shapes = OutdatedRule::counting_shapes().map(|(rule, counted)| find_outdated(rule, counted));
+}
+
+statement! {
     /// `OFFSET 0` finds the event by its id, and keeps the planner from computing `min` by a scan in the order of time.
-    fn find_outdating(rule: OutdatedRule, kind: SubjectKind, counted: Counted, limit: u32) = "
+    fn find_outdating(rule: OutdatedRule, counted: Counted, limit: u32) = "
         SELECT o.delivery_id, o.event_id, o.event_created_at, o.is_published
           FROM (SELECT $1::uuid AS endpoint_id, $2::uuid AS event_id, min(created_at) AS created_at
                   FROM (SELECT created_at FROM outbox_events WHERE event_id = $2 OFFSET 0) AS stored) AS own
          CROSS JOIN LATERAL ({OUTDATING_DELIVERIES}) AS o",
-        OUTDATING_DELIVERIES = kind.outdating_deliveries(),
-        EXAMINED_MAX = "ALL",
-        LIMIT = limit,
-        COUNTED_DELIVERY,
-        COUNTS_PENDING = counted.counts_pending(),
-        NEEDS_NO_BUILD = rule.needs_no_build();
-    shapes = {
-        let mut shapes = Vec::new();
-        for rule in OutdatedRule::SHAPES {
-            for kind in rule.covered_kinds() {
-                shapes.extend(Counted::VARIANTS.iter().map(|counted| find_outdating(rule, kind, *counted, 1)));
-            }
-        }
-        shapes
-    };
+        OUTDATING_DELIVERIES = rule.outdating_deliveries(counted, "ALL", limit);
+    shapes = OutdatedRule::counting_shapes().map(|(rule, counted)| find_outdating(rule, counted, 1));
 }

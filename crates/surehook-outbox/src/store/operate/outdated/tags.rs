@@ -5,7 +5,6 @@
 //! does not replace the lower one: that release was never built, so its dead letter still alerts.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Sql, fragment, read_row, statement};
 use uuid::Uuid;
@@ -29,7 +28,6 @@ pub(in crate::store) const TAGS_WITH_PREFIX: &str = r#"
            BETWEEN own.aggregate_id || ' ' || own.prefix || '0' AND own.aggregate_id || ' ' || own.prefix || ':'"#;
 
 /// The delivery of a tag that outdates a lower one.
-#[derive(Clone)]
 pub(super) struct HigherTag {
     /// The start of both refs, such as `refs/tags/v`.
     pub(super) prefix: String,
@@ -43,33 +41,6 @@ pub async fn has_higher_tag(client: &impl Sql, endpoint_id: Uuid, event_id: Uuid
     Ok(find(client, rule, (endpoint_id, event_id), Counted::All).await?.is_some())
 }
 
-/// The higher tags of many dead letters, found at once. Finding each letter's own reads all later tags every time.
-pub(in crate::store) struct HigherTags {
-    all: TagsByEvent,
-    ahead_of_lane: TagsByEvent,
-}
-
-/// The key is an endpoint and an event.
-type TagsByEvent = HashMap<(Uuid, Uuid), HigherTag>;
-
-impl HigherTags {
-    /// `events` has an endpoint and an event for each letter. The result stays valid while the letters are replayed in
-    /// the order of their events, because only a later tag outdates another.
-    pub(in crate::store) async fn read(client: &impl Sql, events: &[(Uuid, Uuid)]) -> Result<Arc<Self>, DatabaseError> {
-        let rule = OutdatedRule::read(client).await?;
-        let all = find_many(client, rule, events, Counted::All).await?;
-        // Fewer deliveries count ahead of the lane, so only these events can be outdated there.
-        let outdated = Vec::from_iter(all.keys().copied());
-        let ahead_of_lane = find_many(client, rule, &outdated, Counted::AheadOfLane).await?;
-        Ok(Arc::new(Self { all, ahead_of_lane }))
-    }
-
-    pub(super) fn get(&self, event: (Uuid, Uuid), counted: Counted) -> Option<HigherTag> {
-        let tags = if counted == Counted::AheadOfLane { &self.ahead_of_lane } else { &self.all };
-        tags.get(&event).cloned()
-    }
-}
-
 pub(super) async fn find(
     client: &impl Sql,
     rule: OutdatedRule,
@@ -79,12 +50,13 @@ pub(super) async fn find(
     Ok(find_many(client, rule, &[event], counted).await?.remove(&event))
 }
 
-async fn find_many(
+/// Finds the higher tags of many events, by endpoint and event. Finding each one's own reads all later tags every time.
+pub(super) async fn find_many(
     client: &impl Sql,
     rule: OutdatedRule,
     events: &[(Uuid, Uuid)],
     counted: Counted,
-) -> Result<TagsByEvent, DatabaseError> {
+) -> Result<HashMap<(Uuid, Uuid), HigherTag>, DatabaseError> {
     let mut tags = HashMap::new();
     if events.is_empty() || !rule.covers(SubjectKind::Ref) {
         return Ok(tags);

@@ -3,21 +3,19 @@
 --
 -- $1  How many of each endpoint's newest marked letters are checked.
 --
--- {OUTDATING_PUSHES}, {OUTDATING_CHANGES}  One row if an ended delivery outdates `own` (rule_outdating_pushes.sql and
---                                          rule_outdating_changes.sql).
+-- {OUTDATED_AMONG}  The `letters` that an ended delivery outdates (rule_outdated_among.sql).
 --
--- Returns up to 200 rows of Original. The caller checks each again as a replay would.
-SELECT q.delivery_id, q.endpoint_id, q.ordering_key, q.event_id, q.event_created_at
-  FROM endpoints AS p
- CROSS JOIN LATERAL (
-       SELECT delivery_id, endpoint_id, ordering_key, event_id, event_created_at FROM outbox_dlq
-        -- BETWEEN selects outbox_dlq_of_endpoint. An equality would allow a scan of all dead letters by time.
-        WHERE endpoint_id BETWEEN p.endpoint_id AND p.endpoint_id AND state = 'dead' AND is_outdated
-          -- The event that has outdated an older letter may have expired.
-          AND NOT may_be_outdated AND (event_created_at < (SELECT removed_until FROM outbox_retention)) IS NOT TRUE
-        ORDER BY endpoint_id DESC, failed_at DESC LIMIT $1) AS q
- CROSS JOIN LATERAL (SELECT q.endpoint_id, q.event_id, q.event_created_at AS created_at) AS own
- WHERE p.expect_status IS NOT NULL AND p.state <> 'removed'
-   AND (SELECT true FROM ({OUTDATING_PUSHES}) AS outdating) IS NULL
-   AND (SELECT true FROM ({OUTDATING_CHANGES}) AS outdating) IS NULL
- LIMIT 200
+-- Returns up to 200 ids. The caller checks each again as a replay would.
+WITH letters AS (
+    SELECT q.delivery_id, q.endpoint_id, q.event_id, q.event_created_at
+      FROM endpoints AS p
+     CROSS JOIN LATERAL (
+           SELECT delivery_id, endpoint_id, event_id, event_created_at FROM outbox_dlq
+            -- BETWEEN selects outbox_dlq_of_endpoint. An equality would allow a scan of all dead letters by time.
+            WHERE endpoint_id BETWEEN p.endpoint_id AND p.endpoint_id AND state = 'dead' AND is_outdated
+              -- The event that has outdated an older letter may have expired.
+              AND NOT may_be_outdated AND (event_created_at < (SELECT removed_until FROM outbox_retention)) IS NOT TRUE
+            ORDER BY endpoint_id DESC, failed_at DESC LIMIT $1) AS q
+     WHERE p.expect_status IS NOT NULL AND p.state <> 'removed'
+)
+SELECT delivery_id FROM letters EXCEPT SELECT outdated_id FROM ({OUTDATED_AMONG}) AS outdated LIMIT 200

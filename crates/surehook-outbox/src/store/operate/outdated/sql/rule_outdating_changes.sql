@@ -8,13 +8,14 @@
 --
 -- Returns rows of NewerDelivery, newest event first, and none if `own` is another kind of event. The events are sorted
 -- before the join, so that their deliveries are read only until the limit is reached.
-SELECT found.delivery_id, found.event_id, found.event_created_at, found.state = 'published' AS is_published
+SELECT found.delivery_id, found.event_id, found.event_created_at, found.state = 'published' AS is_published,
+       found.happened_at, (extract(epoch FROM found.tiebreak) * 1000000)::bigint AS tiebreak
   -- The change that the event reports.
   FROM (SELECT repository_id, ref, change, head_sha, updated_at, created_at
           FROM pull_request_changes WHERE event_id = own.event_id
          LIMIT 1) AS subject
  CROSS JOIN LATERAL (
-       SELECT delivery_id, event_id, event_created_at, state
+       SELECT delivery_id, event_id, event_created_at, state, happened_at, tiebreak
          -- The newer changes of the pull request's head or state, by the forge's clock, because its events can arrive
          -- in any order.
          FROM (SELECT c.event_id, '-infinity'::timestamptz AS queued_since, c.updated_at AS happened_at,

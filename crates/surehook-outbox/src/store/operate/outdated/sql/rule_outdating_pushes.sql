@@ -8,7 +8,8 @@
 --
 -- Returns rows of NewerDelivery, newest event first, and none if `own` is another kind of event. The events are sorted
 -- before the join, so that their deliveries are read only until the limit is reached.
-SELECT found.delivery_id, found.event_id, found.event_created_at, found.state = 'published' AS is_published
+SELECT found.delivery_id, found.event_id, found.event_created_at, found.state = 'published' AS is_published,
+       found.happened_at, found.tiebreak::bigint
   -- The push's repository and ref.
   FROM (SELECT aggregate_id, position_in_call,
                surehook_push_field(payload, 'ref') AS indexed_ref, outbox_push_ref(payload) AS ref
@@ -16,7 +17,7 @@ SELECT found.delivery_id, found.event_id, found.event_created_at, found.state = 
          WHERE event_id = own.event_id AND created_at = own.created_at AND event_type = 'RepositoryPushed'
          LIMIT 1) AS subject
  CROSS JOIN LATERAL (
-       SELECT delivery_id, event_id, event_created_at, state
+       SELECT delivery_id, event_id, event_created_at, state, happened_at, tiebreak
          -- The newer pushes to that ref.
          FROM (SELECT e.event_id, e.created_at AS queued_since, e.created_at AS happened_at,
                       e.position_in_call AS tiebreak
