@@ -73,22 +73,31 @@ async fn read_labeled(
     pushes: &[&BuildTarget],
     policy: &BuildPolicy,
 ) -> Result<LabeledFacts, DatabaseError> {
-    label(database, facts::read(database, pushes, None).await?, policy.clone()).await
+    label(database, facts::read(database, pushes).await?, policy.clone()).await
 }
 
 async fn label(database: &Database, facts: BuildFacts, policy: BuildPolicy) -> Result<LabeledFacts, DatabaseError> {
-    let usual = match facts.own.values().next() {
+    let usual = usual_for(database, &facts, &policy).await?;
+    Ok(facts.label(policy, &usual))
+}
+
+/// What [`BuildFacts::label`] needs. It is the same for all facts of one repository.
+async fn usual_for(
+    database: &Database,
+    facts: &BuildFacts,
+    policy: &BuildPolicy,
+) -> Result<UsualBuilds, DatabaseError> {
+    Ok(match facts.own.values().next() {
         Some(update) if policy.expects_only_usual() => {
-            read_usual(database, &policy, update.target.repository_id).await?
+            read_usual(database, policy, update.target.repository_id).await?
         }
         // The record also shows whether a build has passed.
         Some(update) if !policy.endpoint_id.is_nil() => {
-            let record = read_record(database, &policy, update.target.repository_id).await?;
-            UsualBuilds::new(&policy, Precedents::default(), record)
+            let record = read_record(database, policy, update.target.repository_id).await?;
+            UsualBuilds::new(policy, Precedents::default(), record)
         }
         _ => UsualBuilds::default(),
-    };
-    Ok(facts.label(policy, &usual))
+    })
 }
 
 /// The precedents of a repository that count for an endpoint, and its usual CI server.

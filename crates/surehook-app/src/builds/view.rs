@@ -8,7 +8,7 @@ use surehook_core::model::alerts::message::missing_builds::{self, sentence};
 use surehook_core::model::builds::status::CommitStatus;
 use surehook_core::model::builds::{
     BuildFacts, BuildPolicy, BuildState, BuildTarget, Due, Ending, ExpectationState, Judgment, LabeledFacts, Lack,
-    QueuePlace, Rule, Update, is_decided_by_own_commit, judge, show, update_to_judge,
+    QueuePlace, Rule, Update, UsualBuilds, is_decided_by_own_commit, judge, show, update_to_judge,
 };
 use surehook_runtime::admission;
 use surehook_store::endpoints::build_policies;
@@ -20,12 +20,14 @@ use super::due::DueReader;
 use super::missing_facts::MissingBuild;
 use super::sql::expected::{self, ExpectedBuild};
 use super::sql::{deadline_checks, events, facts, list, rescues};
-use super::{label, queues};
+use super::{queues, usual_for};
 use crate::lookup::links;
 use crate::{App, AppError};
 
 /// The most later pushes with statuses that are read.
 const LATER_MAX: i64 = 100;
+/// The facts of pushes are read together until they have this many later pushes among them, to bound memory use.
+const GATHERED_MAX: usize = 500;
 
 /// The build of one push at one endpoint.
 #[derive(Clone, Debug)]
@@ -169,6 +171,7 @@ impl<'a> StoredBuilds<'a> {
         let mut own = EndpointFacts::new(facts::read_own(&self.app.database, &pushes).await?);
 
         let mut views = Vec::new();
+        let mut open = Vec::new();
         for update in updates {
             let push = &update.target;
             let mut undecided = Vec::new();
@@ -193,41 +196,73 @@ impl<'a> StoredBuilds<'a> {
                 }
             }
             if !undecided.is_empty() {
-                views.extend(admission::transient(self.views_with_later_pushes(update, &undecided, dues)).await?);
+                open.push((update, undecided));
+            }
+        }
+
+        let pushes = Vec::from_iter(open.iter().map(|(update, _)| &update.target));
+        let sequels = facts::sequels(&self.app.database, &pushes, Some(LATER_MAX)).await?;
+        let questions = pushes.chunks(1).zip(sequels).map(|(pushes, sequel)| facts::Question { pushes, sequel });
+        let questions = Vec::from_iter(questions);
+
+        let mut start = 0;
+        while start < open.len() {
+            let batch = start..start + batch_length(&questions[start..]);
+            start = batch.end;
+            let read = self.views_with_later_pushes(&open[batch.clone()], &questions[batch], &mut own, dues);
+            views.extend(admission::transient(Box::pin(read)).await?);
+        }
+        Ok(views)
+    }
+
+    /// Each update has its question, and the recipients at which its own commit does not decide.
+    async fn views_with_later_pushes(
+        &self,
+        updates: &[(&Update, Vec<Recipient<'_>>)],
+        questions: &[facts::Question<'_>],
+        by_endpoint: &mut EndpointFacts,
+        dues: &mut DueReader<'_>,
+    ) -> Result<Vec<(BuildKey, BuildView)>, AppError> {
+        let gathered = facts::Gathered::read(&self.app.database, questions).await?;
+        let mut ranges = Vec::new();
+        for ((update, _), question) in updates.iter().zip(questions) {
+            ranges.extend(gathered.last_later_at(question).map(|until| self.history_range(update, until)));
+        }
+        let found = facts::commits_containing(&self.app.database, &ranges).await?;
+        let mut containing: HashMap<Uuid, _> = ranges.iter().map(|(push, _)| push.event_id).zip(found).collect();
+
+        let mut views = Vec::new();
+        for ((update, recipients), question) in updates.iter().zip(questions) {
+            let push = &update.target;
+            let containing = containing.remove(&push.event_id).unwrap_or_default();
+            by_endpoint.replace(gathered.select(question));
+            for recipient in recipients {
+                let any = by_endpoint.labeled_for(self.app, recipient.policy).await?;
+                let mut relevant = any.clone();
+                relevant.facts.limit_to(&containing);
+                let due = recipient.due(dues, &relevant, push).await?;
+                let Some((key, mut view)) = self.view(push, recipient, any, &relevant, &due) else {
+                    continue;
+                };
+                if view.state == BuildState::Ended(Ending::Closed) {
+                    view.passed_on_branch = any.passed_for_any_ref(push).map(|status| status.context.clone());
+                }
+                let built = recipient.unexpected_build(&relevant, push);
+                self.confirm_exempt(&mut view, recipient.endpoint_id, built, by_endpoint, dues).await?;
+                views.push((key, view));
             }
         }
         Ok(views)
     }
 
-    async fn views_with_later_pushes(
-        &self,
-        update: &Update,
-        recipients: &[Recipient<'_>],
-        dues: &mut DueReader<'_>,
-    ) -> Result<Vec<(BuildKey, BuildView)>, AppError> {
-        let push = &update.target;
-        let all = facts::read(&self.app.database, &[push], Some(LATER_MAX)).await?;
-        let containing =
-            if all.later.is_empty() { HashSet::new() } else { commits_containing(self.app, update, &all).await? };
-        let mut by_endpoint = EndpointFacts::new(all);
-
-        let mut views = Vec::new();
-        for recipient in recipients {
-            let any = by_endpoint.labeled_for(self.app, recipient.policy).await?;
-            let mut relevant = any.clone();
-            relevant.facts.limit_to(&containing);
-            let due = recipient.due(dues, &relevant, push).await?;
-            let Some((key, mut view)) = self.view(push, recipient, any, &relevant, &due) else {
-                continue;
-            };
-            if view.state == BuildState::Ended(Ending::Closed) {
-                view.passed_on_branch = any.passed_for_any_ref(push).map(|status| status.context.clone());
-            }
-            let built = recipient.unexpected_build(&relevant, push);
-            self.confirm_exempt(&mut view, recipient.endpoint_id, built, &mut by_endpoint, dues).await?;
-            views.push((key, view));
+    /// The pushes that show which later commits contain an update: those to a ref from this one on, up to a time. The
+    /// events of a pull request show no ancestry, but the pushes to its branch do, unless that is in a fork.
+    fn history_range(&self, update: &Update, until: Timestamp) -> (BuildTarget, Timestamp) {
+        let push = update.target.clone();
+        if push.is_pull_request() && !update.is_from_fork {
+            return (BuildTarget { ref_name: format!("refs/heads/{}", update.branch), ..push }, self.now);
         }
-        Ok(views)
+        (push, until)
     }
 
     /// An update that its endpoint's filters exempt shows any status, but passes only by those that the endpoint expects.
@@ -338,11 +373,19 @@ impl Recipient<'_> {
 struct EndpointFacts {
     all: BuildFacts,
     by_endpoint: HashMap<Uuid, LabeledFacts>,
+    /// By endpoint.
+    usual: HashMap<Uuid, UsualBuilds>,
 }
 
 impl EndpointFacts {
     fn new(all: BuildFacts) -> Self {
-        Self { all, by_endpoint: HashMap::new() }
+        Self { all, by_endpoint: HashMap::new(), usual: HashMap::new() }
+    }
+
+    /// Continues with other facts of the same repository.
+    fn replace(&mut self, all: BuildFacts) {
+        self.all = all;
+        self.by_endpoint.clear();
     }
 
     async fn labeled_for(&mut self, app: &App, policy: Option<&BuildPolicy>) -> Result<&LabeledFacts, AppError> {
@@ -350,20 +393,26 @@ impl EndpointFacts {
         let policy = policy.cloned().unwrap_or_default();
         Ok(match self.by_endpoint.entry(policy.endpoint_id) {
             Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(label(&app.database, self.all.clone(), policy).await?),
+            Entry::Vacant(entry) => {
+                let usual = match self.usual.entry(policy.endpoint_id) {
+                    Entry::Occupied(usual) => usual.into_mut(),
+                    Entry::Vacant(usual) => usual.insert(usual_for(&app.database, &self.all, &policy).await?),
+                };
+                entry.insert(self.all.clone().label(policy, usual))
+            }
         })
     }
 }
 
-/// The events of a pull request show no ancestry, but the pushes to its branch do, unless that is in a fork.
-async fn commits_containing(app: &App, update: &Update, all: &BuildFacts) -> Result<HashSet<String>, AppError> {
-    let mut push = update.target.clone();
-    let mut until = all.later.keys().next_back().map_or(push.pushed_at, |order| order.0);
-    if push.is_pull_request() && !update.is_from_fork {
-        push.ref_name = format!("refs/heads/{}", update.branch);
-        until = crate::time::now(app).await?;
-    }
-    Ok(facts::history(&app.database, &push, until).await?.containing(&push))
+/// How many of the first questions are read together, at least one.
+fn batch_length(questions: &[facts::Question<'_>]) -> usize {
+    let mut later_ids: HashSet<Uuid> = HashSet::new();
+    let fits = |question: &&facts::Question<'_>| {
+        let has_room = later_ids.len() < GATHERED_MAX;
+        later_ids.extend(&question.sequel.later_ids);
+        has_room
+    };
+    questions.iter().take_while(fits).count()
 }
 
 /// Whether the check has passed the push's deliveries. If it expects no build, the endpoint had no deadline then.

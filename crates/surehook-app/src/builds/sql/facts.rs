@@ -1,21 +1,18 @@
 //! Gathers the facts that decide a build: updates, statuses, other sightings of their commits, and the end of the ref.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::demand::Demand;
-use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::builds::status::StatusOrigin;
-use surehook_core::model::builds::{
-    BuildFacts, BuildTarget, DeployedCommit, Ending, History, Report, Sighting, SightingKind, Update,
-};
+use surehook_core::model::builds::{BuildFacts, BuildTarget, DeployedCommit, Ending, History, Report, Sighting, SightingKind, Update, Sequel};
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
 use surehook_store::forges::remotes::poll_periods;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::events::{IS_PUSH_TO_REF, inspect_pushes, updates};
+use super::events::{ASKED, IS_PUSH_TO_ASKED_REF, IS_PUSH_TO_REF, fetch_for_refs, inspect_pushes, updates};
 use super::{demands, pull_request_changes, shared_pushes, statuses};
 
 /// Whether surehook has stopped following the repository of the remote `m` for good.
@@ -33,26 +30,174 @@ const SIGHTINGS_MAX: i64 = 10_000;
 /// A forge's times are rounded, and each read corrects them by its own estimate of the forge's clock.
 const FORGE_TIME_ERROR: SignedDuration = SignedDuration::from_secs(30);
 
-/// Reads the facts about these pushes, which are to one ref. `later_max` limits the later pushes.
-pub(crate) async fn read(
-    database: &Database,
-    pushes: &[&BuildTarget],
-    later_max: Option<i64>,
-) -> Result<BuildFacts, DatabaseError> {
-    let mut facts = BuildFacts::default();
-    let Some(&first) = pushes.iter().min_by_key(|push| push.order()) else { return Ok(facts) };
-    let mut later_ids = BTreeSet::from_iter(pushes_with_statuses(database, first, later_max).await?);
-    add_endings(database, first, &mut facts).await?;
-    if number_in(&first.ref_name).is_some() {
-        later_ids.extend(pull_request_changes::add_history(database, first, &mut facts).await?);
-    }
-    with_statuses(database, pushes, &later_ids, facts).await
+/// Reads the facts about these pushes, which are to one ref.
+pub(crate) async fn read(database: &Database, pushes: &[&BuildTarget]) -> Result<BuildFacts, DatabaseError> {
+    let first = Vec::from_iter(pushes.iter().copied().min_by_key(|push| push.order()));
+    let sequel = sequels(database, &first, None).await?.pop().unwrap_or_default();
+    let question = Question { pushes, sequel };
+    Ok(Gathered::read(database, std::slice::from_ref(&question)).await?.select(&question))
 }
 
 /// Like [`read`], without later pushes and endings. That is enough for a build that has its own result. The targets
 /// are of one repository, and either all pushes or all pull requests.
 pub(crate) async fn read_own(database: &Database, pushes: &[&BuildTarget]) -> Result<BuildFacts, DatabaseError> {
-    with_statuses(database, pushes, &BTreeSet::new(), BuildFacts::default()).await
+    let question = Question { pushes, sequel: Sequel::default() };
+    Ok(Gathered::read(database, std::slice::from_ref(&question)).await?.select(&question))
+}
+
+/// Reads the sequel of each of these pushes to one repository. `later_max` limits its later pushes.
+pub(crate) async fn sequels(
+    database: &Database,
+    pushes: &[&BuildTarget],
+    later_max: Option<i64>,
+) -> Result<Vec<Sequel>, DatabaseError> {
+    let mut sequels = Vec::from_iter(pushes.iter().map(|_| Sequel::default()));
+    statement!(LIST_PUSHES_WITH_STATUSES = include_str!("facts_pushes_with_statuses.sql"), ASKED, IS_PUSH_TO_ASKED_REF);
+    for (index, row) in fetch_for_refs(database, &LIST_PUSHES_WITH_STATUSES, pushes, &[&later_max]).await? {
+        sequels[index].later_ids.insert(row.try_get("event_id")?);
+    }
+
+    statement!(LIST_ENDINGS = include_str!("facts_endings.sql"), ASKED, IS_PUSH_TO_ASKED_REF, IS_UNFOLLOWED);
+    for (index, row) in fetch_for_refs(database, &LIST_ENDINGS, pushes, &[]).await? {
+        let at = row.try_get::<_, Option<Timestamp>>("created_at")?.unwrap_or(Timestamp::MAX);
+        let sequence = row.try_get::<_, Option<&str>>("padded_sequence")?.and_then(|text| text.parse().ok());
+        let ending = if row.try_get("is_unfollowed")? { Ending::Unfollowed } else { Ending::RefDeleted };
+        sequels[index].endings.insert((at, sequence.unwrap_or_default()), ending);
+    }
+
+    pull_request_changes::add_histories(database, pushes, &mut sequels).await?;
+    Ok(sequels)
+}
+
+/// Pushes whose facts are wanted together, and what has followed the first of them.
+pub(crate) struct Question<'a> {
+    pub(crate) pushes: &'a [&'a BuildTarget],
+    pub(crate) sequel: Sequel,
+}
+
+/// The facts for several questions about one repository, read with one set of statements.
+#[derive(Default)]
+pub(crate) struct Gathered {
+    updates: HashMap<Uuid, Update>,
+    /// The statuses of all those updates, and the facts that attribute them.
+    facts: BuildFacts,
+}
+
+impl Gathered {
+    /// The questions are either all about pushes or all about pull requests.
+    pub(crate) async fn read(database: &Database, questions: &[Question<'_>]) -> Result<Self, DatabaseError> {
+        let pushes = Vec::from_iter(questions.iter().flat_map(|question| question.pushes).copied());
+        let Some(repository_id) = pushes.first().map(|push| push.repository_id) else { return Ok(Self::default()) };
+        let event_ids = BTreeSet::from_iter(questions.iter().flat_map(Question::event_ids));
+        let mut all = updates(database, &Vec::from_iter(event_ids)).await?;
+        undo_clock_error(&pushes, &mut all);
+
+        let mut facts = BuildFacts { demands: demands::of_targets(database, &pushes).await?, ..BuildFacts::default() };
+        add_statuses(database, repository_id, &Vec::from_iter(commits_of(&pushes, &all)), &mut facts).await?;
+        // The rest only decides whose the statuses are.
+        if !facts.statuses.is_empty() {
+            poll_periods::set_earliest_times(database, repository_id, &mut all).await?;
+            let heads = Vec::from_iter(heads_of(&all, &facts.demands));
+            facts.sightings = sightings(database, repository_id, &heads).await?;
+            facts.deployed = deployed_commits(database, repository_id, &heads).await?;
+        }
+
+        let updates = all.into_iter().map(|update| (update.target.event_id, update)).collect();
+        let mut gathered = Self { updates, facts };
+        let considered = questions.iter().flat_map(|question| gathered.considered(question));
+        let considered: HashMap<Uuid, &Update> = considered.map(|update| (update.target.event_id, update)).collect();
+        gathered.facts.shared = shared_pushes::read(database, considered.into_values(), &gathered.facts).await?;
+        Ok(gathered)
+    }
+
+    /// The facts for one of the questions, as if it had been asked alone.
+    pub(crate) fn select(&self, question: &Question<'_>) -> BuildFacts {
+        let own_ids = question.own_ids();
+        let updates = self.updates_of(question);
+        let mut facts = BuildFacts { time_error: self.facts.time_error, ..BuildFacts::default() };
+        let demands = self.facts.demands.iter().filter(|((event_id, _), _)| own_ids.contains(event_id));
+        facts.demands = demands.map(|(key, demand)| (*key, demand.clone())).collect();
+        facts.statuses = entries_of(&self.facts.statuses, commits_of(question.pushes, updates.iter().copied()));
+        if !facts.statuses.is_empty() {
+            let heads = heads_of(updates, &facts.demands);
+            let deployed = self.facts.deployed.iter().filter(|deployed| heads.contains(deployed.sha.as_str()));
+            facts.deployed = deployed.cloned().collect();
+            facts.sightings = entries_of(&self.facts.sightings, heads);
+        }
+
+        let first_sequence = question.first_sequence();
+        facts.endings.clone_from(&question.sequel.endings);
+        facts.endings.retain(|(_, sequence), _| *sequence == 0 || *sequence >= first_sequence);
+
+        for update in self.considered(question) {
+            let event_id = update.target.event_id;
+            if let Some(shared) = self.facts.shared.get(&event_id).filter(|_| !facts.statuses.is_empty()) {
+                facts.shared.insert(event_id, shared.clone());
+            }
+            if question.sequel.later_ids.contains(&event_id) {
+                facts.later.insert(update.target.order(), update.clone());
+            }
+            if own_ids.contains(&event_id) {
+                facts.own.insert(event_id, update.clone());
+            }
+        }
+        facts
+    }
+
+    /// The time of the last later update in the facts for a question.
+    pub(crate) fn last_later_at(&self, question: &Question<'_>) -> Option<Timestamp> {
+        let is_later = |update: &&Update| question.sequel.later_ids.contains(&update.target.event_id);
+        self.considered(question).into_iter().rfind(is_later).map(|update| update.target.pushed_at)
+    }
+
+    /// In their order. After the database's clock was set back, earlier pushes can appear to follow those in question.
+    /// Their sequence numbers show the true order.
+    fn updates_of(&self, question: &Question<'_>) -> Vec<&Update> {
+        let first_sequence = question.first_sequence();
+        let mut updates = Vec::from_iter(question.event_ids().iter().filter_map(|id| self.updates.get(id)));
+        updates.retain(|update| update.target.sequence >= first_sequence);
+        updates.sort_by_key(|update| update.target.order());
+        updates
+    }
+
+    /// Like [`Self::updates_of`], without those whose rivals are not read.
+    fn considered(&self, question: &Question<'_>) -> Vec<&Update> {
+        shared_pushes::limit_rivalries(self.updates_of(question), &question.own_ids(), &self.facts)
+    }
+}
+
+impl Question<'_> {
+    fn own_ids(&self) -> BTreeSet<Uuid> {
+        self.pushes.iter().map(|push| push.event_id).collect()
+    }
+
+    fn event_ids(&self) -> BTreeSet<Uuid> {
+        &self.own_ids() | &self.sequel.later_ids
+    }
+
+    fn first_sequence(&self) -> i64 {
+        self.pushes.iter().map(|push| push.sequence).min().unwrap_or(0)
+    }
+}
+
+/// The commits whose statuses can count.
+fn commits_of<'a>(pushes: &[&'a BuildTarget], updates: impl IntoIterator<Item = &'a Update>) -> BTreeSet<&'a str> {
+    let heads = pushes.iter().flat_map(|&push| [&push.commit_sha, &push.after_sha]);
+    updates.into_iter().flat_map(Update::commits).chain(heads).map(String::as_str).collect()
+}
+
+/// The commits whose other refs matter.
+fn heads_of<'a>(
+    updates: impl IntoIterator<Item = &'a Update>,
+    demands: &'a HashMap<(Uuid, Uuid), Demand>,
+) -> BTreeSet<&'a str> {
+    let earlier = demands.values().filter_map(Demand::earlier_commit);
+    updates.into_iter().map(|update| update.target.commit_sha.as_str()).chain(earlier).collect()
+}
+
+fn entries_of<T: Clone>(by_commit: &HashMap<String, T>, commits: BTreeSet<&str>) -> HashMap<String, T> {
+    let entries = commits.into_iter().filter_map(|commit| by_commit.get_key_value(commit));
+    entries.map(|(commit, value)| (commit.clone(), value.clone())).collect()
 }
 
 /// Those of these repositories that have any status.
@@ -67,49 +212,8 @@ pub(crate) async fn reporting_repositories(database: &Database, ids: &[Uuid]) ->
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
-/// Adds the updates, their statuses, and the facts that attribute those.
-async fn with_statuses(
-    database: &Database,
-    pushes: &[&BuildTarget],
-    later_ids: &BTreeSet<Uuid>,
-    mut facts: BuildFacts,
-) -> Result<BuildFacts, DatabaseError> {
-    let Some(first) = pushes.first() else { return Ok(facts) };
-    let own_ids = BTreeSet::from_iter(pushes.iter().map(|push| push.event_id));
-    let mut all = updates(database, &Vec::from_iter(own_ids.union(later_ids).copied())).await?;
-    undo_clock_error(pushes, &mut all, &mut facts);
-    facts.demands = demands::of_targets(database, pushes).await?;
-
-    let heads = pushes.iter().flat_map(|push| [&push.commit_sha, &push.after_sha]);
-    let commits = BTreeSet::from_iter(all.iter().flat_map(Update::commits).chain(heads).map(String::as_str));
-    add_statuses(database, first.repository_id, &Vec::from_iter(commits), &mut facts).await?;
-    // The rest only decides whose the statuses are.
-    if !facts.statuses.is_empty() {
-        poll_periods::set_earliest_times(database, first.repository_id, &mut all).await?;
-        let earlier = facts.demands.values().filter_map(Demand::earlier_commit);
-        let heads = BTreeSet::from_iter(all.iter().map(|update| update.target.commit_sha.as_str()).chain(earlier));
-        let heads = Vec::from_iter(heads);
-        facts.sightings = sightings(database, first.repository_id, &heads).await?;
-        facts.deployed = deployed_commits(database, first.repository_id, &heads).await?;
-        shared_pushes::add(database, &mut all, &own_ids, &mut facts).await?;
-    }
-    for update in all {
-        if later_ids.contains(&update.target.event_id) {
-            facts.later.insert(update.target.order(), update.clone());
-        }
-        if own_ids.contains(&update.target.event_id) {
-            facts.own.insert(update.target.event_id, update);
-        }
-    }
-    Ok(facts)
-}
-
-/// Events keep their times after the database's clock was set back, so earlier pushes can appear to follow `pushes`.
-/// Their sequence numbers show the true order, and `pushes` have corrected times.
-fn undo_clock_error(pushes: &[&BuildTarget], updates: &mut Vec<Update>, facts: &mut BuildFacts) {
-    let first_sequence = pushes.iter().map(|push| push.sequence).min().unwrap_or(0);
-    updates.retain(|update| update.target.sequence >= first_sequence);
-    facts.endings.retain(|(_, sequence), _| *sequence == 0 || *sequence >= first_sequence);
+/// Events keep their times after the database's clock was set back, and `pushes` have corrected times.
+fn undo_clock_error(pushes: &[&BuildTarget], updates: &mut [Update]) {
     let corrected: HashMap<Uuid, Timestamp> = pushes.iter().map(|push| (push.event_id, push.pushed_at)).collect();
     for update in updates {
         if let Some(&pushed_at) = corrected.get(&update.target.event_id) {
@@ -119,28 +223,36 @@ fn undo_clock_error(pushes: &[&BuildTarget], updates: &mut Vec<Update>, facts: &
     }
 }
 
-/// The history that the pushes to the same ref show, from this one up to the time `until`.
-pub(crate) async fn history(
+/// For each push, the commits that contain it, as the pushes to the same ref up to a time show them.
+pub(crate) async fn commits_containing(
     database: &Database,
-    push: &BuildTarget,
-    until: Timestamp,
-) -> Result<History, DatabaseError> {
+    pushes: &[(BuildTarget, Timestamp)],
+) -> Result<Vec<HashSet<String>>, DatabaseError> {
     statement!(
-        LIST_PUSHES_TO_REF = "SELECT event_id FROM surehook_push_events WHERE {IS_PUSH_TO_REF} AND created_at <= $4",
-        IS_PUSH_TO_REF
+        LIST_PUSHES_TO_REFS = "
+        SELECT asked.nth, ARRAY(SELECT event_id FROM surehook_push_events
+                                 WHERE {IS_PUSH_TO_ASKED_REF} AND created_at <= ($4::timestamptz[])[asked.nth]) AS event_ids
+          FROM {ASKED} ORDER BY asked.nth",
+        ASKED,
+        IS_PUSH_TO_ASKED_REF
     );
-    let name = push.ref_name.as_bytes();
-    let rows = fetch_planned(
-        Plan::Indexed,
-        database,
-        &LIST_PUSHES_TO_REF,
-        &[&push.repository_id, &push.pushed_at, &name, &until],
-    )
-    .await?;
-    let event_ids = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<Uuid>, _>>()?;
-    let mut history = History::default();
-    inspect_pushes(database, &event_ids, |_, _, push| history.add(&push)).await?;
-    Ok(history)
+    let (targets, ends): (Vec<&BuildTarget>, Vec<Timestamp>) =
+        pushes.iter().map(|(push, until)| (push, *until)).unzip();
+    let rows = fetch_for_refs(database, &LIST_PUSHES_TO_REFS, &targets, &[&ends]).await?;
+    let event_ids = rows.iter().map(|(_, row)| row.try_get("event_ids")).collect::<Result<Vec<Vec<Uuid>>, _>>()?;
+
+    let mut links: HashMap<Uuid, History> = HashMap::new();
+    let all = BTreeSet::from_iter(event_ids.iter().flatten().copied());
+    inspect_pushes(database, &Vec::from_iter(all), |id, _, push| links.entry(id).or_default().add(&push)).await?;
+
+    let containing = |(push, event_ids): (&BuildTarget, Vec<Uuid>)| {
+        let mut history = History::default();
+        for other in event_ids.iter().filter_map(|id| links.get(id)) {
+            history.merge(other);
+        }
+        history.containing(push)
+    };
+    Ok(targets.into_iter().zip(event_ids).map(containing).collect())
 }
 
 /// The newest pushes to a ref from the time `since` on, whichever endpoints they were for.
@@ -160,52 +272,6 @@ pub(crate) async fn latest_pushes(
     let rows = fetch_planned(Plan::Indexed, database, &LIST_LATEST_PUSHES, &[&repository_id, &since, &name]).await?;
     let event_ids = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<Uuid>, _>>()?;
     updates(database, &event_ids).await
-}
-
-/// The pushes to the ref, from this one on, that brought a commit with a status.
-async fn pushes_with_statuses(
-    database: &Database,
-    first: &BuildTarget,
-    limit: Option<i64>,
-) -> Result<Vec<Uuid>, DatabaseError> {
-    statement!(LIST_PUSHES_WITH_STATUSES = include_str!("facts_pushes_with_statuses.sql"), IS_PUSH_TO_REF);
-    let name = first.ref_name.as_bytes();
-    let rows = fetch_planned(
-        Plan::Indexed,
-        database,
-        &LIST_PUSHES_WITH_STATUSES,
-        &[&first.repository_id, &first.pushed_at, &name, &limit],
-    )
-    .await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
-}
-
-/// Adds the deletions of the ref, and the end of its repository. The ref's cursor also shows a deletion whose event was
-/// skipped or has expired.
-async fn add_endings(database: &Database, first: &BuildTarget, facts: &mut BuildFacts) -> Result<(), DatabaseError> {
-    // In a JSON string the quotes would be escaped, so the text can only be the field.
-    statement!(
-        LIST_ENDINGS = r#"
-        SELECT created_at, padded_sequence, false AS is_unfollowed FROM surehook_push_events
-         WHERE {IS_PUSH_TO_REF} AND position('"deleted":true'::bytea IN payload) > 0
-        UNION ALL
-        SELECT NULL, NULL, false FROM repository_refs
-         WHERE repository_id = $1 AND ref = $3 AND encode(value, 'hex') !~ '[^0]' AND seq > 0
-        UNION ALL
-        SELECT NULL, NULL, true FROM remotes AS m WHERE m.repository_id = $1 AND {IS_UNFOLLOWED}"#,
-        IS_PUSH_TO_REF,
-        IS_UNFOLLOWED
-    );
-    let name = first.ref_name.as_bytes();
-    for row in
-        fetch_planned(Plan::Indexed, database, &LIST_ENDINGS, &[&first.repository_id, &first.pushed_at, &name]).await?
-    {
-        let at = row.try_get::<_, Option<Timestamp>>("created_at")?.unwrap_or(Timestamp::MAX);
-        let sequence = row.try_get::<_, Option<&str>>("padded_sequence")?.and_then(|text| text.parse().ok());
-        let ending = if row.try_get("is_unfollowed")? { Ending::Unfollowed } else { Ending::RefDeleted };
-        facts.endings.insert((at, sequence.unwrap_or_default()), ending);
-    }
-    Ok(())
 }
 
 /// The statuses of these commits, by commit and in the order of their ids.

@@ -2,9 +2,9 @@
 
 use jiff::Timestamp;
 use surehook_core::model::builds::demand::PullRequestFacts;
-use surehook_core::model::builds::pull_request::{PullRequestChange, PullRequestEvent};
+use surehook_core::model::builds::pull_request::{PullRequestChange, PullRequestEvent, number_in};
 use surehook_core::model::builds::{
-    BuildFacts, BuildTarget, Ending, SkipRequest, Update, UpdateClass, UpdateKind, is_only_documentation,
+    BuildTarget, Ending, Sequel, SkipRequest, Update, UpdateClass, UpdateKind, is_only_documentation,
 };
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::postgres::session::Params;
@@ -227,26 +227,42 @@ pub(crate) async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<V
     fetch_planned(Plan::Indexed, database, &LIST_UPDATES, &[&event_ids]).await?.iter().map(read).collect()
 }
 
-/// Adds the endings of a pull request, and returns its events that ask for a build, from `first` on.
-pub(crate) async fn add_history(
+/// Adds to the sequel of each pull request among `targets` its endings, and its events that ask for a build.
+pub(super) async fn add_histories(
     database: &Database,
-    first: &BuildTarget,
-    facts: &mut BuildFacts,
-) -> Result<Vec<Uuid>, DatabaseError> {
+    targets: &[&BuildTarget],
+    sequels: &mut [Sequel],
+) -> Result<(), DatabaseError> {
     statement!(
-        LIST_HISTORY = "
-        SELECT event_id, change, created_at FROM pull_request_changes WHERE repository_id = $1 AND ref = $2
-         ORDER BY updated_at DESC, created_at DESC LIMIT $3"
+        LIST_HISTORIES = "
+        SELECT asked.ref, c.event_id, c.change, c.created_at
+          FROM (SELECT DISTINCT unnest($2::text[]) AS ref) AS asked,
+               LATERAL (SELECT event_id, change, created_at, updated_at FROM pull_request_changes
+                         WHERE repository_id = $1 AND ref = asked.ref
+                         ORDER BY updated_at DESC, created_at DESC LIMIT $3) AS c
+         ORDER BY c.updated_at DESC, c.created_at DESC"
     );
-    let rows = database
-        .session()
-        .await?
-        .fetch_all(&LIST_HISTORY, &[&first.repository_id, &first.ref_name, &HISTORY_MAX])
-        .await?;
-    let mut event_ids = Vec::new();
+    let has_number = |target: &&&BuildTarget| number_in(&target.ref_name).is_some();
+    let Some(first) = targets.iter().find(has_number) else { return Ok(()) };
+    let names = Vec::from_iter(targets.iter().filter(has_number).map(|target| &target.ref_name));
+    let rows =
+        database.session().await?.fetch_all(&LIST_HISTORIES, &[&first.repository_id, &names, &HISTORY_MAX]).await?;
+
+    for (target, sequel) in targets.iter().zip(sequels) {
+        add_history(rows.iter().filter(|row| row.get::<_, &str>("ref") == target.ref_name), target, sequel)?;
+    }
+    Ok(())
+}
+
+/// `rows` are the changes of a pull request, newest first. Its events before `first` are left out.
+fn add_history<'a>(
+    rows: impl Iterator<Item = &'a Row>,
+    first: &BuildTarget,
+    sequel: &mut Sequel,
+) -> Result<(), DatabaseError> {
     // When the first of the events arrived that are newer, by the forge's clock, and ask for a build.
     let mut restarted_at = None;
-    for row in &rows {
+    for row in rows {
         let created_at: Timestamp = row.try_get("created_at")?;
         let ending = match row.try_get::<_, &str>("change")?.parse() {
             Ok(PullRequestChange::Closed) => Ending::Closed,
@@ -254,7 +270,7 @@ pub(crate) async fn add_history(
             Ok(PullRequestChange::Updated | PullRequestChange::Resumed) => {
                 restarted_at = Some(created_at.min(restarted_at.unwrap_or(created_at)));
                 if created_at >= first.pushed_at {
-                    event_ids.push(row.try_get("event_id")?);
+                    sequel.later_ids.insert(row.try_get("event_id")?);
                 }
                 continue;
             }
@@ -263,9 +279,9 @@ pub(crate) async fn add_history(
         // Events can arrive in any order. One that is still in effect also ends the older events that arrive after it,
         // and one that arrives late does not end the newer ones.
         let ended_at = restarted_at.map_or(Timestamp::MAX, |at| at.min(created_at));
-        facts.endings.entry((ended_at, 0)).or_insert(ending);
+        sequel.endings.entry((ended_at, 0)).or_insert(ending);
     }
-    Ok(event_ids)
+    Ok(())
 }
 
 /// The heads that followed this one, newest first.

@@ -44,7 +44,7 @@ pub use self::facts::context_glob::{ANY_CONTEXT, ContextGlob};
 pub use self::facts::deployed::DeployedCommit;
 pub use self::facts::ending::Ending;
 pub use self::facts::gathered::BuildFacts;
-pub use self::facts::history::History;
+pub use self::facts::history::{History, Sequel};
 pub use self::facts::reporter::{CiKind, INCIDENTAL_EVENTS};
 pub use self::facts::sightings::{PUSHED_TOGETHER_WITHIN, SharedPush, Sighting, SightingKind};
 pub use self::facts::status::Report;

@@ -1,9 +1,22 @@
-//! Finds the commits that contain a pushed one.
+//! What has followed a push on its ref, and the commits that contain the pushed one.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use super::ending::Ending;
 use super::update::BuildTarget;
 use crate::model::pushes::payload::PushEvent;
+
+/// What has followed a push on its ref.
+#[derive(Default)]
+pub struct Sequel {
+    /// The events of the updates from that one on whose commits may have statuses.
+    pub later_ids: BTreeSet<Uuid>,
+    /// By time and sequence number.
+    pub endings: BTreeMap<(Timestamp, i64), Ending>,
+}
 
 /// The descendants of commits, as far as the payloads of pushes show them.
 #[derive(Default)]
@@ -24,6 +37,12 @@ impl History {
             for parent in &commit.parents {
                 link(parent, &commit.id);
             }
+        }
+    }
+
+    pub fn merge(&mut self, other: &Self) {
+        for (commit, descendants) in &other.0 {
+            self.0.entry(commit.clone()).or_default().extend_from_slice(descendants);
         }
     }
 
