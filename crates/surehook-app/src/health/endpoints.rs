@@ -41,13 +41,9 @@ impl EndpointProblems {
         for (missing, _) in missing_builds(&app.database, &ids).await? {
             *found.missing_builds.entry(missing.endpoint_id).or_default() += missing.builds;
         }
-        let policies = build_policies::in_force(&app.database).await?;
+        let policies = build_policies::in_force_among(&app.database, &ids).await?;
+        found.unmatched_statuses.extend(contexts::check(&app.database, &policies).await?);
         let session = app.database.session().await?;
-        for policy in policies.iter().filter(|policy| ids.contains(&policy.endpoint_id)) {
-            if let Some(problem) = contexts::check(&session, policy, &policies).await? {
-                found.unmatched_statuses.insert(policy.endpoint_id, problem);
-            }
-        }
         let subjects = Vec::from_iter(ids.iter().map(Uuid::to_string));
         for alert in sql::open_alerts(&session, &subjects).await? {
             found.alerts.entry(subject_id(&alert.subject).unwrap_or_default()).or_default().push(alert);

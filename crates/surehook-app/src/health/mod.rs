@@ -184,7 +184,8 @@ async fn missing_builds(database: &Database, ids: &[Uuid]) -> Result<Vec<(Missin
     if missing.is_empty() {
         return Ok(Vec::new());
     }
-    let policies = build_policies::in_force(database).await?;
+    let endpoint_ids = Vec::from_iter(missing.iter().map(|builds| builds.endpoint_id));
+    let policies = build_policies::in_force_among(database, &endpoint_ids).await?;
     let named = |builds: MissingBuilds| {
         let policy = policies.iter().find(|policy| policy.endpoint_id == builds.endpoint_id)?;
         Some((builds, policy.endpoint_name.clone()))

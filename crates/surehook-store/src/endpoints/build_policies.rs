@@ -3,7 +3,10 @@
 use surehook_core::model::builds::{BuildPolicy, BuildPolicyChange, build_options};
 use surehook_outbox::model::option_value::{ColumnValue, OptionValue, UnknownOptions};
 use surehook_outbox::store::endpoints::EndpointError;
-use surehook_runtime::{Database, DatabaseError, Fragment, RunStatement as _, Sql, Transaction, fragment, statement};
+use surehook_runtime::postgres::reader_plans::fetch_planned;
+use surehook_runtime::{
+    Database, DatabaseError, Fragment, Plan, RunStatement as _, Sql, Transaction, fragment, statement,
+};
 use tokio_postgres::Row;
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
@@ -51,6 +54,17 @@ pub async fn in_force(database: &Database) -> Result<Vec<BuildPolicy>, DatabaseE
         POLICY_COLUMNS
     );
     database.session().await?.fetch_all(&LIST_IN_FORCE, &[]).await?.iter().map(from_row).collect()
+}
+
+/// Like [`in_force`], for these endpoints.
+pub async fn in_force_among(database: &Database, endpoint_ids: &[Uuid]) -> Result<Vec<BuildPolicy>, DatabaseError> {
+    statement!(
+        LIST_IN_FORCE_AMONG = "
+        SELECT {POLICY_COLUMNS} FROM endpoints
+         WHERE endpoint_id = ANY ($1) AND expect_status IS NOT NULL AND state <> 'removed'",
+        POLICY_COLUMNS
+    );
+    fetch_planned(Plan::Indexed, database, &LIST_IN_FORCE_AMONG, &[&endpoint_ids]).await?.iter().map(from_row).collect()
 }
 
 /// The policy of an existing endpoint, also one that expects no builds or is removed.

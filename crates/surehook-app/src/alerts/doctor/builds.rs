@@ -25,9 +25,7 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
         problems.push(allow_catching_up(&database.session().await?, problem).await?);
     }
 
-    for policy in &policies {
-        problems.extend(contexts::check(&database.session().await?, policy, &policies).await?);
-    }
+    problems.extend(contexts::check(database, &policies).await?.into_iter().map(|(_, problem)| problem));
     Ok(problems.into_iter().map(Finding::problem).collect())
 }
 

@@ -95,7 +95,8 @@ pub(crate) async fn read(
     let first_whole_day = period_starts.iter().rev().take_while(|start| start.as_nanosecond() % DAY_NS == 0).last();
     let params: Params<'_> = &[&period_starts, &first_whole_day, &endpoint_id, &i64::from(repositories_max)];
     let rows = fetch_planned(Plan::Custom, database, &COUNT_BUILDS, params).await?;
-    let policies = build_policies::in_force(database).await?;
+    let endpoint_ids = Vec::from_iter(rows.iter().filter_map(|row| row.get::<_, Option<Uuid>>("endpoint_id")));
+    let policies = build_policies::in_force_among(database, &endpoint_ids).await?;
     let names: HashMap<Uuid, String> =
         policies.into_iter().map(|policy| (policy.endpoint_id, policy.endpoint_name)).collect();
 
