@@ -4,8 +4,10 @@
 //! index for as cheap as a lookup. Its own counters reveal that, also for the statements inside functions and triggers.
 //! Nothing runs in the background, and the tables are small enough for `ANALYZE` to read every row.
 //!
-//! [`events`] and [`pushes`] run the paths, [`reads`] counts, and `backlog.sql` fills the tables.
+//! [`events`] and [`pushes`] run the paths, [`reads`] counts, and `backlog.sql` fills the tables. [`costs`] counts
+//! what an operator's commands and an idle server cost.
 
+mod costs;
 mod events;
 mod pushes;
 mod reads;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use surehook_runtime::Database;
-use surehook_test_app::TestApp;
+use surehook_test_app::{CONNECTIONS_MAX, TestApp};
 
 /// A connection publishes its counters before it responds to this.
 pub(super) const FLUSH: &str = "SELECT pg_stat_force_next_flush()";
@@ -94,6 +94,36 @@ impl<'a> Meter<'a> {
         self.total = total;
         reads
     }
+}
+
+/// What one action has cost.
+#[derive(Debug)]
+pub(super) struct Cost {
+    /// Without those that only begin, configure or end a transaction.
+    pub(super) statements: i64,
+    pub(super) pages: i64,
+    pub(super) rows: i64,
+}
+
+/// Runs an action on a pool of its own, whose connections count the runs of their prepared statements.
+pub(super) async fn cost_of(test: &TestApp, action: impl AsyncFnOnce(Database)) -> Cost {
+    const COUNT_RUNS: &str = "SELECT sum(generic_plans + custom_plans)::bigint - 1 FROM pg_prepared_statements";
+    run_on_all(&test.database, CONNECTIONS_MAX, FLUSH).await;
+    let pool = Database::connect(test.database_url(), "test", CONNECTIONS_MAX).unwrap();
+    let mut meter = Meter::start(test, &pool, CONNECTIONS_MAX).await;
+    Box::pin(action(pool.clone())).await;
+
+    let reads = meter.take().await.0;
+    let total = |unit: &str| reads.iter().filter(|(name, _)| name.starts_with(unit)).map(|(_, count)| count).sum();
+    let mut cost = Cost { statements: 0, pages: total("pages"), rows: total("rows") };
+    let mut sessions = Vec::new();
+    for _ in 0..CONNECTIONS_MAX {
+        let session = pool.session().await.unwrap();
+        cost.statements += session.query_one(COUNT_RUNS, &[]).await.unwrap().get::<_, i64>(0);
+        sessions.push(session);
+    }
+    assert!(cost.statements > 0, "nothing was counted");
+    cost
 }
 
 /// Runs SQL on every connection of a pool.
