@@ -10,11 +10,11 @@ use surehook_capture::routing::EventRouter;
 use surehook_outbox::model::subject::subject_of;
 use surehook_outbox::store::jobs::{self, Job, JobGroup, JobOutcome, Stepped};
 pub use surehook_outbox::store::jobs::{DEFAULT_RATE, JobKind, JobState};
-use surehook_outbox::store::lanes::workers;
 use surehook_outbox::store::operate::DeadLetterReason;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use super::health::sql::delivery::workers_alive;
 use super::time::{self, TimeSpec};
 use super::{App, AppError, Page, PageRequest};
 
@@ -162,7 +162,7 @@ pub async fn advance(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
 }
 
 pub(crate) async fn started(app: &App, job: Job) -> Result<StartedJob, AppError> {
-    Ok(StartedJob { job: job.into(), workers: workers::count_alive(&app.database).await? })
+    Ok(StartedJob { job: job.into(), workers: workers_alive(&app.database).await? })
 }
 
 /// Validates a requested rate, or returns the default.

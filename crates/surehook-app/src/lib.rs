@@ -41,7 +41,8 @@ pub mod wording;
 use std::sync::Arc;
 use std::time::Duration;
 
-use surehook_core::config::file::FollowConfig;
+use surehook_core::config::file::{AlertsConfig, FollowConfig};
+use surehook_core::model::alerts::delivery::Thresholds;
 use surehook_core::model::alerts::problem::LocalProblems;
 use surehook_core::model::forges::schedule::PUSH_WAIT_MAX;
 use surehook_outbox::worker::notifications;
@@ -68,6 +69,8 @@ pub struct App {
     problems: LocalProblems,
     /// How long a reported push may wait for its fetch without an alert.
     push_wait_max: Duration,
+    /// When `doctor` calls a delivery late.
+    thresholds: Thresholds,
 }
 
 impl App {
@@ -80,6 +83,7 @@ impl App {
             readable: None,
             problems: LocalProblems::default(),
             push_wait_max: PUSH_WAIT_MAX,
+            thresholds: Thresholds::from(&AlertsConfig::default()),
         }
     }
 
@@ -94,6 +98,11 @@ impl App {
             return self;
         }
         Self { push_wait_max: Duration::from_secs(config.alert_after_s), ..self }
+    }
+
+    /// Makes `doctor` judge as these alerts do.
+    pub fn with_alerts_config(self, config: &AlertsConfig) -> Self {
+        Self { thresholds: config.into(), ..self }
     }
 
     /// Restricts access to the storage to the time in which the server is active.

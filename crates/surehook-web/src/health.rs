@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use surehook_app::alerts::loops::LoopHealth;
 use surehook_app::builds::sql::start_times;
-use surehook_app::health::sql::{endpoint_gauges, gauges};
+use surehook_app::health::sql::{delivery, gauges};
 use surehook_app::{App, access};
 use surehook_capture::capture::storage::read_id;
 use surehook_core::files::Space;
@@ -198,12 +198,13 @@ async fn scrape(health: &Health, series: Series) -> Result<Vec<u8>, String> {
     let session = with_timeout(health.database.session()).await?;
     let mut held = with_timeout(retention::count_pinned(&session)).await?;
     let lag_s = with_timeout(retention::read_status(&session)).await?.lag_s;
-    let gauges = with_timeout(gauges::gauges(&session)).await?;
+    let totals = with_timeout(delivery::totals(&session)).await?;
+    let per_endpoint = with_timeout(delivery::of_oldest_endpoints(&session, endpoints_max)).await?;
+    let gauges = with_timeout(gauges::gauges(&session, totals, per_endpoint)).await?;
     let bloat = with_timeout(gauges::bloat(&session, &BUSY_TABLES)).await?;
     let starts = with_timeout(start_times::read(&session, sections::BUILD_STARTS_PERIOD_S, None)).await?;
     let watches = with_timeout(watches::gauges(&session)).await?;
     let remotes = with_timeout(remotes::polls::gauges(&session)).await?;
-    let per_endpoint = with_timeout(endpoint_gauges::read(&session, endpoints_max)).await?;
     let alerts = with_timeout(alerts::count_open(&session)).await?;
     let mut unmatched_counts = with_timeout(unmatched_events(&session)).await?;
     drop(session);
@@ -215,7 +216,7 @@ async fn scrape(health: &Health, series: Series) -> Result<Vec<u8>, String> {
     }
 
     let page = health.metrics.render(&gauges, &bloat, &alerts, &Retention { lag_s, held });
-    let page = page.and_then(|page| endpoints::append_to(page, per_endpoint));
+    let page = page.and_then(|page| endpoints::append_to(page, &gauges));
     let page = page.and_then(|page| sections::append_build_starts(page, starts.p50_ms, starts.p95_ms));
     let page = page.and_then(|page| sections::append_problems(page, &alerts, &health.problems.all()));
     let page = page.and_then(|page| sections::append_unmatched_events(page, &unmatched_counts));

@@ -7,8 +7,7 @@ use serde_json::json;
 use crate::problems::observed_app;
 
 /// Each is first read by another query of a scrape, in this order.
-const TABLES: [&str; 6] =
-    ["outbox_retention_pins", "outbox_dlq", "expected_builds", "watches", "remotes", "endpoint_successes"];
+const TABLES: [&str; 6] = ["outbox_retention_pins", "outbox_dlq", "expected_builds", "watches", "remotes", "alerts"];
 /// Far below the limit for one query, which the sum for all tables exceeds.
 const DELAY: Duration = Duration::from_millis(900);
 

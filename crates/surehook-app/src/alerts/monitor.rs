@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use jiff::Timestamp;
 use surehook_capture::routing::EventRouter;
+use surehook_core::config::file::AlertsConfig;
+use surehook_core::model::alerts::delivery::{KINDS, assess};
 use surehook_core::model::alerts::message::{Origin, RenderedAlert, render_follow_up, updates};
 use surehook_core::model::alerts::problem::page::{PageMessage, PageUpdate, UpdateTopic};
-use surehook_core::model::alerts::problem::{Kind, Problem, subject_id};
+use surehook_core::model::alerts::problem::{Problem, subject_id};
 use surehook_core::model::alerts::{ALERT_EVENT, FOLLOW_UP_EVENT, UPDATE_EVENT};
 use surehook_outbox::model::endpoint::PAGERDUTY;
 use surehook_outbox::model::subject::subject_of;
@@ -21,30 +22,7 @@ use super::pages::{self, DueMessages};
 use super::planner::HISTORY;
 use super::sql::outages::{self, Continuity};
 use super::{members, stale_pages};
-use crate::health::sql::monitor::{self, Progress};
-
-/// The kinds that [`check`] opens and resolves. The others are opened where they are detected.
-const WATCHED: [Kind; 6] = [
-    Kind::DeadLetters,
-    Kind::EndpointGone,
-    Kind::CircuitOpen,
-    Kind::OldestPending,
-    Kind::WorkersAway,
-    Kind::WorkerStuck,
-];
-
-/// Alert thresholds and muted kinds.
-#[derive(Clone, Debug)]
-pub struct WatchSettings {
-    /// Alert when a delivery has been pending for this long.
-    pub oldest_pending_s: u32,
-    /// Alert when a worker has been lost for this long.
-    pub worker_stuck_s: u32,
-    /// Resolve a drift alert after this long without further drift.
-    pub drift_quiet_s: u32,
-    /// Kinds that are recorded but not sent.
-    pub mute: Vec<String>,
-}
+use crate::health::sql::delivery;
 
 /// The result of a check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -53,23 +31,10 @@ pub struct Watched {
     pub told: usize,
 }
 
-/// The measurements that the watchdog evaluates.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Vitals {
-    /// The database's current time.
-    pub now: Timestamp,
-    /// Pending deliveries of active endpoints.
-    pub pending: i64,
-    /// The age of the oldest, among the first 10,000 lanes; 0 if there is none.
-    pub oldest_pending_age_s: f64,
-    /// Work has been due for 30 seconds, and no worker was alive in that time.
-    pub is_work_without_workers: bool,
-}
-
 /// Runs one check. Does nothing while another process is checking, or while an earlier release is running. Idempotent.
 pub async fn check(
     database: &Database,
-    settings: &WatchSettings,
+    settings: &AlertsConfig,
     origin: &Origin,
     render: impl Fn(&PageMessage) -> RenderedAlert,
 ) -> Result<Watched, DatabaseError> {
@@ -79,14 +44,8 @@ pub async fn check(
         return Ok(Watched::default());
     }
     surehook_outbox::store::operate::outdated::marking::mark_outdated_letters(&transaction, subject_of).await?;
-    let [pending_max, lost_max] =
-        [settings.oldest_pending_s, settings.worker_stuck_s].map(u64::from).map(Duration::from_secs);
-    let found = monitor::outbox_problems(&transaction, pending_max, lost_max).await?.into_iter();
-    let mut problems = Vec::from_iter(found.filter_map(|found| {
-        let problem = Problem::new(Kind::parse(&found.kind)?, found.subject, found.name, found.details);
-        Some(Problem { is_tentative: found.is_recovering, ..problem })
-    }));
-    members::add(&transaction, &mut problems, pending_max).await?;
+    let mut problems = assess(&delivery::sample(&transaction).await?, settings.into());
+    members::add(&transaction, &mut problems, Duration::from_secs(settings.oldest_pending_s.into())).await?;
     for problem in changes::unrecovered_endpoints(&transaction).await? {
         if !problems.iter().any(|other| other.has_key_of(&problem)) {
             problems.push(Problem { is_tentative: true, ..problem });
@@ -98,7 +57,7 @@ pub async fn check(
     } else {
         problems.iter_mut().for_each(Problem::excuse_delay);
     }
-    changes::reconcile(&transaction, Scope::Kinds(&WATCHED), &problems).await?;
+    changes::reconcile(&transaction, Scope::Kinds(&KINDS), &problems).await?;
     let due = pages::update(&transaction, &settings.mute).await?;
     let enqueued = enqueue(&transaction, &due, origin, render).await?;
     transaction.commit().await?;
@@ -113,13 +72,6 @@ pub async fn check(
     let replayed = pages::replay_lost(&transaction).await?;
     transaction.commit().await?;
     Ok(Watched { told: enqueued + replayed })
-}
-
-/// Reads the watchdog's measurements.
-pub async fn vitals(database: &Database) -> Result<Vitals, DatabaseError> {
-    let Progress { now, pending, oldest_pending_age_s, is_work_without_workers, .. } =
-        monitor::progress(&database.session().await?).await?;
-    Ok(Vitals { now, pending, oldest_pending_age_s, is_work_without_workers })
 }
 
 /// Only chats get the number of missed pages, unless a pager has missed them.

@@ -3,19 +3,19 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing::{Routing, configure};
+use surehook_core::model::alerts::delivery::EndpointFacts;
 use surehook_core::model::alerts::problem::Problem;
 use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns};
 use surehook_outbox::store::jobs;
-use surehook_outbox::store::lanes::workers;
 use surehook_runtime::{DatabaseError, admission};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use crate::builds::unbuilt_heads::{self, UnbuiltHeadView};
 use crate::health::alerts::AlertView;
-use crate::health::sql::monitor::{self, Backlog};
+use crate::health::sql::delivery;
 use crate::health::{Assessment, EndpointProblems, HealthProblem, HealthState};
 use crate::views::mask::Mask;
 use crate::{App, AppError, Page, PageRequest, alerts, time};
@@ -33,7 +33,7 @@ pub struct Overview {
     pub problems: Vec<ProblemView>,
     /// Pending deliveries, including those of published events that await fan-out.
     pub pending: i64,
-    /// Determined from up to 10,000 lanes per endpoint.
+    /// Determined from each endpoint's 100 lanes that are due first, and the 100 that are due last.
     pub oldest_pending_at: Option<Timestamp>,
     /// Dead letters awaiting replay or dismissal, including those of removed endpoints.
     pub dead_letters: i64,
@@ -65,7 +65,7 @@ pub struct ProblemView {
 row_view! {
     /// The health of an endpoint.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-    pub struct EndpointSummary from (endpoint: Endpoint, backlog: &Backlog, assessment: Assessment) {
+    pub struct EndpointSummary from (endpoint: Endpoint, backlog: &EndpointFacts, assessment: Assessment) {
         /// Whether it receives alerts instead of events.
         #[serde(default)]
         pub is_for_alerts: bool = configure::is_for_alerts(&endpoint),
@@ -115,7 +115,7 @@ pub async fn show(app: &App) -> Result<Overview, AppError> {
         pending,
         oldest_pending_at,
         dead_letters,
-        workers: workers::count_alive(&app.database).await?,
+        workers: delivery::workers_alive(&app.database).await?,
         jobs_running: jobs::count_running(&app.database).await?,
         endpoints,
         unbuilt_heads: unbuilt_heads::list(app).await?,
@@ -125,7 +125,7 @@ pub async fn show(app: &App) -> Result<Overview, AppError> {
 async fn summaries(app: &App, batch: &EndpointBatch) -> Result<Vec<EndpointSummary>, AppError> {
     let endpoints = batch.read(&app.database, EndpointColumns::Subscription).await?;
     let ids: Vec<Uuid> = endpoints.iter().map(|endpoint| endpoint.endpoint_id).collect();
-    let backlogs = monitor::backlogs(&app.database, &ids).await?;
+    let backlogs = delivery::of_endpoints(&app.database, &ids).await?;
     let invalid = invalid_endpoints(app, &ids).await?;
     let problems = EndpointProblems::read(app, &endpoints).await?;
     let mut summaries = Vec::new();

@@ -10,7 +10,7 @@ use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnStall, OnStop, PeriodicTask, TaskSpec};
 use surehook_runtime::{Database, DatabaseError};
 
-use super::monitor::{self, WatchSettings};
+use super::monitor;
 use super::sql::{outages, pages};
 
 /// Runs the monitor at intervals.
@@ -42,14 +42,8 @@ impl PeriodicTask for AlertingTask {
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
         outages::record_check(&self.database.session().await?, self.interval()).await?;
-        let settings = WatchSettings {
-            oldest_pending_s: self.config.oldest_pending_s,
-            worker_stuck_s: self.config.worker_stuck_s,
-            drift_quiet_s: self.config.drift_quiet_s,
-            mute: self.config.mute.clone(),
-        };
         let origin = &self.origin;
-        let watched = monitor::check(&self.database, &settings, origin, |page| render(page, origin)).await?;
+        let watched = monitor::check(&self.database, &self.config, origin, |page| render(page, origin)).await?;
         if watched.told > 0 {
             self.wake.wake();
         }

@@ -5,7 +5,6 @@ use surehook_core::model::alerts::STALE_ALERT;
 use surehook_core::model::alerts::problem::advice::unhandled_event_steps;
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::model::subject::subject_of;
-use surehook_outbox::store::lanes::workers;
 use surehook_outbox::store::operate::dead_letters::find_dead_letter;
 use surehook_outbox::store::operate::{
     self, Blocker, DeadLetter, DeadLetterReason, DeadLetterState, DeliveryStatus, Replayed,
@@ -18,6 +17,7 @@ use crate::diagnosis::attempts::has_withheld;
 use crate::diagnosis::cause::{Cause, CauseKind, SIGNATURE_FIX, may_reject_signature};
 use crate::diagnosis::sql::states::{Explanation, LaneStatus};
 use crate::diagnosis::waiting::Waiting;
+use crate::health::sql::delivery::workers_alive;
 use crate::wording::{count, when};
 use crate::{App, AppError, deployments, endpoints};
 
@@ -145,7 +145,7 @@ async fn of_pending(app: &App, facts: &Explanation, blocker: Option<&Blocker>) -
         diagnosis.notes.extend(unhandled_event_steps(&facts.delivery.endpoint_name));
     }
 
-    diagnosis.waiting = Waiting::new(facts, blocker, workers::count_alive(&app.database).await?);
+    diagnosis.waiting = Waiting::new(facts, blocker, workers_alive(&app.database).await?);
     diagnosis.actions.extend(diagnosis.waiting.iter().flat_map(|waiting| waiting.actions(facts)));
     Ok(diagnosis)
 }

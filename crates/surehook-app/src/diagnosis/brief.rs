@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use surehook_outbox::store::lanes::workers;
 use surehook_outbox::store::operate::{self, DeliveryStatus};
 use uuid::Uuid;
 
@@ -11,6 +10,7 @@ use super::sql::causes::last_failures;
 use super::sql::states::{Explanation, Summary, summaries};
 use super::waiting::{WaitKind, Waiting};
 use crate::deliveries::sql::webhooks::withheld_among;
+use crate::health::sql::delivery::workers_alive;
 use crate::{App, AppError};
 
 /// Why a delivery waits or has failed.
@@ -32,7 +32,7 @@ pub(crate) async fn of_deliveries(app: &App, ids: &[Uuid]) -> Result<HashMap<Uui
     let failures = last_failures(&app.database, &failed).await?;
     let deliveries = Vec::from_iter(summaries.iter().map(|summary| &summary.facts.delivery));
     let withheld = withheld_among(&app.database, &deliveries).await?;
-    let workers = workers::count_alive(&app.database).await?;
+    let workers = workers_alive(&app.database).await?;
     let mut briefs = HashMap::new();
     let mut blockers = HashMap::new();
     for Summary { facts, format, locker } in summaries {

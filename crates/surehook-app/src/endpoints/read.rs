@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use surehook_capture::payload::formats::Format;
 use surehook_capture::routing::{Routing, configure, warnings};
 use surehook_core::model::alerts::ALERT_EVENT;
+use surehook_core::model::alerts::delivery::EndpointFacts;
 use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::builds::keys::describe_accepted;
 use surehook_core::model::message::Warning;
@@ -27,7 +28,7 @@ use super::sql::{self, ConcurrencyView};
 use super::status::BacklogView;
 use crate::builds::sql::counts::{self, BuildCounts, RepositoryBuilds};
 use crate::builds::sql::{excuses, records};
-use crate::health::sql::monitor::{Backlog, backlogs, endpoint_backlog};
+use crate::health::sql::delivery;
 use crate::health::{Assessment, EndpointProblems, HealthProblem, HealthState};
 use crate::views::mask::Mask;
 use crate::views::paging;
@@ -263,7 +264,7 @@ async fn complete_views(app: &App, batch: &EndpointBatch) -> Result<Vec<Endpoint
 async fn views(app: &App, batch: &EndpointBatch) -> Result<Vec<EndpointView>, AppError> {
     let endpoints = batch.read(&app.database, EndpointColumns::WithoutAuthorities).await?;
     let ids: Vec<Uuid> = endpoints.iter().map(|endpoint| endpoint.endpoint_id).collect();
-    let backlogs = backlogs(&app.database, &ids).await?;
+    let backlogs = delivery::of_endpoints(&app.database, &ids).await?;
     let reader = Reader::new(app, &endpoints).await?;
     let routings = Routing::load_many(&reader.session, &ids).await?;
     let policies = build_policies::load_many(&reader.session, &ids).await?;
@@ -288,9 +289,9 @@ pub(crate) async fn detail(app: &App, endpoint: Endpoint) -> Result<EndpointDeta
         None => None,
     };
     let deployed_refs = Box::pin(deploying::refs(app, &endpoint)).await?;
+    let backlog = delivery::of_endpoint(&app.database, id).await?;
     let reader = Reader::new(app, std::slice::from_ref(&endpoint)).await?;
     let session = &reader.session;
-    let backlog = endpoint_backlog(session, id).await?;
     let routing = Routing::load(session, id).await?;
     let windows = sql::concurrency(session, id).await?;
     let invalid = warnings::invalid_routing_warning(&endpoint.name, &routing);
@@ -370,7 +371,7 @@ impl Reader {
         endpoint: Endpoint,
         policy: &BuildPolicy,
         routing: Routing,
-        backlog: &Backlog,
+        backlog: &EndpointFacts,
     ) -> Result<EndpointView, AppError> {
         let repository = endpoint.aggregate_id.as_ref().and_then(|id| self.repositories.get(id));
         let mut unmatched = self.problems.unmatched(endpoint.endpoint_id).iter();

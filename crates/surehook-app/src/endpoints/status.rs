@@ -2,10 +2,10 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use surehook_core::model::alerts::delivery::EndpointFacts;
 use utoipa::ToSchema;
 
 use crate::health::alerts::AlertView;
-use crate::health::sql::monitor::Backlog;
 
 /// An endpoint's undelivered work.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -33,7 +33,7 @@ pub struct BacklogView {
 }
 
 impl BacklogView {
-    pub(super) fn new(backlog: Backlog, alerts: Vec<AlertView>) -> Self {
+    pub(super) fn new(backlog: EndpointFacts, alerts: Vec<AlertView>) -> Self {
         Self {
             pending: backlog.pending,
             oldest_pending_at: backlog.oldest_pending_at,

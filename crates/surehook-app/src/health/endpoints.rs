@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use jiff::Timestamp;
 use surehook_core::model::alerts::Alert;
+use surehook_core::model::alerts::delivery::EndpointFacts;
 use surehook_core::model::alerts::problem::{Kind, NOTICE, Problem, subject_id};
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::model::send_mode::SendMode;
@@ -12,8 +13,7 @@ use surehook_store::endpoints::scopes::{self, UnmatchedEndpoint};
 use uuid::Uuid;
 
 use super::sql;
-use super::sql::monitor::Backlog;
-use super::{Assessment, HealthState, Undelivered, alert_problem, builds_problem, contexts, missing_builds, rescues};
+use super::{Assessment, HealthState, alert_problem, builds_problem, contexts, missing_builds, rescues};
 use crate::{App, AppError, time};
 
 /// What is read once for the health of any number of endpoints.
@@ -65,17 +65,10 @@ impl EndpointProblems {
     }
 
     /// `is_invalid` says that its stored filter or templates cannot be read.
-    pub(crate) fn assess(&self, endpoint: &Endpoint, backlog: &Backlog, is_invalid: bool) -> Assessment {
+    pub(crate) fn assess(&self, endpoint: &Endpoint, backlog: &EndpointFacts, is_invalid: bool) -> Assessment {
         let id = endpoint.endpoint_id;
         let name = endpoint.name.as_str();
-        let undelivered = Undelivered {
-            endpoint: name,
-            oldest_pending_at: backlog.oldest_pending_at,
-            is_retrying: backlog.lanes_failing > 0,
-            ends_in_dead_letter: backlog.last_dead_at > endpoint.last_success_at,
-            dead_letters: backlog.dead_letters,
-        };
-        let mut problems = undelivered.problems(self.now);
+        let mut problems = backlog.listed_problems(self.now);
         problems.extend(self.missing_builds.get(&id).map(|builds| builds_problem(name, *builds)));
         problems.extend(self.repeated_rescues.get(&id).cloned());
         problems.extend(self.unmatched_statuses.get(&id).cloned());
@@ -91,7 +84,8 @@ impl EndpointProblems {
             problems.push(Problem::new(Kind::EndpointPaused, id, name, format!("endpoint {name} is paused")));
         }
         let alerts = self.alerts.get(&id).into_iter().flatten();
-        problems.extend(alerts.filter(|alert| is_current(alert, endpoint)).filter_map(alert_problem));
+        let current = Vec::from_iter(alerts.filter(|alert| is_current(alert, backlog, &problems)));
+        problems.extend(current.into_iter().filter_map(alert_problem));
         let otherwise = match endpoint.state {
             EndpointState::Removed => HealthState::Removed,
             EndpointState::Paused => HealthState::Paused,
@@ -109,14 +103,20 @@ impl EndpointProblems {
     }
 }
 
-/// Whether an open alert adds something to the stored state, which has not overtaken it.
-fn is_current(alert: &Alert, endpoint: &Endpoint) -> bool {
-    use Kind::{BuildMissing, DeadLetters, EndpointFailing, EndpointInvalid, OldestPending};
+/// Whether an open alert adds something to the problems that the stored state shows, which has not overtaken it.
+fn is_current(alert: &Alert, facts: &EndpointFacts, shown: &[Problem]) -> bool {
+    use Kind::{BuildMissing, CircuitOpen, DeadLetters, EndpointFailing, EndpointGone, EndpointInvalid, OldestPending};
+    let is_shown = |kind| shown.iter().any(|problem| problem.kind == kind);
     match Kind::parse(&alert.kind) {
-        Some(BuildMissing | DeadLetters | EndpointFailing | EndpointInvalid | OldestPending) => false,
+        Some(BuildMissing | DeadLetters | EndpointFailing | EndpointGone | EndpointInvalid) => false,
         Some(Kind::StatusesUnmatched) => false,
-        Some(Kind::CircuitOpen) => endpoint.last_success_at < Some(alert.opened_at),
-        Some(Kind::EndpointGone | Kind::AlertEndpointFailing) => endpoint.state == EndpointState::Paused,
+        Some(CircuitOpen) => facts.last_success_at < Some(alert.opened_at) && !is_shown(CircuitOpen),
+        // The server may have a lower threshold than a list.
+        Some(OldestPending) => {
+            let still_waits = facts.oldest_pending_at.is_some_and(|since| since <= alert.opened_at);
+            still_waits && !is_shown(OldestPending) && !is_shown(EndpointFailing)
+        }
+        Some(Kind::AlertEndpointFailing) => !facts.is_active(),
         _ => true,
     }
 }

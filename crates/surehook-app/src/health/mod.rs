@@ -12,7 +12,6 @@ pub mod sql;
 #[cfg(test)]
 mod tests;
 
-use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::problem::{Kind, Problem, Severity};
@@ -26,9 +25,6 @@ pub(crate) use self::repositories::of_repositories;
 use self::sql::MissingBuilds;
 use crate::AppError;
 use crate::wording::count;
-
-/// A shorter wait or failure is left to the retries.
-const DELAYED_AFTER: SignedDuration = SignedDuration::from_mins(1);
 
 /// Whether the webhooks of an endpoint or a repository arrive and are built. The first value that applies is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, strum::Display)]
@@ -142,38 +138,6 @@ fn effect(kind: Kind) -> HealthState {
         | Kind::ForgeRejected => HealthState::Failing,
         Kind::OldestPending | Kind::PollsOverdue | Kind::HooksRejected => HealthState::Delayed,
         _ => HealthState::Degraded,
-    }
-}
-
-/// The deliveries to one endpoint: all of them, or those of one repository.
-#[derive(Clone, Copy, Default)]
-struct Undelivered<'a> {
-    endpoint: &'a str,
-    oldest_pending_at: Option<Timestamp>,
-    is_retrying: bool,
-    /// Nothing has succeeded since the last dead letter.
-    ends_in_dead_letter: bool,
-    dead_letters: i64,
-}
-
-impl Undelivered<'_> {
-    fn problems(self, now: Timestamp) -> Vec<Problem> {
-        let endpoint = self.endpoint;
-        let problem = |kind, details: String| Problem::new(kind, endpoint, endpoint, details);
-        let is_late = self.oldest_pending_at.is_some_and(|at| now.duration_since(at) > DELAYED_AFTER);
-        let mut problems = Vec::new();
-        if self.is_retrying || self.ends_in_dead_letter {
-            let failing = problem(Kind::EndpointFailing, format!("webhooks to endpoint {endpoint} are failing"));
-            problems.push(Problem { is_tentative: !is_late && !self.ends_in_dead_letter, ..failing });
-        } else if is_late {
-            let details = format!("a webhook to endpoint {endpoint} has been pending for over a minute");
-            problems.push(problem(Kind::OldestPending, details));
-        }
-        if self.dead_letters > 0 {
-            let letters = count(self.dead_letters, "dead letter waits", "dead letters wait");
-            problems.push(problem(Kind::DeadLetters, format!("{letters} for a replay to endpoint {endpoint}")));
-        }
-        problems
     }
 }
 

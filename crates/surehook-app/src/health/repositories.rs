@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::sql::aggregate_backlogs::aggregate_backlogs;
 use super::sql::{self, RepositorySource};
-use super::{Assessment, HealthState, Undelivered, alert_problem, builds_problem, missing_builds};
+use super::{Assessment, HealthState, alert_problem, builds_problem, missing_builds};
 use crate::{App, AppError, time};
 
 /// The subject of the one alert about all overdue polls.
@@ -24,17 +24,12 @@ pub(crate) async fn of_repositories(app: &App, repositories: &[Repository]) -> R
     let now = time::now(app).await?;
     let mut problems = HashMap::<Uuid, Vec<Problem>>::new();
     let mut blocked = BTreeSet::new();
-    for backlog in aggregate_backlogs(&app.database, &aggregate_ids).await? {
-        let id = subject_id(&backlog.aggregate_id).unwrap_or_default();
-        let undelivered = Undelivered {
-            endpoint: &backlog.endpoint,
-            oldest_pending_at: backlog.oldest_pending_at,
-            is_retrying: backlog.is_retrying,
-            ends_in_dead_letter: backlog.ends_in_dead_letter,
-            dead_letters: backlog.dead_letters,
-        };
-        problems.entry(id).or_default().extend(undelivered.problems(now));
-        blocked.extend(backlog.is_blocked.then_some(id));
+    for (aggregate_id, facts) in aggregate_backlogs(&app.database, &aggregate_ids).await? {
+        let id = subject_id(&aggregate_id).unwrap_or_default();
+        problems.entry(id).or_default().extend(facts.listed_problems(now));
+        if facts.lanes_blocked > 0 {
+            blocked.insert(id);
+        }
     }
     for (missing, endpoint) in missing_builds(&app.database, &ids).await? {
         problems.entry(missing.repository_id).or_default().push(builds_problem(&endpoint, missing.builds));

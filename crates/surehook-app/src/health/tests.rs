@@ -34,23 +34,3 @@ fn the_worst_problem_decides() {
         assert_eq!(summary(health, &problems), expected);
     }
 }
-
-#[test]
-fn a_failure_is_urgent_once_it_has_lasted_or_left_a_dead_letter() {
-    let now = Timestamp::from_second(1_800_000_000).unwrap();
-    let pending_for = |seconds| Undelivered {
-        oldest_pending_at: Some(now - SignedDuration::from_secs(seconds)),
-        ..Undelivered::default()
-    };
-    for (undelivered, expected, is_urgent) in [
-        (pending_for(59), HealthState::Healthy, false),
-        (pending_for(61), HealthState::Delayed, false),
-        (Undelivered { is_retrying: true, ..pending_for(59) }, HealthState::Failing, false),
-        (Undelivered { is_retrying: true, ..pending_for(61) }, HealthState::Failing, true),
-        (Undelivered { dead_letters: 1, ends_in_dead_letter: true, ..pending_for(0) }, HealthState::Failing, true),
-        (Undelivered { dead_letters: 1, ..pending_for(0) }, HealthState::Degraded, true),
-    ] {
-        let Assessment { health, problems } = Assessment::of(HealthState::Healthy, undelivered.problems(now));
-        assert_eq!((health, problems.iter().any(HealthProblem::is_urgent)), (expected, is_urgent), "{problems:?}");
-    }
-}

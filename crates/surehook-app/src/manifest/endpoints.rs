@@ -24,7 +24,7 @@ use super::values::{HEADER_PREFIX, Values, at_key, members, missing, request, ta
 use super::{Action, Kind, ResourceChange, renames, warning_text};
 use crate::endpoints::mismatches::{glob_aggregates, missing_branches};
 use crate::endpoints::{self, CreateEndpoint, EndpointPatch, context_glob, kinds};
-use crate::health::sql::monitor::endpoint_backlog;
+use crate::health::sql::delivery;
 use crate::wording::count;
 use crate::{App, AppError};
 
@@ -435,7 +435,7 @@ fn patch(step: &Step) -> Result<EndpointPatch, AppError> {
 /// Fails if the endpoint has undelivered webhooks, which its removal would end. The manifest may only have renamed it.
 pub(super) async fn check_removal(app: &App, name: &str) -> Result<(), AppError> {
     let endpoint_id = endpoints::find(app, name).await?.endpoint_id;
-    let backlog = endpoint_backlog(&app.database.session().await?, endpoint_id).await?;
+    let backlog = delivery::of_endpoint(&app.database, endpoint_id).await?;
     if backlog.pending > 0 {
         return Err(AppError::conflict(format!(
             "Pruning endpoint {name} would cancel {}. Keep its table in the manifest until it has none, or cancel them \

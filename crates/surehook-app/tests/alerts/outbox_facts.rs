@@ -1,10 +1,9 @@
 //! The facts that the checks read from the outbox's tables, and what reading them costs.
 
-use std::time::Duration;
-
+use surehook_app::alerts::overview;
 use surehook_app::alerts::sql::failures::{self, Undelivered};
 use surehook_app::alerts::sql::{diagnostics, jobs};
-use surehook_app::health::sql::monitor;
+use surehook_app::health::sql::delivery;
 use surehook_runtime::Database;
 use surehook_test_app::TestApp;
 use surehook_testkit::receiver::{MockResponse, Receiver};
@@ -19,7 +18,7 @@ async fn a_monitor_that_started_on_empty_tables_reads_one_delivery_of_each_lane(
     // One connection, which keeps its plans.
     let database = Database::connect(test.database_url(), "monitor", 1).unwrap();
     let mut session = database.session().await.unwrap();
-    monitor::progress(&session).await.unwrap();
+    delivery::sample(&session).await.unwrap();
     test.execute(
         "SELECT outbox_enqueue('Paid', n::text, 'data') FROM generate_series(1, 200) AS n, generate_series(1, 2)",
     )
@@ -29,8 +28,8 @@ async fn a_monitor_that_started_on_empty_tables_reads_one_delivery_of_each_lane(
     let rows_read = "SELECT sum(pg_stat_get_xact_tuples_returned(oid))::bigint FROM pg_class
                       WHERE relname ~ '^outbox_deliveries'";
     let before: i64 = transaction.query_one(rows_read, &[]).await.unwrap().get(0);
-    let progress = monitor::progress(&transaction).await.unwrap();
-    assert!(progress.oldest_pending_age_s > 0.0);
+    let facts = delivery::sample(&transaction).await.unwrap();
+    assert!(facts.oldest_pending_age(|_| true).is_some());
     assert_eq!(transaction.query_one(rows_read, &[]).await.unwrap().get::<_, i64>(0) - before, 200);
 }
 
@@ -49,10 +48,30 @@ async fn the_periodic_checks_do_not_visit_idle_endpoints() {
     let sql = "SELECT sum(pg_stat_get_xact_numscans(oid))::bigint FROM pg_class
                 WHERE relnamespace = current_schema()::regnamespace";
     let before: i64 = transaction.query_one(sql, &[]).await.unwrap().get(0);
-    let problems = monitor::problems(&transaction, Duration::ZERO, Duration::ZERO).await.unwrap();
+    let facts = delivery::sample(&transaction).await.unwrap();
     let scans = transaction.query_one(sql, &[]).await.unwrap().get::<_, i64>(0) - before;
-    assert!(problems.iter().any(|problem| problem.kind == "oldest_pending" && problem.name == "e7"), "{problems:?}");
+    assert_eq!(
+        Vec::from_iter(facts.endpoints.iter().map(|endpoint| (endpoint.name.as_str(), endpoint.pending))),
+        [("e7", 1)]
+    );
     assert!((1..200).contains(&scans), "{scans} scans");
+}
+
+#[tokio::test]
+async fn a_dead_letter_that_blocks_its_lane_is_not_pending() {
+    let test = TestApp::new().await;
+    let receiver = Receiver::with_responses([], MockResponse::status(400)).await;
+    let settings = serde_json::json!({ "aggregate_id": "order", "max_attempts": 1, "on_dead": "block" });
+    test.add_endpoint("ci", &receiver.url("/"), settings).await;
+    let _worker = test.start_worker();
+
+    for pending in [0, 1] {
+        test.execute("SELECT outbox_enqueue('Paid', 'order', 'data')").await;
+        test.until("EXISTS (SELECT FROM outbox_dlq)").await;
+        let overview = overview::show(&test.app).await.unwrap();
+        assert_eq!((overview.pending, overview.dead_letters), (pending, 1));
+        assert_eq!(overview.oldest_pending_at.is_some(), pending > 0);
+    }
 }
 
 #[tokio::test]

@@ -1,7 +1,8 @@
 //! Which changes of an alert become events.
 
 use serde_json::{Value, json};
-use surehook_app::alerts::monitor::{WatchSettings, check};
+use surehook_app::alerts::monitor::check;
+use surehook_core::config::file::AlertsConfig;
 use surehook_core::model::alerts::message::{Origin, RenderedAlert};
 use surehook_runtime::Database;
 use surehook_test_app::TestApp;
@@ -11,7 +12,7 @@ use surehook_testkit::{DEADLINE, eventually};
 /// Runs one alert check with these kinds muted, and returns the number of triggers and resolves that it sent.
 async fn alerts_sent(database: &Database, mute: &[&str]) -> usize {
     let mute = mute.iter().map(|kind| (*kind).to_owned()).collect();
-    let settings = WatchSettings { oldest_pending_s: 900, worker_stuck_s: 60, drift_quiet_s: 60, mute };
+    let settings = AlertsConfig { drift_quiet_s: 60, mute, ..AlertsConfig::default() };
     let nothing = |_: &_| RenderedAlert { native: b"{}".to_vec(), pagerduty: b"{}".to_vec() };
     check(database, &settings, &Origin::default(), nothing).await.unwrap().told
 }

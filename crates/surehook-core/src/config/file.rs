@@ -4,7 +4,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::model::alerts::delivery::Thresholds;
 use clap::ValueEnum;
+use jiff::SignedDuration;
 use serde::{Deserialize, Serialize};
 use surehook_outbox::maintenance::retention::RetentionSettings;
 use surehook_runtime::{Pooler, Schema};
@@ -111,6 +113,15 @@ pub enum PoolerKind {
     None,
     /// A pooler in transaction mode; disables prepared statements and LISTEN
     Transaction,
+}
+
+impl From<&AlertsConfig> for Thresholds {
+    fn from(config: &AlertsConfig) -> Self {
+        Self {
+            pending_max: SignedDuration::from_secs(config.oldest_pending_s.into()),
+            worker_lost_max: SignedDuration::from_secs(config.worker_stuck_s.into()),
+        }
+    }
 }
 
 impl From<PoolerKind> for Pooler {

@@ -22,6 +22,7 @@ use crate::model::repositories::maintenance::{Ended, Task};
 
 /// Frequently updated tables, whose dead rows are reported.
 pub const BUSY_TABLES: [&str; 4] = ["outbox_dlq", "outbox_lanes", "outbox_workers", "repository_refs"];
+use crate::model::alerts::delivery::{DeliveryFacts, EndpointFacts};
 
 /// The media type of the metrics page.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -197,25 +198,34 @@ impl Metrics {
         alerts_open: &[(&str, i64)],
         retention: &Retention,
     ) -> Result<Vec<u8>, prometheus::Error> {
+        // Alert rules use the ages, dead letters and blocked lanes, which therefore leave out the endpoints with an owner.
+        let facts = &gauges.delivery;
+        let workers = &facts.workers;
+        let pending = facts.pending(|_| true);
+        let lanes_with_work = facts.endpoints.iter().map(|endpoint| endpoint.lanes_with_work).sum();
+        let active = facts.endpoints.iter().filter(|endpoint| endpoint.is_active());
+        let lanes_due = active.clone().map(|endpoint| endpoint.lanes_due).sum();
+        let due_since = active.filter(|endpoint| !endpoint.has_owner).filter_map(|endpoint| endpoint.due_since).min();
+
         let now = Registry::new();
         let integers = [
-            ("outbox_pending_count", "Pending deliveries, plus events awaiting fan-out.", gauges.pending),
-            ("surehook_outbox_pending", "The same as outbox_pending_count.", gauges.pending),
-            ("surehook_outbox_lanes_with_work", "Lanes with pending deliveries.", gauges.lanes_with_work),
-            ("surehook_outbox_dead_letters", "Unresolved dead letters of unowned endpoints.", gauges.dead_letters),
+            ("outbox_pending_count", "Pending deliveries, plus events awaiting fan-out.", pending),
+            ("surehook_outbox_pending", "The same as outbox_pending_count.", pending),
+            ("surehook_outbox_lanes_with_work", "Lanes with pending deliveries.", lanes_with_work),
+            ("surehook_outbox_dead_letters", "Unresolved dead letters of unowned endpoints.", facts.dead_letters()),
             ("surehook_endpoints_paused", "Paused or disabled endpoints.", gauges.endpoints_paused),
             ("surehook_jobs_running", "Running or waiting jobs.", gauges.jobs_running),
-            ("surehook_workers_alive", "Workers with a heartbeat in the last 10 seconds.", gauges.workers_alive),
+            ("surehook_workers_alive", "Workers with a heartbeat in the last 10 seconds.", workers.alive()),
             (
                 "surehook_workers_stuck",
                 "Workers that are stalled, or were lost in the last day and not replaced.",
-                gauges.workers_stuck,
+                workers.stuck(),
             ),
-            ("surehook_outbox_lanes_due", "Lanes that are due but unclaimed.", gauges.lanes_due),
+            ("surehook_outbox_lanes_due", "Lanes that are due but unclaimed.", lanes_due),
             (
                 "surehook_outbox_lanes_blocked",
                 "Lanes of unowned endpoints blocked by a dead letter.",
-                gauges.lanes_blocked,
+                facts.lanes_blocked(),
             ),
         ];
         set_gauges::<AtomicI64>(&now, &integers)?;
@@ -223,12 +233,12 @@ impl Metrics {
             (
                 "surehook_outbox_oldest_pending_age_seconds",
                 "Estimated age of the oldest pending delivery to an unowned endpoint, or 0.",
-                gauges.oldest_pending_age_s,
+                facts.oldest_pending_age(|_| true).unwrap_or_default().as_secs_f64(),
             ),
             (
                 "surehook_outbox_oldest_due_age_seconds",
                 "Longest time that an unowned endpoint's due lane has been unclaimed, or 0.",
-                gauges.oldest_due_age_s,
+                due_since.map_or(0.0, |since| workers.age(since).as_secs_f64()),
             ),
             (
                 "surehook_database_oldest_transaction_seconds",
@@ -276,32 +286,14 @@ impl Metrics {
     }
 }
 
-/// A snapshot of the outbox's gauges. The ages, dead letters and blocked lanes, which alert rules use, leave out the
-/// endpoints with an owner.
-#[derive(Clone, Copy, Debug, PartialEq)]
+/// What a scrape reads about the outbox.
+#[derive(Clone, Debug)]
 pub struct Gauges {
-    /// Deliveries that have not ended, plus published events that await fan-out.
-    pub pending: i64,
-    /// Lanes that have work.
-    pub lanes_with_work: i64,
-    /// The age of the oldest pending delivery in seconds, or 0. Samples each endpoint's first and last 100 lanes by due
-    /// time.
-    pub oldest_pending_age_s: f64,
-    /// Dead letters in state `dead`.
-    pub dead_letters: i64,
-    /// Endpoints that are paused.
+    pub delivery: DeliveryFacts,
+    /// The endpoints that have their own metrics.
+    pub endpoints: Vec<EndpointFacts>,
+    pub endpoints_omitted: i64,
     pub endpoints_paused: i64,
-    /// Workers with a heartbeat in the last 10 s.
-    pub workers_alive: i64,
-    /// Lanes of active endpoints that are due and unclaimed.
-    pub lanes_due: i64,
-    /// How long the most overdue of those lanes has been due in seconds, or 0.
-    pub oldest_due_age_s: f64,
-    /// Lanes that are blocked by a dead letter.
-    pub lanes_blocked: i64,
-    /// Workers that have a stalled loop, or were lost within the last day and not replaced.
-    pub workers_stuck: i64,
-    /// Jobs that are running.
     pub jobs_running: i64,
 }
 

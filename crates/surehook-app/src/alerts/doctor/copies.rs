@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Finding;
 use super::deliveries::START_SERVER;
+use crate::health::sql::delivery::workers_alive;
 use crate::{AppError, installation};
 
 const IF_COPY: &str = "If it replaces the original, stop that and run: surehook restore --resume\n\
@@ -32,8 +33,11 @@ pub(super) async fn check(database: &Database) -> Result<Option<Finding>, AppErr
     })
 }
 
-/// Corrects the advice in a report about a database without workers.
+/// Corrects the advice in a report, if the database has no workers.
 pub(super) async fn guard_starts(database: &Database, deadline: Instant, findings: &mut [Finding]) {
+    if matches!(timeout_at(deadline, workers_alive(database)).await, Ok(Ok(1..))) {
+        return;
+    }
     let state = timeout_at(deadline, installation::pause_state(database)).await;
     let state = state.ok().and_then(Result::ok).unwrap_or(PauseState::Sending);
 

@@ -1,6 +1,5 @@
 //! Checks for replays, backfills and purges that have failed or stalled.
 
-use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_runtime::Database;
 
 use super::Finding;
@@ -9,5 +8,5 @@ use crate::alerts::sql::jobs::job_problems;
 
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
     let found = job_problems(&database.session().await?).await?.into_iter();
-    Ok(found.map(|job| Finding::problem(Problem::new(Kind::JobFailed, job.subject, job.name, job.details))).collect())
+    Ok(found.map(Finding::problem).collect())
 }

@@ -114,7 +114,7 @@ impl Check {
                 }
                 Ok(findings)
             }
-            Self::Deliveries => deliveries::check(&app.database, health, purpose).await,
+            Self::Deliveries => deliveries::check(app, health, purpose).await,
             Self::Endpoints => {
                 let mut findings = endpoints::check(&app.database, health).await?;
                 if purpose == Purpose::Report {
@@ -233,9 +233,7 @@ async fn check_installation(app: &App, deadline: Instant) -> Vec<Finding> {
         Err(_) => late.push("alerts"),
     }
 
-    if health.workers == 0 {
-        copies::guard_starts(&app.database, deadline + alerts_timeout(), &mut findings).await;
-    }
+    copies::guard_starts(&app.database, deadline + alerts_timeout(), &mut findings).await;
     findings.extend(explain_late(&late));
     findings
 }

@@ -5,7 +5,7 @@ use surehook_runtime::migrate::PARTITION_RANGES;
 use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
 
-/// A snapshot of the outbox and its database.
+/// A snapshot of the database.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Health {
@@ -15,18 +15,8 @@ pub struct Health {
     pub schema_version: Option<String>,
     /// Names of paused endpoints.
     pub endpoints_paused: Vec<String>,
-    /// Dead letters that wait for an operator.
-    pub dead_letters: i64,
-    /// Deliveries that have not ended, plus published events that await fan-out.
-    pub pending: i64,
-    /// When the oldest of them was enqueued (of the heads of 10,000 lanes).
-    pub oldest_pending_at: Option<Timestamp>,
-    /// Lanes blocked by a dead letter.
-    pub lanes_blocked: i64,
     /// The number of future weeks that have partitions.
     pub weeks_ahead: i32,
-    /// Workers with a heartbeat in the last 15 s.
-    pub workers: i64,
     /// The age of the oldest open transaction in the database, in seconds.
     pub oldest_transaction_s: f64,
     /// Now, by the database's clock.
@@ -39,20 +29,8 @@ pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
     statement!(READ_HEALTH = include_str!("diagnostics_health.sql"), PARTITION_RANGES);
     let row = session.fetch_one(&READ_HEALTH, &[]).await?;
     Ok(read_row!(row => Health {
-        server_version, schema_version, endpoints_paused, dead_letters, pending, oldest_pending_at, lanes_blocked,
-        weeks_ahead, workers, oldest_transaction_s, now,
+        server_version, schema_version, endpoints_paused, weeks_ahead, oldest_transaction_s, now,
     }))
-}
-
-/// The running workers that make no progress: the node, and the loop that hangs or fails.
-pub async fn stalled_workers(database: &Database) -> Result<Vec<(String, String)>, DatabaseError> {
-    statement!(
-        LIST_STALLED_WORKERS = "
-        SELECT DISTINCT node, stalled FROM outbox_workers
-         WHERE stalled IS NOT NULL AND heartbeat_at > now() - interval '15 s' ORDER BY node LIMIT 100"
-    );
-    let rows = database.session().await?.fetch_all(&LIST_STALLED_WORKERS, &[]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
 /// REVOKE statements for the privileges that let every role act as the owner of the outbox.

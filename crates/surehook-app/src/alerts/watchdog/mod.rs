@@ -43,11 +43,12 @@ pub use self::task::WatchdogTask;
 use self::transmission::{Remote, Transmission};
 use super::loops::LoopHealth;
 use super::members::in_parentheses;
-use super::monitor::{self, Vitals};
 use super::planner::HISTORY;
 use super::sql::pagers::{AlertEndpoint, alert_endpoints};
 use crate::alerts::sql::outages::{self, Continuity};
 use crate::alerts::sql::{pages, scopes};
+use crate::health::sql::delivery;
+use surehook_core::model::alerts::delivery::{DeliveryFacts, EndpointFacts, WORKERS_AWAY};
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// A check that takes this long has outlasted its timeouts, so the process was suspended and the result says nothing.
@@ -133,7 +134,7 @@ impl Watchdog {
         }
 
         if let Ok(vitals) = &vitals {
-            outlet.context.clock.set(vitals.now);
+            outlet.context.clock.set(vitals.workers.now);
             match tokio::time::timeout(CHECK_TIMEOUT, self.refresh(outlet)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::warn!(%error, "the watchdog cannot read the alerts or their endpoints"),
@@ -180,9 +181,9 @@ impl Watchdog {
         }
     }
 
-    async fn read_vitals(&self) -> Result<Vitals, Unusable> {
+    async fn read_vitals(&self) -> Result<DeliveryFacts, Unusable> {
         let read = async {
-            let vitals = monitor::vitals(&self.database).await?;
+            let vitals = delivery::sample(&self.database.session().await?).await?;
             Ok::<_, DatabaseError>((vitals, pause::is_copy(&self.database).await?))
         };
         let (reason, cause) = match tokio::time::timeout(CHECK_TIMEOUT, read).await {
@@ -249,7 +250,7 @@ impl Watchdog {
         Ok(())
     }
 
-    fn measure(&self, name: &str, vitals: &Result<Vitals, Unusable>) -> Vec<Problem> {
+    fn measure(&self, name: &str, vitals: &Result<DeliveryFacts, Unusable>) -> Vec<Problem> {
         let config = &self.config.watchdog;
         let problem = |kind, details: &str| Problem::new(kind, "", "", details);
         let vitals = match vitals {
@@ -263,9 +264,9 @@ impl Watchdog {
         };
 
         let mut problems = Vec::new();
-        if vitals.is_work_without_workers {
-            let details = "deliveries are due, and no worker has been alive for 30 seconds";
-            problems.push(problem(Kind::WorkersAway, details));
+        // Unlike an alert, this also covers the pages that wait in the outbox.
+        if vitals.lacks_workers(|_| true) {
+            problems.push(problem(Kind::WorkersAway, WORKERS_AWAY));
         }
 
         let stuck: Vec<String> = (self.loops.liveness.ages().iter())
@@ -277,9 +278,10 @@ impl Watchdog {
             problems.push(problem(Kind::WorkerStuck, &details));
         }
 
-        if vitals.oldest_pending_age_s >= f64::from(config.oldest_pending_s) {
-            let pending = vitals.pending;
-            let minutes = vitals.oldest_pending_age_s / 60.0;
+        let age_s = vitals.oldest_pending_age(EndpointFacts::is_active).unwrap_or_default().as_secs_f64();
+        if age_s >= f64::from(config.oldest_pending_s) {
+            let pending = vitals.pending(EndpointFacts::is_active);
+            let minutes = age_s / 60.0;
             let details = format!("the oldest of {pending} pending deliveries has waited for {minutes:.0} minutes");
             problems.push(problem(Kind::OldestPending, &details));
         }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use surehook_outbox::store::lanes::IS_BLOCKED;
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::postgres::session::Params;
 use surehook_runtime::{Database, DatabaseError, Fragment, Plan, RunStatement as _, fragment, statement};
@@ -149,7 +150,7 @@ pub async fn roll_up(database: &Database) -> Result<bool, DatabaseError> {
         EXPIRY
     );
     transaction.run(&ADD_ATTEMPTS, params).await?;
-    statement!(SAMPLE_BACKLOG = include_str!("statistics_sample_backlog.sql"), TOTAL, EACH_SERIES);
+    statement!(SAMPLE_BACKLOG = include_str!("statistics_sample_backlog.sql"), IS_BLOCKED, TOTAL, EACH_SERIES);
     transaction.run(&SAMPLE_BACKLOG, &params[..2]).await?;
     statement!(
         DELETE_EXPIRED = "

@@ -2,12 +2,12 @@
 --
 -- $1  The ids of the aggregates.
 --
--- Returns an `AggregateBacklog` for each aggregate and endpoint that has either. Removed endpoints are left out.
+-- Returns a row for each aggregate and endpoint that has either. Removed endpoints are left out.
 WITH waiting AS (
     -- The first pending delivery of a lane, its head, shows which aggregate waits.
     SELECT head.aggregate_id, e.name AS endpoint, min(head.created_at) AS oldest_pending_at,
-           bool_or(l.last_error IS NOT NULL) AS is_retrying,
-           bool_or(l.ready_at = 'infinity' AND l.parked_for IS NULL) AS is_blocked
+           count(l.last_error) AS lanes_failing,
+           count(*) FILTER (WHERE l.ready_at = 'infinity' AND l.parked_for IS NULL) AS lanes_blocked
       FROM endpoints AS e
      CROSS JOIN LATERAL (
                -- At most 2,000 lanes of each endpoint are read. Those that are due last are blocked or backing off.
@@ -23,12 +23,12 @@ WITH waiting AS (
      WHERE e.state <> 'removed' AND head.aggregate_id = ANY ($1)
      GROUP BY 1, 2
 ), letters AS (
-    -- The number of dead letters, and the lane and position of the newest.
+    -- The number of dead letters that are not outdated, and the lane and position of the newest.
     SELECT aggregate_id, endpoint_id, count(*) AS dead_letters, max(failed_at) AS failed_at,
            (array_agg(lane_id ORDER BY failed_at DESC, seq DESC))[1] AS lane_id,
            (array_agg(seq ORDER BY failed_at DESC, seq DESC))[1] AS seq
       FROM outbox_dlq
-     WHERE aggregate_id = ANY ($1) AND state = 'dead'
+     WHERE aggregate_id = ANY ($1) AND state = 'dead' AND NOT is_outdated
      GROUP BY 1, 2
 ), dead AS (
     -- Whether nothing has followed the newest dead letter: in its lane or, without an ordered lane, at its endpoint.
@@ -41,13 +41,13 @@ WITH waiting AS (
       FROM letters AS q JOIN endpoints AS e USING (endpoint_id)
      WHERE e.state <> 'removed'
 )
-SELECT aggregate_id, endpoint, min(oldest_pending_at) AS oldest_pending_at, bool_or(is_retrying) AS is_retrying,
-       bool_or(is_blocked) AS is_blocked, sum(dead_letters)::bigint AS dead_letters,
+SELECT aggregate_id, endpoint, min(oldest_pending_at) AS oldest_pending_at, max(lanes_failing) AS lanes_failing,
+       max(lanes_blocked) AS lanes_blocked, sum(dead_letters)::bigint AS dead_letters,
        bool_or(ends_in_dead_letter) AS ends_in_dead_letter
-  FROM (SELECT aggregate_id, endpoint, oldest_pending_at, is_retrying, is_blocked, 0 AS dead_letters,
+  FROM (SELECT aggregate_id, endpoint, oldest_pending_at, lanes_failing, lanes_blocked, 0 AS dead_letters,
                false AS ends_in_dead_letter
           FROM waiting
          UNION ALL
-        SELECT aggregate_id, endpoint, NULL, false, false, dead_letters, ends_in_dead_letter FROM dead) AS both_kinds
+        SELECT aggregate_id, endpoint, NULL, 0, 0, dead_letters, ends_in_dead_letter FROM dead) AS both_kinds
  GROUP BY 1, 2
  ORDER BY 1, 2

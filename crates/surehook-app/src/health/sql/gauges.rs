@@ -1,5 +1,6 @@
 //! The measurements behind the health check and the metrics of the whole outbox.
 
+use surehook_core::model::alerts::delivery::{DeliveryFacts, EndpointFacts};
 use surehook_core::telemetry::metrics::{Bloat, Gauges};
 use surehook_runtime::{DatabaseError, RunStatement as _, Session, read_row, statement};
 
@@ -10,16 +11,22 @@ pub async fn ping(session: &Session) -> Result<(), DatabaseError> {
     Ok(())
 }
 
-/// Reads the gauges; its cost grows with the lanes that have work and the staged events, not with deliveries or history.
-pub async fn gauges(session: &Session) -> Result<Gauges, DatabaseError> {
-    statement!(READ_GAUGES = include_str!("gauges.sql"));
-    let row = session.fetch_one(&READ_GAUGES, &[]).await?;
-    Ok(read_row!(row => Gauges {
-        pending, lanes_with_work, dead_letters, endpoints_paused, workers_alive, workers_stuck, lanes_due,
-        lanes_blocked, jobs_running;
-        oldest_pending_age_s: row.get::<_, f64>("oldest").max(row.get("oldest_staged")).max(0.0),
-        oldest_due_age_s: row.get::<_, f64>("oldest_due").max(0.0),
-    }))
+/// Completes the gauges. `endpoints` are those that have their own metrics.
+pub async fn gauges(
+    session: &Session,
+    delivery: DeliveryFacts,
+    endpoints: Vec<EndpointFacts>,
+) -> Result<Gauges, DatabaseError> {
+    statement!(
+        COUNT_OTHERS = "
+        SELECT count(*) FILTER (WHERE state = 'paused') AS endpoints_paused,
+               greatest(count(*) - $1, 0) AS endpoints_omitted,
+               (SELECT count(*) FROM outbox_jobs WHERE state = 'running') AS jobs_running
+          FROM endpoints WHERE state <> 'removed'"
+    );
+    let shown = i64::try_from(endpoints.len()).unwrap_or(i64::MAX);
+    let row = session.fetch_one(&COUNT_OTHERS, &[&shown]).await?;
+    Ok(read_row!(row => Gauges { endpoints_paused, endpoints_omitted, jobs_running; delivery, endpoints }))
 }
 
 /// Reads the indicators for these tables of the current schema.

@@ -1,5 +1,9 @@
 //! Reads what the health of endpoints and repositories depends on. Each function is one statement for any number of them.
 
+pub mod aggregate_backlogs;
+pub mod delivery;
+pub mod gauges;
+
 use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use surehook_store::alerts::{ALERT_COLUMNS, Alert, read_alert};
 use tokio_postgres::Row;
@@ -78,7 +82,3 @@ pub(super) async fn repository_sources(
     };
     client.fetch_all(&READ_REPOSITORY_SOURCES, &[&ids]).await?.iter().map(read).collect()
 }
-pub mod aggregate_backlogs;
-pub mod endpoint_gauges;
-pub mod gauges;
-pub mod monitor;

@@ -2,12 +2,14 @@
 //!
 //! A check finds a `problem`, which has a kind, a cause and members. `problem/kinds` lists every kind. This file has
 //! the stored alert, `problem/page` what a person receives, and `problem/advice` and `runbook` the first steps.
-//! `builds` has the facts about missing builds, and `message` puts all of this into words for each channel.
+//! `delivery` judges backlogs and workers, `builds` has the facts about missing builds, and
+//! `message` puts all of this into words for each channel.
 //!
 //! A decision that depends on why something failed compares a code from `problem/cause`, and never a text. The runtime's
 //! `error` and `postgres/error_code`, Git's `stderr` and the forges' `api` classify their failures.
 
 pub mod builds;
+pub mod delivery;
 pub mod message;
 pub mod problem;
 pub mod runbook;

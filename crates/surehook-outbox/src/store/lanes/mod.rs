@@ -41,12 +41,17 @@ statement!(
     pub(crate) HAS_PENDING_LANES = "SELECT EXISTS (SELECT FROM outbox_lanes WHERE ready_at IS NOT NULL)"
 );
 
+/// Whether a dead letter blocks a row of `outbox_lanes`. It is then the lane's first delivery, but not pending.
+pub const IS_BLOCKED: &str = "(ready_at = 'infinity' AND parked_for IS NULL)";
+
 /// Counts the deliveries that have not ended, and the published events that await fan-out.
 pub(crate) async fn count_pending(client: &impl Sql) -> Result<i64, DatabaseError> {
     statement!(
         COUNT_PENDING = "
-        SELECT coalesce(sum(last_seq - done_seq), 0)::bigint + (SELECT count(*) FROM outbox_staged_events)
-          FROM outbox_lanes WHERE ready_at IS NOT NULL"
+        SELECT coalesce(sum(last_seq - done_seq - {IS_BLOCKED}::integer), 0)::bigint
+               + (SELECT count(*) FROM outbox_staged_events)
+          FROM outbox_lanes WHERE ready_at IS NOT NULL",
+        IS_BLOCKED
     );
     Ok(client.fetch_one(&COUNT_PENDING, &[]).await?.try_get(0)?)
 }

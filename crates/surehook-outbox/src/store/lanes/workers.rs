@@ -14,7 +14,7 @@
 //! dead letter instead, so that it cannot kill workers forever.
 
 use jiff::Timestamp;
-use surehook_runtime::{Database, DatabaseError, RunStatement as _, Session, statement};
+use surehook_runtime::{DatabaseError, RunStatement as _, Session, statement};
 use uuid::Uuid;
 
 use crate::store::column;
@@ -190,12 +190,6 @@ pub async fn give_back(session: &Session, worker: Uuid, lanes: &[(i64, i64)]) ->
     session
         .run(&GIVE_BACK_LANES, &[&worker, &column(lanes, |(lane_id, _)| *lane_id), &column(lanes, |(_, epoch)| *epoch)])
         .await
-}
-
-/// Counts the workers with a heartbeat in the last 10 s.
-pub async fn count_alive(database: &Database) -> Result<i64, DatabaseError> {
-    statement!(COUNT_ALIVE = "SELECT count(*) FROM outbox_workers WHERE heartbeat_at > now() - interval '10 seconds'");
-    Ok(database.session().await?.fetch_one(&COUNT_ALIVE, &[]).await?.get(0))
 }
 
 /// Deregisters this worker after a clean shutdown. If it still holds lanes, its row remains, so that other workers

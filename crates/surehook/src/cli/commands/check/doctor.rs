@@ -40,7 +40,8 @@ pub(crate) async fn run(globals: &Globals, out: Out) -> Result<ExitCode, CliErro
     }
     let (mut report, connected) = match connect_existing(globals).await {
         Ok(connected) => {
-            let mut app = App::new(connected.database.clone());
+            let mut app =
+                App::new(connected.database.clone()).with_alerts_config(&globals.configuration.settings.alerts);
             // A data directory and a database can be mismatched only if both were given.
             if let (Some(data), Some(_)) = (&globals.data, &globals.database_url) {
                 app = app.with_data_directory(data.clone());
