@@ -6,7 +6,6 @@ mod causes;
 mod conditions;
 mod detection;
 mod endpoints;
-mod former_health;
 mod heartbeat;
 mod members;
 mod outbox_facts;
