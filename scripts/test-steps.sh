@@ -74,6 +74,7 @@ step_lint_scripts() {
         shellcheck --external-sources test run .ci/run scripts/rust-tests.sh scripts/test-steps.sh scripts/tools.sh \
             crates/surehook-git/src/protection.sh docs/guides/*.sh scripts/site/build \
             packaging/build packaging/check-units packaging/debian/post* tests/container/run tests/install/run \
+            tests/interop/receivers/webhook/deploy.sh \
             tests/browser/run tests/failover/run tests/interop/run tests/upgrade/rolling benches/run tests/fuzz/run
     else
         skip shellcheck shellcheck

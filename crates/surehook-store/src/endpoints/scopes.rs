@@ -356,7 +356,7 @@ pub(crate) fn inclusions(endpoint: &Endpoint) -> impl Iterator<Item = ScopeKey<'
     included.map(|scope| (endpoint.endpoint_id, scope))
 }
 
-/// The distinct [`inclusions`] of these endpoints as JSON, and the position of each in its array `scopes`. The field
+/// The distinct `inclusions` of these endpoints as JSON, and the position of each in its array `scopes`. The field
 /// `except` of a scope is a position in the array `exclusions`, so that a long list is not repeated for each scope.
 pub fn distinct_scopes<'a>(endpoints: &[&'a Endpoint]) -> (HashMap<ScopeKey<'a>, i64>, String) {
     let mut ids = HashMap::new();

@@ -1,4 +1,4 @@
-//! Counts builds by what became of them, over time and by repository. Each figure has a list in [`super::list`].
+//! Counts builds by what became of them, over time and by repository. Each figure has a list in `list`.
 
 use std::collections::HashMap;
 

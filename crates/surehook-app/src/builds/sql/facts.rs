@@ -5,7 +5,9 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::demand::Demand;
 use surehook_core::model::builds::status::StatusOrigin;
-use surehook_core::model::builds::{BuildFacts, BuildTarget, DeployedCommit, Ending, History, Report, Sighting, SightingKind, Update, Sequel};
+use surehook_core::model::builds::{
+    BuildFacts, BuildTarget, DeployedCommit, Ending, History, Report, Sequel, Sighting, SightingKind, Update,
+};
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
 use surehook_store::forges::remotes::poll_periods;

@@ -64,7 +64,7 @@ pub(crate) async fn repositories_named(
     rows.iter().map(read).collect()
 }
 
-/// Stores a status. Returns `None` if the commit has reached [`PER_CONTEXT_MAX`] or [`CONTEXTS_MAX`].
+/// Stores a status. Returns `None` if the commit has reached `PER_CONTEXT_MAX` or `CONTEXTS_MAX`.
 pub async fn insert(
     database: &Database,
     repository_id: Uuid,

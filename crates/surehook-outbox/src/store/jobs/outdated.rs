@@ -1,7 +1,7 @@
 //! Keeps a backfill from sending an event that is outdated by the `OutdatedRule`, which could roll a deployment back.
 //!
 //! The newest push of each ref and the outdated tags and events of pull requests are found once, and stored with the
-//! job. A transaction applies them as a local setting, and [`IS_WANTED`] then rejects outdated events in every query.
+//! job. A transaction applies them as a local setting, and `IS_WANTED` then rejects outdated events in every query.
 
 use jiff::Timestamp;
 use surehook_runtime::postgres::reader_plans::disable_jit;
