@@ -178,10 +178,10 @@ def placeholders() -> dict[str, str]:
 
 
 @contextmanager
-def serve(binary: Path, root: Path) -> Iterator[Installation]:
+def serve(binary: Path, root: Path, *options: str) -> Iterator[Installation]:
     port = free_port()
     url = f"http://127.0.0.1:{port}"
-    with server([binary, "--data", root / "data", "serve", f"--listen={url}"], root / "log", url) as pid:
+    with server([binary, "--data", root / "data", "serve", f"--listen={url}", *options], root / "log", url) as pid:
         socket = next(root.glob("data/*/postmaster.pid")).read_text().splitlines()[4]
         command = ["psql", "-qXAt", "--set=ON_ERROR_STOP=on", f"--host={socket}", "--username=surehook", "surehook"]
         pipe = subprocess.PIPE

@@ -1,0 +1,351 @@
+#!/usr/bin/env python3
+"""Measures every command, reading route and dashboard page on two installations, one ten times the other.
+
+Each is measured in a healthy state and during an outage. lists.sql, lists_builds.sql and costs.sql describe the data. The
+seed selects its shape: 0 for one busy branch, 1 for many branches, 2 for many customers, and so on in turn.
+
+The commands come from the help, the routes from the OpenAPI document, and the pages from the dashboard's links. A command
+or route without sample arguments fails the run, so a new one cannot be forgotten. Routes and forms that change something
+are not requested: they run the same use cases as the commands.
+
+Processor time is that of the command, the server and PostgreSQL, in steps of 10 ms. Statements and pages come from
+pg_stat_statements, and include planning. Work that only reads is repeated, and its lowest figures are used, because the
+server's background loops add to them. The server's checks run only once meanwhile.
+
+Needs psql and pg_stat_statements. Prints a Markdown table, worst first: by the pages that the larger installation needs
+beyond those of the smaller, after allowing for a longer answer.
+"""
+
+import argparse
+import html
+import http.client
+import json
+import os
+import re
+import resource
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+from urllib.parse import parse_qsl, quote, urljoin, urlsplit
+
+from lists import BUFFERS, DELIVERIES_MIN, MAINTENANCE, SETTINGS, Installation, seed, serve
+from push import ENVIRONMENT, TIMEOUT_S, header, row, run
+
+SHAPES = ["one busy branch", "many branches", "many customers"]
+REPEATS = 3
+IDLE_S = 20
+STATEMENTS = "SELECT sum(calls) FROM pg_stat_statements(false);"
+QUIET = "[alerts]\nevery_s = 3600\n[watchdog]\nevery_s = 3600\n[worker]\npoll_ms = 60000\n"
+REPOSITORY = "team-0/app-0"
+
+# Arguments in braces are the ids of `SAMPLES`, and `{root}` is a scratch directory.
+READING_COMMANDS = f"""
+    forge list | repo remotes | repo watches | repo trash | repo list | repo show {REPOSITORY}
+    endpoint list | endpoint show ci | endpoint show builds | endpoint backfill ci --since=1d --dry-run | token list
+    status {{commit}} --repo={REPOSITORY} | doctor | alert list | alert show dead_letters | audit list
+    delivery list | delivery list --state=pending | delivery list --state=delivered | delivery list --state=dead-letter
+    delivery show {{letter}} | delivery explain {{pending}} | dlq list | dlq show {{letter}} | dlq replay --all --dry-run
+    event list | event show {{event}} | event schema | build list | job list | storage list | key status
+    config check | config show | export | apply --file={{root}}/manifest.toml --dry-run | migrate
+"""
+# These run once, in this order.
+CHANGING_COMMANDS = """
+    repo create own | repo set own --default-branch=trunk | repo rename own renamed | repo delete renamed --yes
+    repo undelete renamed | token create --admin | token revoke {token} | dashboard --sign-out-all
+    endpoint add new --repo=renamed --url=http://127.0.0.1:9/ --allow-private | endpoint rotate-secret new
+    endpoint test new --ping | endpoint remove new | apply --file={root}/manifest.toml
+    endpoint set ci --max-attempts=6 | endpoint pause ci | endpoint resume ci --no-catch-up | endpoint retry ci
+    delivery retry {pending} | delivery skip {pending} | delivery redeliver {letter} --force
+    dlq replay --endpoint=ci --rate=1000 | endpoint backfill rare --since=1d --detach
+    dlq replay --endpoint=chat --rate=1 --detach | job show {job} | job cancel {job} | job resume {job}
+    dlq dismiss --endpoint=chat
+    build dismiss --endpoint=builds | build forget --endpoint=builds --repo=org/service-0 | backup {root}/backup --partial
+"""
+UNMEASURED_COMMANDS = {
+    "runs until it is stopped": "demo, serve, worker, tail, drill",
+    "uses no database": "receive list, receive log, receive prune, receive requeue, completions, man-pages, key generate",
+    "needs a forge or a remote; see the parts `forge` and `follow`": "forge add, forge show, forge set, forge sync, "
+    "forge remove, repo follow, repo set-remote, repo fetch, repo unfollow",
+    "depends on repositories on disk; see the part `watch`": "repo watch, repo unwatch, repo import, repo detach, "
+    "repo restore, repo confirm",
+    "needs a stopped or damaged installation": "restore, storage forget, storage accept-database, "
+    "storage forget-worker, key encrypt, key rotate, key decrypt, key reset",
+}
+# The sample for the parameter that follows each segment of a route. None marks a route that the data cannot serve.
+ROUTE_SAMPLES = {
+    "alerts": "{alert}",
+    "dead-letters": "{letter}",
+    "deliveries": "{pending}",
+    "endpoints": "ci",
+    "events": "{event}",
+    "repositories": quote(REPOSITORY, safe=""),
+    "commits": "{commit}",
+    "jobs": "{job}",
+    "delivery": "{prefix}",
+    **dict.fromkeys(["forges", "remotes", "watches"]),
+}
+SAMPLES = {
+    "alert": "SELECT alert_id FROM alerts ORDER BY kind = 'dead_letters' DESC, opened_at",
+    "letter": "SELECT delivery_id FROM outbox_dlq WHERE endpoint_name = 'ci' ORDER BY failed_at DESC, seq DESC",
+    "pending": "SELECT delivery_id FROM outbox_lanes AS l JOIN outbox_deliveries AS d USING (lane_id) "
+    "WHERE ready_at IS NOT NULL AND seq = done_seq + 1 ORDER BY last_seq - done_seq DESC",
+    "event": f"SELECT event_id FROM outbox_events WHERE aggregate_name = '{REPOSITORY}' ORDER BY created_at",
+    "commit": "SELECT convert_from(payload, 'UTF8')::json ->> 'after' FROM outbox_events "
+    f"WHERE aggregate_name = '{REPOSITORY}' ORDER BY created_at",
+    "prefix": "SELECT left(delivery_id::text, 8) FROM outbox_dlq",
+    "job": "SELECT job_id FROM outbox_jobs ORDER BY created_at DESC",
+    "token": "SELECT token_id FROM tokens ORDER BY created_at DESC",
+}
+
+
+@dataclass
+class Cost:
+    cpu_ms: float
+    statements: int
+    pages: int
+    answer_bytes: int
+
+
+# By the name of the work.
+Costs = dict[str, Cost]
+
+
+def split_commands(table: str) -> list[str]:
+    return [command.strip() for command in re.split(r"[|\n]", table) if command.strip()]
+
+
+def commands_in_help(binary: Path, *path: str) -> Iterator[str]:
+    text = run(binary, "help", *path)
+    has_subcommands = re.search(r"^Usage: .*[<\[]COMMAND[>\]]$|^Commands:$", text, re.MULTILINE)
+    names = re.findall(r"^  (?!help )([a-z][a-z-]*)  ", text, re.MULTILINE) if has_subcommands else []
+    if not names:
+        yield " ".join(path)
+    for name in names:
+        yield from commands_in_help(binary, *path, name)
+
+
+def check_commands(binary: Path) -> None:
+    known = split_commands(READING_COMMANDS + CHANGING_COMMANDS) + ", ".join(UNMEASURED_COMMANDS.values()).split(", ")
+    missing = [
+        name for name in commands_in_help(binary) if not any(f"{each} ".startswith(f"{name} ") for each in known)
+    ]
+    if missing:
+        sys.exit(f"add these commands to benches/costs.py: {', '.join(missing)}")
+
+
+class Meter:
+    """Runs work against one installation, and records what it costs."""
+
+    def __init__(self, installation: Installation) -> None:
+        self.installation = installation
+        self.costs: Costs = {}
+
+    def measure(self, name: str, work: Callable[[], bytes], repeats: int) -> bytes:
+        print(name, file=sys.stderr)
+        samples = []
+        for _ in range(repeats):
+            before, answer, after = self.counters(), work(), self.counters()
+            cpu_s, statements, pages = (end - start for start, end in zip(before, after, strict=True))
+            # Reading the counters takes two statements.
+            samples.append((1000 * cpu_s, statements - 2, pages))
+        cpu_ms, statements, pages = map(min, zip(*samples, strict=True))
+        self.costs[name] = Cost(cpu_ms, round(statements), round(pages), len(answer))
+        return answer
+
+    def counters(self) -> tuple[float, float, float]:
+        children = resource.getrusage(resource.RUSAGE_CHILDREN)
+        cpu_s = sum(self.installation.servers.cpu_seconds()) + children.ru_utime + children.ru_stime
+        return cpu_s, self.installation.value(STATEMENTS), self.installation.value(BUFFERS)
+
+    def fill(self, text: str) -> str:
+        """Replaces the names in braces with current ids."""
+        psql = self.installation.psql
+        assert psql.stdin and psql.stdout
+        values = {"root": str(self.installation.servers.root)}
+        for name in set(re.findall(r"{(\w+)}", text)) - set(values):
+            print(f"SELECT ({SAMPLES[name]} LIMIT 1);", file=psql.stdin, flush=True)
+            values[name] = psql.stdout.readline().strip()
+        return text.format_map(values)
+
+    def run_command(self, arguments: str) -> bytes:
+        servers = self.installation.servers
+        command = [str(servers.binary), f"--data={servers.root}/data", *shlex.split(arguments)]
+        result = subprocess.run(command, capture_output=True, env=ENVIRONMENT, timeout=TIMEOUT_S)
+        # `doctor`, `status` and `endpoint test` print the failures that they find, and then exit with a code.
+        if result.returncode and not result.stdout:
+            sys.exit(f"surehook {arguments} failed: {result.stderr.decode()}")
+        return result.stdout
+
+    def get(self, target: str, headers: dict[str, str]) -> bytes:
+        with closing(http.client.HTTPConnection("127.0.0.1", self.installation.port, timeout=TIMEOUT_S)) as connection:
+            connection.request("GET", target, headers=headers)
+            response = connection.getresponse()
+            body = response.read()
+        # The samples do not fit every route, such as the request of a delivery that uses no HTTP.
+        if response.status in (400, 404, 409):
+            print(f"GET {target} returned {response.status}", file=sys.stderr)
+        elif response.status >= 400:
+            sys.exit(f"GET {target} returned {response.status}: {body.decode()[:1000]}")
+        return body
+
+    def measure_commands(self, table: str, repeats: int) -> None:
+        for command in split_commands(table):
+            self.measure(f"surehook {command}", partial(self.run_command, self.fill(command)), repeats)
+
+    def measure_routes(self) -> None:
+        """Requests each route without a filter, and with each value of a filter that has a fixed set."""
+        headers = self.installation.authorization("")
+        document = json.loads(self.get("/api/v1/openapi.json", headers))
+        targets = ["/metrics", "/readyz"]
+        for path, operations in document["paths"].items():
+            if "get" not in operations:
+                continue
+            path = re.sub(r"/ids/.*", "/ids/delivery/{prefix}", path)
+            samples = [ROUTE_SAMPLES[segment] for segment in re.findall(r"([\w-]+)/{", path)]
+            if None in samples:
+                continue
+            target = re.sub(r"{[^}]*}", "%s", path) % tuple(samples)
+            parameters = [each for each in operations["get"].get("parameters", []) if each["in"] == "query"]
+            required = "".join(f"{each['name']}={{commit}}&" for each in parameters if each.get("required"))
+            targets.append(f"{target}?{required}".rstrip("?&"))
+            for parameter in parameters:
+                values = filter_values(parameter, document["components"]["schemas"])
+                targets += [f"{target}?{required}{parameter['name']}={value}" for value in values]
+        for target in targets:
+            self.measure(f"GET {target}", partial(self.get, self.fill(target), headers), REPEATS)
+
+    def measure_pages(self) -> None:
+        """Follows the dashboard's links, and requests one page of each kind."""
+        headers = self.installation.sign_in()
+        targets = ["/-/"]
+        while targets:
+            target = targets.pop(0)
+            name = page_kind(target)
+            if name and f"GET {name}" not in self.costs:
+                page = self.measure(f"GET {name}", partial(self.get, target, headers), REPEATS).decode()
+                # The base of every page is the dashboard's root.
+                links = (urljoin("/-/", html.unescape(link)) for link in re.findall(r'<a [^>]*href="([^"#]+)', page))
+                targets += [link for link in links if link.startswith("/-/")]
+
+
+def filter_values(parameter: Any, schemas: Any) -> list[str]:
+    """The fixed values of a route's filter. Those of a state can be in its description instead of its schema."""
+    reference = re.search(r'schemas/(\w+)"', json.dumps(parameter))
+    schema = schemas[reference[1]] if reference else parameter["schema"]
+    if "enum" in schema or parameter["name"] not in ("state", "status"):
+        return list(schema.get("enum", []))
+    return re.findall(r"`([a-z_]+)`", parameter.get("description", "").partition(". ")[0])
+
+
+def page_kind(target: str) -> str | None:
+    """The path without its ids, and its filter. None for a page with several filters."""
+    parts = urlsplit(target)
+    path = re.sub(
+        r"[0-9a-f-]{36}", "{id}", re.sub(r"^(/-/(?:repositories|endpoints)/).*?(/edit)?$", r"\1{id}\2", parts.path)
+    )
+    filters = [
+        f"{key}={value}" if key in ("state", "status", "range") else key for key, value in parse_qsl(parts.query)
+    ]
+    return None if len(filters) > 1 else "?".join([path, *filters])
+
+
+@contextmanager
+def seeded(binary: Path, deliveries: int, variables: dict[str, int]) -> Iterator[tuple[Path, str]]:
+    """Yields the directory of a stopped installation, and an administrator's token."""
+    with tempfile.TemporaryDirectory(prefix="surehook-costs.", dir="/var/tmp") as directory:
+        root = Path(directory)
+        # Under root, the embedded PostgreSQL runs as another user.
+        root.chmod(0o755)
+        with serve(binary, root) as installation:
+            token = installation.servers.surehook("token", "create", "--admin")["token"]
+        with next(root.glob("data/*/postgresql.conf")).open("a") as configuration:
+            configuration.write(SETTINGS)
+
+        with serve(binary, root) as installation:
+            seed(installation, deliveries)
+            variables = variables | {"builds": deliveries // 4, "events": deliveries // 20}
+            script = "\n".join(rf"\set {name} {value}" for name, value in variables.items())
+            files = "\n".join(
+                rf"\include '{Path(__file__).with_name(name)}'" for name in ("lists_builds.sql", "costs.sql")
+            )
+            installation.value(f"{script}\n\\out /dev/null\n{files}\n{MAINTENANCE}\n\\out\nSELECT 1;")
+        tables = (f"[endpoints.applied-{n}]\nrepositories = ['org/*']\nexpect_status = 'ci'\n" for n in range(20))
+        (root / "manifest.toml").write_text("".join(tables))
+        (root / "quiet.toml").write_text(QUIET)
+        yield root, token
+
+
+def measure(binary: Path, deliveries: int, variables: dict[str, int], idle_s: int) -> Costs:
+    def wait() -> bytes:
+        time.sleep(idle_s)
+        return b""
+
+    with seeded(binary, deliveries, variables) as (root, token):
+        with serve(binary, root) as installation:
+            idle = Meter(installation)
+            # The first period opens the alerts.
+            idle.measure(f"an idle server, for {idle_s} s", wait, repeats=2)
+        with serve(binary, root, f"--config={root}/quiet.toml") as installation:
+            installation.tokens = {"": token}
+            meter = Meter(installation)
+            meter.run_command("endpoint backfill unused --since=1d --detach")
+            meter.measure_routes()
+            meter.measure_pages()
+            meter.measure_commands(READING_COMMANDS, REPEATS)
+            meter.measure_commands(CHANGING_COMMANDS, repeats=1)
+    return idle.costs | meter.costs
+
+
+def excess_pages(small: Cost, large: Cost) -> float:
+    answer_growth = max(large.answer_bytes / max(small.answer_bytes, 1), 1)
+    return large.pages - small.pages * answer_growth
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    default_binary = os.environ.get("SUREHOOK_BINARY", "target/release/surehook")
+    parser.add_argument("binary", nargs="?", type=Path, default=default_binary, help="default: $SUREHOOK_BINARY")
+    parser.add_argument("--deliveries", type=int, default=10 * DELIVERIES_MIN, help="the larger size")
+    parser.add_argument("--seed", type=int, default=0, help="selects the shape of the data (default: 0)")
+    parser.add_argument("--only", choices=["healthy", "outage"], help="measure only this state")
+    parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmark")
+    arguments = parser.parse_args()
+    binary = arguments.binary.absolute()
+    if arguments.deliveries < 10 * DELIVERIES_MIN or arguments.seed < 0:
+        parser.error(f"--deliveries must be at least {10 * DELIVERIES_MIN}, and --seed at least 0")
+    for program in ("psql", binary):
+        if not shutil.which(program):
+            parser.error(f"cannot find {program}")
+    check_commands(binary)
+
+    shape = arguments.seed % len(SHAPES)
+    sizes = [DELIVERIES_MIN] if arguments.smoke else [arguments.deliveries // 10, arguments.deliveries]
+    states = [arguments.only] if arguments.only else ["outage"] if arguments.smoke else ["healthy", "outage"]
+    rows = []
+    for state in states:
+        variables = {"seed": arguments.seed, "shape": shape, "is_outage": int(state == "outage")}
+        results = [measure(binary, size, variables, 1 if arguments.smoke else IDLE_S) for size in sizes]
+        small, large = results[0], results[-1]
+        rows += [(name, state, small[name], cost) for name, cost in large.items() if name in small]
+
+    print(f"With {sizes[0]:,} / {sizes[-1]:,} deliveries, and {SHAPES[shape]}:\n")
+    header("Work", "State", "Processor time, ms", "Statements", "Pages", "Answer, bytes")
+    for name, state, *costs in sorted(rows, key=lambda each: -excess_pages(each[2], each[3])):
+        fields = ("cpu_ms", "statements", "pages", "answer_bytes")
+        row(f"`{name}`", state, *(" / ".join(f"{getattr(cost, field):,.0f}" for cost in costs) for field in fields))
+    print("\nNot measured:\n")
+    for reason, names in UNMEASURED_COMMANDS.items():
+        print(f"- {names}: {reason}")
+
+
+if __name__ == "__main__":
+    main()
