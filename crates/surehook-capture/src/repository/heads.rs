@@ -67,7 +67,9 @@ pub fn list(git_dir: &Path, repository_id: Uuid) -> Option<Vec<RefHeads>> {
 pub fn has_value(git_dir: &Path, repository_id: Uuid, ref_name: &[u8], value: &str) -> Option<bool> {
     let repository = directory::open(git_dir, repository_id).ok()?;
     Some(match repository.try_find_reference(gix::bstr::BStr::new(ref_name)).ok()? {
-        Some(reference) => reference.try_id().is_some_and(|id| id.to_string() == value),
+        Some(reference) => {
+            gix::ObjectId::from_hex(value.as_bytes()).is_ok_and(|value| reference.target().try_id() == Some(&value))
+        }
         None => value.bytes().all(|digit| digit == b'0'),
     })
 }
