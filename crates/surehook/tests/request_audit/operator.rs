@@ -284,11 +284,16 @@ impl<'a> Operator<'a> {
         let roll_back = async || {
             let accepted = site.receivers.accepted_ids(self.index);
             let recent = Vec::from_iter(accepted.into_iter().rev().take(RECENT_DELIVERIES));
-            if recent.is_empty() {
-                return None;
+            if !recent.is_empty() {
+                let original_id = self.rng.pick(&recent).clone();
+                if self.try_to_redeliver(original_id, true).await {
+                    return Some(());
+                }
             }
-            let original_id = self.rng.pick(&recent).clone();
-            self.try_to_redeliver(original_id, true).await.then_some(())
+
+            // The hook may have rejected everything since the early deliveries, which have expired.
+            self.replay_each().await;
+            None
         };
         site.until("a rollback", roll_back).await;
     }
