@@ -57,7 +57,7 @@ fn system_roots() -> RootCertStore {
     PARSED.roots.iter().map(borrow).collect()
 }
 
-/// A client configuration that trusts the [system certificates](system_certificates).
+/// A client configuration that trusts the system certificates.
 pub fn client_config() -> ClientConfig {
     client_config_with(Vec::new(), None)
 }
