@@ -62,7 +62,7 @@ def forms(project, forge, origin, receiver_url):
         ],
         "add_forge.rs": [("add-forge", "Add forge", connection, [*wrong_forge, ("Excluded repositories", "!a")])],
         "forges.rs": [("forges/forms", "Replace token", {}, [("New access token", "wrong")])],
-        "events.rs": [("events", "Filter", {"Branch or tag": "a"}, [("Repository", "no/such"), ("Commit", "xyz")])],
+        "pushes.rs": [("events", "Filter", {"Branch or tag": "a"}, [("Repository", "no/such"), ("Commit", "xyz")])],
         "deliveries.rs": [("deliveries", "Filter", {"Repository": project.full_name}, [("Endpoint", "none")])],
         "dead_letters.rs": [("dead-letters", "Filter", {}, [("Endpoint", "none")])],
         "builds.rs": [("builds", "Filter", {}, [("Endpoint", "none")])],
