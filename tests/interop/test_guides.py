@@ -162,6 +162,25 @@ def test_deploy_guide_sends_what_has_passed_and_rolls_back(reader: Reader) -> No
     assert sent() == [good, bad, good, fix]
 
 
+def test_the_readme_deploys_a_commit_in_three_lines(reader: Reader) -> None:
+    surehook, clone = reader.surehook, reader.clone
+    repository = Repository(surehook, "app")
+    clone.git("remote", "add", "origin", repository.remote)
+    commit = clone.git("rev-parse", "HEAD")
+    readme = "../../README.md"
+    scripts = re.findall(r"```sh\n(.*?)```", (GUIDES / readme).read_text(encoding="utf-8"), re.DOTALL)
+    [index] = [index for index, script in enumerate(scripts) if "--wait=deploy" in script]
+
+    with ThreadPoolExecutor() as background:
+        output = background.submit(reader.follow, readme, first=index, end=index + 1)
+        wait_for("the withheld webhook", lambda: surehook("delivery", "list", "--commit", commit, "--state=skipped"))
+        assert reader.requests == []
+        url = f"{surehook.status_url}/repos/team/app/statuses/{commit}"
+        call(url, {"context": "ci/test", "state": "success"}, Authorization=f"Bearer {repository.status_token()}")
+        assert commit[:7] in output.result()
+    assert [request.payload["after"] for request in reader.requests] == [commit]
+
+
 def test_watch_guide_starts_and_stops_a_watch_and_an_import(reader):
     for path in ("var/lib/gitea/data/gitea-repositories/team/site.git", "srv/git/team/app.git"):
         run(["git", "init", "--quiet", "--bare", reader.directory / path])
