@@ -7,9 +7,9 @@ use surehook_capture::repository::hosted::{self, LifecycleError};
 use surehook_core::model::message::Warning;
 use surehook_git::head;
 use surehook_store::manifest;
-use surehook_store::repositories::find_by_name;
 use surehook_store::repositories::identity::Overrides;
 use surehook_store::repositories::permissions::AccessSettings;
+use surehook_store::repositories::{find_by_name, lookup};
 use uuid::Uuid;
 
 use super::plan::{Plan, Step};
@@ -39,9 +39,10 @@ fn describe(object_format: &str, default_branch: Option<String>, urls: Overrides
 }
 
 pub(super) async fn read(app: &App) -> Result<Vec<(String, Values)>, AppError> {
+    let storages = lookup::storages(&app.database).await?;
     let mut all = Vec::new();
     for (repository, urls, access) in manifest::hosted(&app.database).await? {
-        let default_branch = hosted::default_branch(&app.database, &repository).await?;
+        let default_branch = hosted::default_branch(&storages, &repository);
         let values = describe(&repository.object_format, default_branch, urls, access);
         all.push((repository.name, values));
     }

@@ -179,7 +179,7 @@ pub async fn show(app: &App, name: &str) -> Result<RepositoryDetails, AppError> 
     };
     let AccessSettings { public_read, protected_branches } =
         permissions::read(&app.database, repository.repository_id).await?;
-    let default_branch = hosted::default_branch(&app.database, &repository).await?;
+    let default_branch = hosted::default_branch(&lookup::storages(&app.database).await?, &repository);
     let summary = summaries(app, vec![repository]).await?.remove(0);
     Ok(RepositoryDetails {
         summary,

@@ -197,6 +197,21 @@ async fn saving_an_endpoint_of_a_manifest_does_not_read_the_others() {
 }
 
 #[tokio::test]
+async fn an_export_takes_no_statement_for_each_hosted_repository() {
+    let test = TestApp::isolated().await;
+    let mut costs = Vec::new();
+    for numbers in [0..1, 1..11] {
+        for number in numbers {
+            test.create_repository(&format!("app-{number}")).await;
+        }
+        let export =
+            async |database| assert!(manifest::export(&App::new(database)).await.unwrap().manifest.contains("app-0"));
+        costs.push(cost_of(&test, export).await);
+    }
+    assert!(costs[1].statements < costs[0].statements + 5, "{costs:?}");
+}
+
+#[tokio::test]
 async fn a_push_of_many_tags_is_captured_together() {
     let test = TestApp::isolated().await;
     test.create_repository("app").await;

@@ -15,7 +15,8 @@ WITH sourced AS (
            count(*) OVER (PARTITION BY endpoint_id) >= $2 AS is_partial,
            outbox_event_source(event_type, aggregate_id) AS source, is_repository,
            CASE WHEN is_repository AND cause IS NOT NULL THEN (
-               SELECT outbox_ref_class(event_type, payload) FROM outbox_events WHERE event_id = failed.event_id LIMIT 1)
+               SELECT outbox_ref_class(event_type, payload) FROM outbox_events
+                WHERE event_id = failed.event_id AND created_at = failed.event_created_at LIMIT 1)
            END AS ref_class
       FROM ({SAMPLE}) AS failed, LATERAL (SELECT outbox_is_repository_event(event_type) AS is_repository) AS r
 ), latest AS (

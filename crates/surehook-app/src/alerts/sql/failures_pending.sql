@@ -6,8 +6,8 @@
 -- {WAITED_FOR_RETRIES}  How long it has waited for the retries of earlier deliveries (failures_waited_for_retries.sql).
 --
 -- `cause` and `tried_at` are NULL if no attempt has failed. LIMIT 1 keeps each lateral join an index lookup per lane.
-SELECT p.id AS endpoint_id, l.lane_id, l.done_seq + 1 AS seq, d.event_id, e.event_type, d.aggregate_id,
-       e.aggregate_name, a.cause, NULL::text AS reason, a.started_at AS tried_at,
+SELECT p.id AS endpoint_id, l.lane_id, l.done_seq + 1 AS seq, d.event_id, d.event_created_at, e.event_type,
+       d.aggregate_id, e.aggregate_name, a.cause, NULL::text AS reason, a.started_at AS tried_at,
        -- `first_tried_at` can be later than the first attempt, because it measures `max_age`.
        coalesce(least(l.first_tried_at,
                       (SELECT x.started_at FROM outbox_attempts AS x

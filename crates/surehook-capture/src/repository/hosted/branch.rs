@@ -5,20 +5,17 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use surehook_git::{backend, head};
-use surehook_runtime::{Database, DatabaseError};
 use surehook_store::repositories::{Origin, Repository, lookup};
 
 use super::{LifecycleError, Storage};
 use crate::capture::directory;
 
-/// Returns the default branch, if the repository is readable from this machine.
-pub async fn default_branch(database: &Database, repository: &Repository) -> Result<Option<String>, DatabaseError> {
-    let storages = lookup::storages(database).await?;
-    Ok(storages.iter().find(|storage| storage.storage_id == repository.storage_id).and_then(|storage| {
-        let path = repository.git_dir(Path::new(OsStr::from_bytes(&storage.root)));
-        directory::open(&path, repository.repository_id).ok()?;
-        Some(String::from_utf8_lossy(&directory::default_branch(&path)?).into_owned())
-    }))
+/// Returns the default branch, if the repository is in one of these storages and readable from this machine.
+pub fn default_branch(storages: &[lookup::Storage], repository: &Repository) -> Option<String> {
+    let storage = storages.iter().find(|storage| storage.storage_id == repository.storage_id)?;
+    let path = repository.git_dir(Path::new(OsStr::from_bytes(&storage.root)));
+    directory::open(&path, repository.repository_id).ok()?;
+    Some(String::from_utf8_lossy(&directory::default_branch(&path)?).into_owned())
 }
 
 impl Storage {

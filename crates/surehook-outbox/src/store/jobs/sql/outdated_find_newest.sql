@@ -16,13 +16,22 @@
 -- Returns a JSON object as text. It maps each ref to the order of its newest push that outdates the others, and the id
 -- of each outdated tag or event of a pull request to null.
 SELECT coalesce(jsonb_object_agg(key, value), '{}')::text
-  FROM (SELECT {PUSH_SUBJECT}, max({EVENT_ORDER}) FROM {IN_SCOPES} AS e
-         -- CASE fixes the order of evaluation, so that only the deliveries of wanted events are read.
-         WHERE e.event_type = 'RepositoryPushed' AND CASE WHEN {IS_WANTED} THEN (
-               SELECT true FROM (SELECT $1::uuid AS endpoint_id) AS own,
-                                (SELECT e.event_id, e.created_at AS queued_since) AS newer,
-                                LATERAL ({COUNTED_DELIVERY}) AS counted) END
-         GROUP BY 1
+  FROM (SELECT refs.subject, newest.event_order
+          -- The wanted pushes to each ref, newest first.
+          FROM (SELECT subject, array_agg(event_id ORDER BY event_order DESC) AS event_ids,
+                       array_agg(created_at ORDER BY event_order DESC) AS times,
+                       array_agg(event_order ORDER BY event_order DESC) AS orders
+                  FROM (SELECT {PUSH_SUBJECT} AS subject, {EVENT_ORDER} AS event_order, e.event_id, e.created_at
+                          FROM {IN_SCOPES} AS e WHERE e.event_type = 'RepositoryPushed' AND {IS_WANTED}) AS pushes
+                 GROUP BY 1) AS refs
+         -- Their deliveries are read only until one counts.
+         CROSS JOIN LATERAL (
+               SELECT newer.event_order
+                 FROM (SELECT $1::uuid AS endpoint_id) AS own,
+                      unnest(refs.event_ids, refs.times, refs.orders)
+                          WITH ORDINALITY AS newer (event_id, queued_since, event_order, nth),
+                      LATERAL ({COUNTED_DELIVERY}) AS counted
+                ORDER BY newer.nth LIMIT 1) AS newest
         UNION ALL
         SELECT e.event_id::text, NULL::numeric
           FROM (SELECT $1::uuid AS endpoint_id) AS own CROSS JOIN LATERAL ({OUTDATED_TAGS}) AS e
