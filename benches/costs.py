@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""Measures every command, reading route and dashboard page on two installations, one ten times the other.
+"""Measures every command, route and dashboard page on two installations, one ten times the other.
 
 Each is measured in a healthy state and during an outage. lists.sql, lists_builds.sql and costs.sql describe the data. The
 seed selects its shape: 0 for one busy branch, 1 for many branches, 2 for many customers, and so on in turn.
 
 The commands come from the help, the routes from the OpenAPI document, and the pages from the dashboard's links. A command
-or route without sample arguments fails the run, so a new one cannot be forgotten. Routes and forms that change something
-are not requested: they run the same use cases as the commands.
+or route without sample arguments fails the run, so a new one cannot be forgotten. The dashboard's forms are not
+submitted, because they run the same use cases as the routes.
 
 Processor time is that of the command, the server and PostgreSQL, in steps of 10 ms. Statements and pages come from
 pg_stat_statements, and include planning. Work that only reads is repeated, and its lowest figures are used, because the
@@ -34,6 +34,7 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from string import Template
 from typing import Any
 from urllib.parse import parse_qsl, quote, urljoin, urlsplit
 
@@ -46,6 +47,7 @@ IDLE_S = 20
 STATEMENTS = "SELECT sum(calls) FROM pg_stat_statements(false);"
 QUIET = "[alerts]\nevery_s = 3600\n[watchdog]\nevery_s = 3600\n[worker]\npoll_ms = 60000\n"
 REPOSITORY = "team-0/app-0"
+API = "/api/v1/"
 
 # Arguments in braces are the ids of `SAMPLES`, and `{root}` is a scratch directory.
 READING_COMMANDS = f"""
@@ -80,6 +82,30 @@ UNMEASURED_COMMANDS = {
     "needs a stopped or damaged installation": "restore, storage forget, storage accept-database, "
     "storage forget-worker, key encrypt, key rotate, key decrypt, key reset",
 }
+# These run once, in this order, on the data as it was before the commands. `$` marks the ids of `SAMPLES`.
+CHANGING_ROUTES = """
+    POST repositories {"name": "own"} | PATCH repositories/own {"default_branch": "trunk"}
+    POST repositories/own/rename {"name": "renamed"} | DELETE repositories/renamed | POST trash/renamed/restore {}
+    POST tokens {"is_admin": true} | DELETE tokens/$token
+    POST endpoints {"name": "new", "settings": {"owner": "new", "url": "http://127.0.0.1:9/", "allow_private": true}}
+    POST endpoints/new/rotate-secret | POST endpoints/new/test {"subject": "ping"}
+    POST events {"event_type": "order.paid", "aggregate_id": "new/1", "payload": {}}
+    DELETE endpoints/new | DELETE owners/new | POST manifest/apply {"manifest": "[repositories.applied]"}
+    PATCH endpoints/ci {"max_attempts": 6} | POST endpoints/ci/pause {} | POST endpoints/ci/resume {"catch_up": false}
+    POST endpoints/ci/retry | POST endpoints/builds/check-builds
+    POST deliveries/$pending/retry | POST deliveries/$pending/skip {}
+    POST deliveries/$letter/redeliver {"force": true}
+    POST dead-letters/$letter/replay {"force": true} | POST dead-letters/$letter/dismiss
+    POST dead-letters/replay-preview {"filter": {"endpoint": "ci"}}
+    POST endpoints/ci/backfill-preview {"since": 86400000}
+    POST endpoints/rare/backfill {"since": 86400000}
+    POST dead-letters/replay {"filter": {"endpoint": "chat"}, "rate": 1}
+    POST jobs/$job/cancel | POST jobs/$job/resume | POST dead-letters/dismiss {"endpoint": "chat"}
+    POST builds/dismiss {"endpoint": "builds"}
+    POST builds/forget {"endpoint": "builds", "repository": "org/service-0"}
+"""
+# The routes of `UNMEASURED_COMMANDS`.
+UNMEASURED_ROUTES = re.compile(r"(forges|remotes|watches|storages|workers)\b|.*/(confirm|recreate|detach)$")
 # The sample for the parameter that follows each segment of a route. None marks a route that the data cannot serve.
 ROUTE_SAMPLES = {
     "alerts": "{alert}",
@@ -95,7 +121,8 @@ ROUTE_SAMPLES = {
 }
 SAMPLES = {
     "alert": "SELECT alert_id FROM alerts ORDER BY kind = 'dead_letters' DESC, opened_at",
-    "letter": "SELECT delivery_id FROM outbox_dlq WHERE endpoint_name = 'ci' ORDER BY failed_at DESC, seq DESC",
+    "letter": "SELECT delivery_id FROM outbox_dlq WHERE endpoint_name = 'ci' AND state = 'dead' "
+    "ORDER BY failed_at DESC, seq DESC",
     "pending": "SELECT delivery_id FROM outbox_lanes AS l JOIN outbox_deliveries AS d USING (lane_id) "
     "WHERE ready_at IS NOT NULL AND seq = done_seq + 1 ORDER BY last_seq - done_seq DESC",
     "event": f"SELECT event_id FROM outbox_events WHERE aggregate_name = '{REPOSITORY}' ORDER BY created_at",
@@ -142,6 +169,19 @@ def check_commands(binary: Path) -> None:
         sys.exit(f"add these commands to benches/costs.py: {', '.join(missing)}")
 
 
+def check_changing_routes(document: Any) -> None:
+    known = [" ".join(route.split()[:2]) for route in split_commands(CHANGING_ROUTES)]
+    missing = []
+    for full_path, operations in document["paths"].items():
+        path = full_path.removeprefix(API)
+        for method in set(operations) & {"post", "put", "patch", "delete"}:
+            pattern = f"{method.upper()} {re.sub(r'{[^}]*}', '[^/]+', path)}"
+            if not UNMEASURED_ROUTES.match(path) and not any(re.fullmatch(pattern, route) for route in known):
+                missing.append(f"{method.upper()} {path}")
+    if missing:
+        sys.exit(f"add these routes to benches/costs.py: {', '.join(missing)}")
+
+
 class Meter:
     """Runs work against one installation, and records what it costs."""
 
@@ -168,13 +208,16 @@ class Meter:
 
     def fill(self, text: str) -> str:
         """Replaces the names in braces with current ids."""
+        return text.format_map(self.samples(re.findall(r"{(\w+)}", text)))
+
+    def samples(self, names: list[str]) -> dict[str, str]:
         psql = self.installation.psql
         assert psql.stdin and psql.stdout
         values = {"root": str(self.installation.servers.root)}
-        for name in set(re.findall(r"{(\w+)}", text)) - set(values):
+        for name in set(names) - set(values):
             print(f"SELECT ({SAMPLES[name]} LIMIT 1);", file=psql.stdin, flush=True)
             values[name] = psql.stdout.readline().strip()
-        return text.format_map(values)
+        return values
 
     def run_command(self, arguments: str) -> bytes:
         servers = self.installation.servers
@@ -186,25 +229,37 @@ class Meter:
         return result.stdout
 
     def get(self, target: str, headers: dict[str, str]) -> bytes:
+        return self.request("GET", target, headers, body=None)
+
+    def request(self, method: str, target: str, headers: dict[str, str], body: str | None) -> bytes:
         with closing(http.client.HTTPConnection("127.0.0.1", self.installation.port, timeout=TIMEOUT_S)) as connection:
-            connection.request("GET", target, headers=headers)
+            connection.request(method, target, body, headers)
             response = connection.getresponse()
-            body = response.read()
-        # The samples do not fit every route, such as the request of a delivery that uses no HTTP.
-        if response.status in (400, 404, 409):
+            answer = response.read()
+        # The samples do not fit every reading route, such as the request of a delivery that uses no HTTP.
+        if method == "GET" and response.status in (400, 404, 409):
             print(f"GET {target} returned {response.status}", file=sys.stderr)
         elif response.status >= 400:
-            sys.exit(f"GET {target} returned {response.status}: {body.decode()[:1000]}")
-        return body
+            sys.exit(f"{method} {target} returned {response.status}: {answer.decode()[:1000]}")
+        return answer
 
     def measure_commands(self, table: str, repeats: int) -> None:
         for command in split_commands(table):
             self.measure(f"surehook {command}", partial(self.run_command, self.fill(command)), repeats)
 
+    def measure_changing_routes(self) -> None:
+        headers = self.installation.authorization("") | {"Content-Type": "application/json"}
+        for route in split_commands(CHANGING_ROUTES):
+            method, path, *body = route.split(maxsplit=2)
+            target = API + Template(path).substitute(self.samples(re.findall(r"\$(\w+)", path)))
+            work = partial(self.request, method, target, headers, "".join(body) or None)
+            self.measure(f"{method} {API}{path}", work, repeats=1)
+
     def measure_routes(self) -> None:
         """Requests each route without a filter, and with each value of a filter that has a fixed set."""
         headers = self.installation.authorization("")
         document = json.loads(self.get("/api/v1/openapi.json", headers))
+        check_changing_routes(document)
         targets = ["/metrics", "/readyz"]
         for path, operations in document["paths"].items():
             if "get" not in operations:
@@ -284,6 +339,13 @@ def seeded(binary: Path, deliveries: int, variables: dict[str, int]) -> Iterator
         yield root, token
 
 
+@contextmanager
+def serve_quietly(binary: Path, root: Path, token: str) -> Iterator[Meter]:
+    with serve(binary, root, f"--config={root}/quiet.toml") as installation:
+        installation.tokens = {"": token}
+        yield Meter(installation)
+
+
 def measure(binary: Path, deliveries: int, variables: dict[str, int], idle_s: int) -> Costs:
     def wait() -> bytes:
         time.sleep(idle_s)
@@ -294,15 +356,24 @@ def measure(binary: Path, deliveries: int, variables: dict[str, int], idle_s: in
             idle = Meter(installation)
             # The first period opens the alerts.
             idle.measure(f"an idle server, for {idle_s} s", wait, repeats=2)
-        with serve(binary, root, f"--config={root}/quiet.toml") as installation:
-            installation.tokens = {"": token}
-            meter = Meter(installation)
+        with serve_quietly(binary, root, token) as meter:
             meter.run_command("endpoint backfill unused --since=1d --detach")
             meter.measure_routes()
             meter.measure_pages()
             meter.measure_commands(READING_COMMANDS, REPEATS)
+        costs = idle.costs | meter.costs
+
+        # Both kinds of change start from the same data.
+        run("cp", "-a", root / "data", root / "unchanged")
+        with serve_quietly(binary, root, token) as meter:
             meter.measure_commands(CHANGING_COMMANDS, repeats=1)
-    return idle.costs | meter.costs
+        costs |= meter.costs
+
+        shutil.rmtree(root / "data")
+        (root / "unchanged").rename(root / "data")
+        with serve_quietly(binary, root, token) as meter:
+            meter.measure_changing_routes()
+    return costs | meter.costs
 
 
 def excess_pages(small: Cost, large: Cost) -> float:
