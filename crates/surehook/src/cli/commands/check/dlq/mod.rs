@@ -63,7 +63,7 @@ pub(crate) enum DlqCommand {
     #[command(after_help = "Examples:\n  \
         surehook dlq dismiss 0d9bd7e6\n  \
         surehook dlq dismiss --endpoint ci --until 7d\n\n\
-        Dismissed dead letters no longer raise alerts or delay the removal of old data. They can still be shown \
+        Dismissed dead letters no longer raise alerts. They can still be shown \
         and replayed until they expire (retention.published_days, 30 by default).")]
     Dismiss(ChosenArgs),
 }
