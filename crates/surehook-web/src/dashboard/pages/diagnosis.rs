@@ -11,7 +11,7 @@ use super::{Visit, links};
 pub(super) fn panel(visit: &Visit, tone: Tone, diagnosis: &Diagnosis) -> Markup {
     let content = html! {
         strong { (diagnosis.summary) }
-        @if let Some(cause) = &diagnosis.cause { p { (cause.message) " " (cause.fix) } }
+        @if let Some(cause) = &diagnosis.cause { p { (cause.message) " " (ui::with_code(&cause.fix)) } }
         @if let Some(waiting) = &diagnosis.waiting { (ui::prose(&waiting.message)) }
         @for note in &diagnosis.notes { (ui::prose(note)) }
         div.row { @for action in &diagnosis.actions { (control(visit, action)) } }

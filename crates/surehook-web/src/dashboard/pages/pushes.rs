@@ -129,7 +129,7 @@ impl Render for PushRow<'_> {
                         (badges(outcome))
                         @if let Some(url) = own_build { a href=(url) rel="noreferrer" { "Open build" } }
                     }
-                    small { @if let Some(name) = endpoint { (name) ": " } bdi { (outcome.detail) } }
+                    small { @if let Some(name) = endpoint { (name) ": " } bdi { (ui::with_code(&outcome.detail)) } }
                     @for deployment in &outcome.deployments { small { bdi { (deployment) } } }
                     (self.extra)
                 }

@@ -15,7 +15,7 @@ pub(super) use self::bidi::reveal as reveal_bidi;
 pub(super) use self::field::Field;
 pub(super) use self::icon::Icon;
 pub(super) use self::text::{
-    body, code, duration, label, local_time, machine_time, masked, number, prose, time, time_or,
+    body, code, duration, label, local_time, machine_time, masked, number, prose, time, time_or, with_code,
 };
 
 /// The meaning of a color.

@@ -44,9 +44,21 @@ pub(crate) fn label(identifier: &str) -> String {
     label
 }
 
-/// A message without the credentials in its URLs.
+/// Like [`with_code`], without the credentials in the message's URLs.
 pub(crate) fn masked(message: &str) -> Markup {
-    Mask::Hide.text(message).render()
+    with_code(&Mask::Hide.text(message))
+}
+
+/// A message whose text between backticks is set as code.
+pub(crate) fn with_code(message: &str) -> Markup {
+    if !message.matches('`').count().is_multiple_of(2) {
+        return message.render();
+    }
+    html! {
+        @for (index, part) in message.split('`').enumerate() {
+            @if index.is_multiple_of(2) { (part) } @else { code { (part) } }
+        }
+    }
 }
 
 /// A message as a paragraph. A suggested command at its end is set as code.
@@ -82,5 +94,11 @@ mod tests {
     fn numbers_and_durations_are_readable() {
         assert_eq!([0, 999, 1_002_030].map(number), ["0", "999", "1,002,030"]);
         assert_eq!([999, 1_000, 2_460].map(duration), ["999 ms", "1 s", "2.5 s"]);
+    }
+
+    #[test]
+    fn commands_in_backticks_are_set_as_code() {
+        assert_eq!(prose("Start `surehook serve` <now>.").0, "<p>Start <code>surehook serve</code> &lt;now&gt;.</p>");
+        assert_eq!(prose("The branch a`b is held.").0, "<p>The branch a`b is held.</p>");
     }
 }

@@ -34,7 +34,7 @@ pub(super) async fn report(app: &App, endpoint: &EndpointRecord) -> Markup {
                     @for line in &lines {
                         div {
                             @if let Some(url) = &line.url { a href=(url) rel="noreferrer" { (line.text) } }
-                            @else { (line.text) }
+                            @else { (ui::with_code(&line.text)) }
                         }
                     }
                 }
