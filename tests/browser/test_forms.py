@@ -62,10 +62,11 @@ def forms(project, forge, origin, receiver_url):
         ],
         "add_forge.rs": [("add-forge", "Add forge", connection, [*wrong_forge, ("Excluded repositories", "!a")])],
         "forges.rs": [("forges/forms", "Replace token", {}, [("New access token", "wrong")])],
-        "pushes.rs": [("events", "Filter", {"Branch or tag": "a"}, [("Repository", "no/such"), ("Commit", "xyz")])],
+        "pushes.rs": [("pushes", "Filter", {"Branch or tag": "a"}, [("Repository", "no/such"), ("Commit", "xyz")])],
+        "events.rs": [("events", "Filter", {"Branch or tag": "a"}, [("Event type", "order.paid")])],
         "deliveries.rs": [("deliveries", "Filter", {"Repository": project.full_name}, [("Endpoint", "none")])],
         "dead_letters.rs": [("dead-letters", "Filter", {}, [("Endpoint", "none")])],
-        "builds.rs": [("builds", "Filter", {}, [("Endpoint", "none")])],
+        "builds.rs": [("builds?state=missing", "Filter", {}, [("Endpoint", "none")])],
         "audit.rs": [("audit", "Filter", {"Target": "a"}, wrong_time)],
     }
 

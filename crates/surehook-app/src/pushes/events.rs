@@ -17,9 +17,9 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::changes::{self, ChangeView, EventLabel};
-use super::event_not_found;
 use super::labels::{PushSummary, parse_commit};
 use super::progress::{self, OUTCOMES_MAX, PushOutcome};
+use super::{event_not_found, sql};
 use crate::builds::sql::expected;
 use crate::deliveries::sql::webhooks;
 use crate::lookup::{filters, links};
@@ -34,6 +34,8 @@ pub struct EventQuery {
     pub repository: Option<String>,
     /// An aggregate id, instead of `repository`.
     pub aggregate_id: Option<String>,
+    /// An exact event type, such as `order.paid`. It excludes the conditions on commits, refs and sequence numbers.
+    pub event_type: Option<String>,
     /// The id of a pushed commit, or at least its first 7 digits.
     pub commit: Option<String>,
     /// A branch, a tag or a full ref name.
@@ -172,14 +174,21 @@ pub async fn list(app: &App, query: EventQuery, page: PageRequest) -> Result<Pag
     if filter.sequences.is_some() && query.repository.is_none() && query.aggregate_id.is_none() {
         return Err(AppError::invalid("Sequence numbers apply to one repository.").hint("Give the repository too."));
     }
+    let has_push_filter = filter != PushFilter::default();
+    if has_push_filter && query.event_type.is_some() {
+        return Err(AppError::invalid("A commit, ref or sequence number already selects pushes.")
+            .hint("Omit it, or the event type.")
+            .at("event_type"));
+    }
+
     let mut selection = selection(filters::aggregate_ids(app, query.repository, query.aggregate_id).await?, &page)?;
     let (since, until) = time::range(app, query.since, query.until).await?;
     selection.since = since;
     selection.after = selection.after.or(until.map(|until| (until, Uuid::max())));
-    let keys = if filter == PushFilter::default() {
-        history::event_keys(&app.database, &selection).await?
-    } else {
-        search::keys(&app.database, &filter, &selection).await?
+    let keys = match &query.event_type {
+        Some(event_type) => sql::keys_of_type(&app.database, event_type, &selection).await?,
+        None if has_push_filter => search::keys(&app.database, &filter, &selection).await?,
+        None => history::event_keys(&app.database, &selection).await?,
     };
     read_page(app, keys, &page, query.outcomes).await
 }

@@ -20,6 +20,7 @@ pub mod labels;
 pub mod list;
 pub mod progress;
 pub mod search;
+mod sql;
 
 pub(crate) fn event_not_found(event_id: Uuid) -> AppError {
     AppError::not_found(format!("There is no event {event_id}."))

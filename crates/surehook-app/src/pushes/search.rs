@@ -9,6 +9,7 @@ use utoipa::ToSchema;
 
 use super::events::{self, EventView};
 use super::labels::parse_commit;
+use super::sql;
 use crate::endpoints::{self, EndpointView};
 use crate::lookup::filters;
 use crate::lookup::ids::Prefix;
@@ -40,7 +41,8 @@ impl NameMatches {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SearchQuery {
-    /// A branch, a tag, a commit id (at least 7 digits), or the id of an event or delivery (at least 8 digits).
+    /// A branch, a tag, an event type, an aggregate id, a commit id (at least 7 digits), or the id of an event or
+    /// delivery (at least 8 digits).
     pub q: String,
     /// Also read the `outcome` of each push and pull request, which takes longer.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -51,11 +53,17 @@ pub struct SearchQuery {
 pub(crate) async fn events(app: &App, query: SearchQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
     let term = query.q.trim();
     if term.is_empty() {
-        return Err(AppError::invalid("The search term is empty.").hint("Give a commit, a branch, a tag or an id."));
+        return Err(AppError::invalid("The search term is empty.")
+            .hint("Give a commit, a branch, a tag, an event type or an id."));
     }
     let selection = events::selection(filters::aggregate_ids(app, None, None).await?, &page)?;
     let by_ref = PushFilter { ref_name: Some(term.into()), ..PushFilter::default() };
     let mut keys = search::keys(&app.database, &by_ref, &selection).await?;
+    keys.extend(sql::keys_of_type(&app.database, term, &selection).await?);
+    if filters::is_visible(app, term) {
+        let of_aggregate = events::selection(Some(vec![term.into()]), &page)?;
+        keys.extend(history::event_keys(&app.database, &of_aggregate).await?);
+    }
     if let Ok(commit) = parse_commit(term) {
         let by_commit = PushFilter { commit: Some(commit), ..PushFilter::default() };
         keys.extend(search::keys(&app.database, &by_commit, &selection).await?);

@@ -9,7 +9,7 @@ use super::{Reply, ok};
 
 define_routes!(events);
 
-/// Find events by commit, branch, tag or id
+/// Find events by commit, branch, tag, type or id
 ///
 /// Open to repository tokens.
 #[utoipa::path(get, path = "/search", params(Paged<SearchQuery>), responses((status = 200, body = Page<EventView>)))]

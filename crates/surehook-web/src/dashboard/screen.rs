@@ -17,6 +17,7 @@ pub(super) struct Screen {
     pub(super) body: Markup,
     pub(super) is_live: bool,
     pub(super) section: Option<&'static str>,
+    pub(super) tab_parameter: Option<&'static str>,
 }
 
 impl Screen {
@@ -36,6 +37,11 @@ impl Screen {
     /// Marks this entry of the menu, instead of the one that the page's path starts with.
     pub(super) fn section(self, path: &'static str) -> Self {
         Self { section: Some(path), ..self }
+    }
+
+    /// Names the query parameter that selects the tab of a list. Setting or clearing the filters keeps it.
+    pub(super) fn tab_parameter(self, name: &'static str) -> Self {
+        Self { tab_parameter: Some(name), ..self }
     }
 
     pub(super) fn subtitle(self, subtitle: impl Render) -> Self {

@@ -90,15 +90,38 @@ impl Visit {
         }
     }
 
-    /// A form that reloads this page with `fields` as its query.
-    pub(super) fn filters(&self, fields: Markup) -> Markup {
+    /// A form that reloads this page with `fields` as its query. Fails if the current query has another filter.
+    pub(super) fn filters(&self, fields: Markup) -> Result<Markup, AppError> {
+        let form = self.filter_form(fields, None);
+        self.check_filters(&form)?;
+        Ok(form)
+    }
+
+    fn filter_form(&self, fields: Markup, tab_parameter: Option<&str>) -> Markup {
+        let tab = tab_parameter.map(|name| (name, self.params().text(name)));
+        let can_clear = self.filter_names().any(|name| Some(name) != tab_parameter);
         html! {
             form.row.filters action=(self.request.own_path()) {
+                @if let Some((name, value)) = tab { input type="hidden" name=(name) value=(value); }
                 (fields)
                 button { "Filter" }
-                @if self.is_filtered() { a.button.quiet href=(self.request.own_path()) { "Clear" } }
+                @if can_clear { a.button.quiet href=(links::with_query(self.request.own_path(), tab)) { "Clear" } }
             }
         }
+    }
+
+    /// A filter without a control would be ignored, or apply unseen until the form is next submitted.
+    fn check_filters(&self, form: &Markup) -> Result<(), AppError> {
+        let has_control = |name: &str| form.0.contains(&format!(" name=\"{name}\""));
+        match self.filter_names().find(|name| !has_control(name)) {
+            Some(name) => Err(AppError::invalid(format!("This list has no filter named {name:?}."))
+                .hint("Remove it from the address, or clear the filters.")),
+            None => Ok(()),
+        }
+    }
+
+    fn filter_names(&self) -> impl Iterator<Item = &str> {
+        self.params().pairs().map(|(name, _)| name).filter(|name| *name != "cursor" && self.params().has(name))
     }
 
     /// A page of a list below its filter form, which has `fields` and a time range. A mistake in a filter is shown in
@@ -110,12 +133,13 @@ impl Visit {
         found: Result<Page<T>, AppError>,
         render: impl FnOnce(&[T]) -> Markup,
     ) -> PageResult {
-        let form = self.filters(html! {
+        let fields = html! {
             (fields)
             (Field::new("since", "Since").example("2h").input(self.params().text("since")))
             (Field::new("until", "Until (UTC)").example("2026-01-31 08:00").input(self.params().text("until")))
-        });
-        match found {
+        };
+        let form = self.filter_form(fields, screen.tab_parameter);
+        match found.and_then(|page| self.check_filters(&form).map(|()| page)) {
             Ok(page) => Ok(screen.show_live(html! { (form) (render(&page.items)) (self.pager(&page)) })),
             Err(error) => match error.kind {
                 ErrorKind::NotFound => Ok(screen.show_live(html! { (form) (ui::problem(&self.at_filter(error))) })),

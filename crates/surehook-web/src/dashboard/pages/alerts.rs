@@ -17,9 +17,9 @@ pub(super) async fn list(visit: Visit) -> PageResult {
     };
     let screen = Screen::new("Alerts")
         .subtitle("An alert resolves on its own once its cause is fixed.")
+        .tab_parameter("show")
         .actions(visit.tabs("show", &[("", "Open"), ("all", "All")]));
-    let tab = html! { input type="hidden" name="show" value=(params.text("show")); };
-    visit.list(screen, tab, found.await, |alerts| {
+    visit.list(screen, html! {}, found.await, |alerts| {
         html! {
             @if alerts.is_empty() {
                 (ui::empty("No alerts", html! {

@@ -30,6 +30,10 @@ async fn list(visit: Visit) -> PageResult {
     if !visit.is_admin() && !params.has("repository") {
         return Ok(Reply::redirect("pushes"));
     }
+    // That tab is marked "All", so it must also have the pushes of which no endpoint expects a build.
+    if !params.has("state") && !params.has("endpoint") {
+        return pushes::list(visit).await;
+    }
     let found = async {
         let state = params.typed("state")?;
         let since = params.time("since")?;
@@ -55,13 +59,13 @@ async fn list(visit: Visit) -> PageResult {
         }
     };
     let fields = html! {
-        input type="hidden" name="state" value=(params.text("state"));
         (super::pushes::filter_fields(&visit))
         (Field::new("endpoint", "Endpoint").input(name))
     };
     let heads = missing_heads(&visit).await?;
     let has_more = found.as_ref().is_ok_and(|page| page.next_cursor.is_some());
-    visit.list(pushes::screen(&visit, params.text("state"), dismiss_all), fields, found, |builds| html! {
+    let screen = pushes::screen(&visit, params.text("state"), dismiss_all).tab_parameter("state");
+    visit.list(screen, fields, found, |builds| html! {
         (unbuilt_heads::card(&visit, &heads, heads.len()))
         @if builds.is_empty() && has_more {
             (ui::empty("No match so far", html! { p { "The next page searches earlier pushes." } }))

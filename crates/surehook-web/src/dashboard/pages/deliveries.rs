@@ -58,12 +58,11 @@ async fn list(visit: Visit) -> PageResult {
     let fields = html! {
         (Field::new("status", "Status").select(chosen, &options))
         (Field::new("repository", "Repository").input(params.text("repository")))
-        @if visit.is_admin() {
-            (Field::new("endpoint", "Endpoint").input(params.text("endpoint")))
-            (Field::new("owner", "Owner").input(params.text("owner")))
-        }
-        (Field::new("event_type", "Event type").input(params.text("event_type")))
+        @if visit.is_admin() || params.has("endpoint") { (Field::new("endpoint", "Endpoint").input(params.text("endpoint"))) }
+        @if visit.is_admin() { (Field::new("owner", "Owner").input(params.text("owner"))) }
+        (super::events::type_and_aggregate_fields(&visit))
         (Field::new("commit", "Commit").input(params.text("commit")))
+        @if params.has("event") { (Field::new("event", "Event id").input(params.text("event"))) }
     };
     visit.list(screen, fields, matching(&visit).await, |deliveries| {
         html! {
@@ -80,25 +79,15 @@ async fn list(visit: Visit) -> PageResult {
 
 async fn matching(visit: &Visit) -> Result<Page<DeliveryView>, AppError> {
     let params = visit.params();
-    let [endpoint, owner, event_type, repository] =
-        ["endpoint", "owner", "event_type", "repository"].map(|name| params.optional(name));
+    let [endpoint, owner, event_type, repository, aggregate_id] =
+        ["endpoint", "owner", "event_type", "repository", "aggregate_id"].map(|name| params.optional(name));
     let commit = params.commit("commit")?;
     let status = params.typed("status")?;
     let since = params.time("since")?;
     let until = params.time("until")?;
     let event_id = params.typed("event")?;
-    let query = DeliveryQuery {
-        status,
-        endpoint,
-        owner,
-        event_type,
-        repository,
-        aggregate_id: None,
-        event_id,
-        commit,
-        since,
-        until,
-    };
+    let query =
+        DeliveryQuery { status, endpoint, owner, event_type, repository, aggregate_id, event_id, commit, since, until };
     visit.caller().deliveries(query, visit.page()).await
 }
 

@@ -10,7 +10,7 @@ use surehook_core::model::pushes::payload::PushEvent;
 use surehook_core::model::state::StateWord as _;
 
 use super::pushes::{self, PushRow, filter_fields, query};
-use super::ui::{self, Icon, Tone};
+use super::ui::{self, Field, Icon, Tone};
 use super::{PageResult, Reply, Routes, Screen, Visit, builds, links, page, status};
 
 const COMMITS_SHOWN: usize = 20;
@@ -48,16 +48,24 @@ fn other_row(event: &EventView) -> Markup {
 }
 
 async fn list(visit: Visit) -> PageResult {
-    let screen = Screen::new("Events").subtitle("Pushes and other events, and whether their webhooks arrived.");
-    let mut found =
-        async { visit.caller().events(EventQuery { outcomes: true, ..query(&visit)? }, visit.page()).await }.await;
+    let screen = Screen::new("Events")
+        .subtitle("Pushes and other events, and whether their webhooks arrived.")
+        .tab_parameter("show");
+    let found = async {
+        let [event_type, aggregate_id] = ["event_type", "aggregate_id"].map(|name| visit.params().optional(name));
+        let query = EventQuery { event_type, aggregate_id, outcomes: true, ..query(&visit)? };
+        visit.caller().events(query, visit.page()).await
+    };
+    let mut found = found.await;
     // They are hidden from the page that was read, because no index skips them.
+    let shows_all = visit.params().has("show") || visit.params().has("event_type");
     let hidden = match &mut found {
-        Ok(page) if !visit.params().has("show") => page.items.extract_if(.., |event| event.is_unused_webhook()).count(),
+        Ok(page) if !shows_all => page.items.extract_if(.., |event| event.is_unused_webhook()).count(),
         _ => 0,
     };
     let show_all = links::with_query("events", visit.params().pairs().chain([("show", "all")]));
-    visit.list(screen, filter_fields(&visit), found, |events| html! {
+    let fields = html! { (filter_fields(&visit)) (type_and_aggregate_fields(&visit)) };
+    visit.list(screen, fields, found, |events| html! {
         @if !events.is_empty() {
             (table(events))
         } @else if hidden == 0 && visit.is_filtered() {
@@ -72,6 +80,17 @@ async fn list(visit: Visit) -> PageResult {
             }
         }
     })
+}
+
+/// The filters that find an application's events. A repository token sees none of those.
+pub(super) fn type_and_aggregate_fields(visit: &Visit) -> Markup {
+    let params = visit.params();
+    html! {
+        (Field::new("event_type", "Event type").input(params.text("event_type")))
+        @if visit.is_admin() || params.has("aggregate_id") {
+            (Field::new("aggregate_id", "Aggregate id").input(params.text("aggregate_id")))
+        }
+    }
 }
 
 /// The target of the link that `git push` prints.
@@ -155,8 +174,8 @@ fn progress_table(visit: &Visit, lines: &[EndpointProgress], missing: &[Expected
                         }
                         (ui::badge(tone, ui::label(line.word())))
                     }
-                    small { bdi { (line.description()) } }
-                    @for note in &line.notes { small { bdi { (note) } } }
+                    small { bdi { (ui::with_code(&line.description())) } }
+                    @for note in &line.notes { small { bdi { (ui::with_code(note)) } } }
                     @if let Some(build) = missing.iter().find(|build| build.endpoint_id == line.endpoint_id) {
                         div.row.build-actions { (builds::actions(visit, build)) }
                     }
@@ -193,7 +212,12 @@ fn commits(push: &PushEvent) -> Markup {
 }
 
 fn details(event: &EventView, push: Option<&PushEvent>) -> Markup {
-    let mut facts = vec![("Type", event.event_type.render()), ("Recorded", ui::local_time(event.created_at, "exact"))];
+    let filter = |name: &str, value: &str| html! { a href=(links::with_query("events", [(name, value)])) { (value) } };
+    let mut facts = vec![
+        ("Type", filter("event_type", &event.event_type)),
+        ("Aggregate id", html! { @if event.change.is_none() { (filter("aggregate_id", &event.aggregate_id)) } }),
+        ("Recorded", ui::local_time(event.created_at, "exact")),
+    ];
     if let Some(push) = push {
         facts.extend([
             ("Pusher", html! { @if let Some(pusher) = &push.pusher { (pusher.name) } }),

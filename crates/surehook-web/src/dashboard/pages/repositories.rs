@@ -35,7 +35,7 @@ async fn list(visit: Visit) -> PageResult {
         (Field::new("state", "State").select(params.text("state"), STATES))
         (Field::new("origin", "Origin").select(params.text("origin"), ORIGINS))
         @if params.has("forge") { (Field::new("forge", "Forge").input(params.text("forge"))) }
-    });
+    })?;
     let found = match (repositories.items.is_empty(), visit.is_filtered()) {
         (false, _) => html! { (filters) (table(&repositories.items)) },
         (true, true) => {

@@ -27,8 +27,8 @@ pub(super) async fn show(visit: Visit) -> PageResult {
         } @else if names.is_empty() {
             (ui::empty("Nothing found", html! {
                 p {
-                    "Enter a part of a repository's or an endpoint's name, a whole branch or tag name, 7 or more digits "
-                    "of a commit, or 8 or more of an event or delivery id."
+                    "Enter a part of a repository's or an endpoint's name, a whole branch, tag, event type or "
+                    "aggregate id, 7 or more digits of a commit, or 8 or more of an event or delivery id."
                 }
                 a.button href="pushes" { "Browse pushes" }
             }))

@@ -72,7 +72,7 @@ async fn list(visit: Visit) -> PageResult {
         (visit.filters(html! {
             (Field::new("match", "Name, repository or health").input(wanted))
             @if has_owners { (Field::new("owner", "Owner").input(visit.params().text("owner"))) }
-        }))
+        })?)
         @if rows.items.is_empty() {
             (ui::empty("No matching endpoints", html! { p { "Change or clear the filter." } }))
         } @else {

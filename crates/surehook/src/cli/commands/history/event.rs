@@ -25,6 +25,9 @@ pub(crate) enum EventCommand {
         /// The repository or aggregate.
         #[command(flatten)]
         of: OfArgs,
+        /// Only events of exactly this type, such as order.paid
+        #[arg(long, value_name = "TYPE", conflicts_with_all = ["commit", "ref_name"])]
+        event_type: Option<String>,
         /// Only pushes that contain this commit: at least 7 digits of its id, or any revision of the current clone
         #[arg(long, value_name = "COMMIT")]
         commit: Option<String>,
@@ -69,11 +72,12 @@ pub(crate) struct OfArgs {
 
 pub(crate) async fn run(globals: &Globals, command: EventCommand, out: Out) -> Result<(), CliError> {
     match command {
-        EventCommand::List { of, commit, ref_name, since, until, limit, cursor } => {
+        EventCommand::List { of, event_type, commit, ref_name, since, until, limit, cursor } => {
             let since = since.map(Into::into);
             let query = EventQuery {
                 repository: of.repo,
                 aggregate_id: of.aggregate,
+                event_type,
                 commit: resolve_commit_option(commit).await,
                 ref_name,
                 since,
