@@ -92,6 +92,7 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     warnings.extend(owned::ci_warning(&endpoint, &policy));
     warnings.extend(sending::format_warning(&transaction, &endpoint).await?);
     warnings.extend(sending::pull_request_warning(&endpoint, &policy));
+    warnings.extend(sending::shared_build_warning(None, &endpoint));
     // An ordered endpoint gets newer pushes first only if the job is cancelled and resumed.
     let outdated = if endpoint.ordered { OutdatedPushes::Skip } else { OutdatedPushes::Send };
     let job = match &backfill {
@@ -170,6 +171,7 @@ async fn apply(app: &App, stored: Endpoint, settings: &EndpointPatch) -> Result<
     }
     warnings.extend(owned::wide_scope_warning(&endpoint));
     warnings.extend(context_glob::warning(&policy));
+    warnings.extend(sending::shared_build_warning(Some(&before), &endpoint));
     if is_repaired && !configure::is_for_alerts(&endpoint) {
         warnings.push(format!(
             "No pushes were sent while the settings were invalid. Backfill that period, such as: surehook endpoint backfill {name} --since 7d"

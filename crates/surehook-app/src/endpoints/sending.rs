@@ -2,14 +2,15 @@
 
 use surehook_capture::payload::formats::Format;
 use surehook_capture::payload::relayed::Relayed;
-use surehook_core::message;
 use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::builds::demand::ExpectedPullRequests;
 use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::message::{Part, Setting, Warning, WarningCode};
+use surehook_core::{manual, message};
 use surehook_outbox::model::endpoint::{Endpoint, NATIVE};
 use surehook_outbox::model::send_mode::SendMode;
 use surehook_runtime::Sql;
+use surehook_store::endpoints::scopes::takes_pushes;
 use surehook_store::forges::relay;
 
 use super::{EndpointPatch, alert_only, receiver_needs_secret};
@@ -45,7 +46,7 @@ pub(super) async fn format_warning(client: &impl Sql, endpoint: &Endpoint) -> Re
 /// Warns about a new endpoint that only alerts, and expects builds of the pull requests that it does not select.
 pub(super) fn pull_request_warning(endpoint: &Endpoint, policy: &BuildPolicy) -> Option<Warning> {
     let Format::Forge(kind) = Format::parse(&endpoint.format)? else { return None };
-    let is_selected = endpoint.event_types.iter().flatten().any(|name| name == Relayed::pull_request(kind).name);
+    let is_selected = selects_pull_requests(endpoint);
     if is_selected || !endpoint.url.is_empty() || policy.expect_pull_requests == ExpectedPullRequests::None {
         return None;
     }
@@ -53,6 +54,33 @@ pub(super) fn pull_request_warning(endpoint: &Endpoint, policy: &BuildPolicy) ->
     let problem =
         format!("Endpoint {} does not watch pull requests. Unless another endpoint does, use ", endpoint.name);
     Some(message![problem, types, "."].into())
+}
+
+/// Warns about an endpoint that rescues both pushes and pull requests, if it did not `before`.
+///
+/// It accepts a pull request's build for the branch, because many CI servers build only the pull request.
+pub(super) fn shared_build_warning(before: Option<&Endpoint>, endpoint: &Endpoint) -> Option<Warning> {
+    if !rescues_both_kinds(endpoint) || before.is_some_and(rescues_both_kinds) {
+        return None;
+    }
+    let problem = format!(
+        "Endpoint {} gets pushes and pull requests, so a pull request's build can hide the lost build of its branch. \
+         If the CI builds both, give each its own endpoint. See {}.",
+        endpoint.name,
+        manual::page("docs/guides/forges.md")
+    );
+    Some(problem.into())
+}
+
+fn rescues_both_kinds(endpoint: &Endpoint) -> bool {
+    endpoint.send == SendMode::IfMissing
+        && selects_pull_requests(endpoint)
+        && takes_pushes(endpoint.event_types.as_deref())
+}
+
+fn selects_pull_requests(endpoint: &Endpoint) -> bool {
+    let Some(Format::Forge(kind)) = Format::parse(&endpoint.format) else { return false };
+    endpoint.event_types.iter().flatten().any(|name| name == Relayed::pull_request(kind).name)
 }
 
 /// Warns about a change that gives an endpoint its first URL. The secret stays, because the receiver may have it.

@@ -306,3 +306,23 @@ async fn a_missing_build_is_explained_and_redelivered_under_the_current_name() {
     replay::redeliver(&test.app, other_id, ReplayOptions::default()).await.unwrap();
     assert_eq!(other.wait_for(2).await[1].text(), requests[0].text());
 }
+
+#[tokio::test]
+async fn an_endpoint_that_begins_to_rescue_pushes_and_pull_requests_is_warned() {
+    let test = TestApp::new().await;
+    let both = json!(["push", "pull_request"]);
+    let options =
+        json!({ "repository": "*", "format": "gitea", "event_types": both, "expect_status": "*", "send": "never" });
+    let warns = |saved: Value| saved["warnings"].to_string().contains("can hide the lost build");
+    assert!(!warns(test.add_endpoint("ci", "http://127.0.0.1:1/", options).await));
+
+    for (change, expected) in [
+        (json!({ "send": "if-missing" }), true),
+        (json!({ "expect_within_s": 60 }), false),
+        (json!({ "event_types": ["push"] }), false),
+        (json!({ "event_types": ["pull_request"] }), false),
+        (json!({ "event_types": both }), true),
+    ] {
+        assert_eq!(warns(set(&test, change.clone()).await.unwrap()), expected, "{change}");
+    }
+}
