@@ -133,6 +133,9 @@ pub struct SkippedRepository {
     pub reason: String,
     /// False while a failed fetch may be transient, the forge itself may be at fault, or a webhook may yet report a deletion.
     pub is_persistent: bool,
+    /// Whether the forge no longer lists it, and an operator can confirm its deletion.
+    #[serde(skip)]
+    pub awaits_confirmation: bool,
     #[serde(skip)]
     pub(crate) cause: Cause,
 }
@@ -278,6 +281,7 @@ fn skipped<'a>(
             name: name.clone(),
             reason: reason.clone(),
             is_persistent: true,
+            awaits_confirmation: false,
             cause: Cause::parse(cause),
         }),
         Unfollowed::Excluded | Unfollowed::Elsewhere | Unfollowed::Waiting(_) => None,
@@ -288,6 +292,7 @@ fn skipped<'a>(
             name: member.name.clone(),
             reason,
             is_persistent: member.failure_persists,
+            awaits_confirmation: false,
             cause: member.last_error_cause,
         })
     });
@@ -300,12 +305,14 @@ fn skipped<'a>(
             format!("the {credential} no longer sees it; restore its access, or confirm that it was deleted")
         },
         is_persistent: !member.awaits_hook,
+        awaits_confirmation: true,
         cause: if member.upstream_id < 0 { Cause::Replaced } else { Cause::NotVisible },
     });
     let invisible = invisible.into_iter().map(|repository| SkippedRepository {
         name: repository.name,
         reason: format!("webhooks name it, but the {credential} does not see it; {remedy}"),
         is_persistent: !repository.awaits_hook,
+        awaits_confirmation: false,
         cause: Cause::NotVisible,
     });
     unregistered.chain(unfetched).chain(hidden).chain(invisible).collect()

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 pub use self::confirmation::{
     ConfirmRepository, ConfirmationPreview, ConfirmedRepository, ConfirmedState, ConfirmedUpdate, confirm,
-    preview_confirmation,
+    confirm_gone, preview_confirmation,
 };
 use super::{
     RepositoryDetails, TrashedRepository, find, gained_by_rename, lost, lost_by_rename, orphaned_endpoints, parse_name,

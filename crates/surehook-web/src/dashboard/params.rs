@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use maud::{Markup, html};
 use serde::de::DeserializeOwned;
 use surehook_app::AppError;
 use surehook_app::pushes::labels::parse_commit;
@@ -24,6 +25,16 @@ impl Params {
 
     pub(super) fn encode(&self) -> String {
         form_urlencoded::Serializer::new(String::new()).extend_pairs(self.pairs()).finish()
+    }
+
+    /// A hidden field that makes a form return these initial values, so that only its edited fields are saved.
+    pub(super) fn original_field(&self) -> Markup {
+        html! { input type="hidden" name="original" value=(self.encode()); }
+    }
+
+    /// The values in a submitted form's [`Self::original_field`].
+    pub(super) fn original(&self) -> Self {
+        Self::decode(self.text("original").as_bytes())
     }
 
     pub(super) fn set(&mut self, name: &str, value: impl Into<String>) {

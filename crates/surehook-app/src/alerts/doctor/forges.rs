@@ -118,6 +118,7 @@ fn add_to_skipped(forge: &mut ForgeView, late: &[&WaitingPush]) {
         name: push.name.clone(),
         reason: format!("{PUSH_WAITS}: {}", push.error),
         is_persistent: true,
+        awaits_confirmation: false,
         cause: push.error.cause(),
     }));
     skipped.extend(forge.skipped.drain(..).filter(|other| late.iter().all(|push| push.name != other.name)));
@@ -173,7 +174,7 @@ fn skipped(forge: &ForgeView) -> Option<Problem> {
 
 /// It is identified by its name, because a repository that cannot be followed has no id.
 fn skipped_member(forge: &ForgeView, skipped: &SkippedRepository) -> Member {
-    let SkippedRepository { name, reason, is_persistent, cause } = skipped;
+    let SkippedRepository { name, reason, is_persistent, cause, .. } = skipped;
     let details = Some(format!("{}: {name} ({reason})", forge.name));
     Member { cause: *cause, is_tentative: !is_persistent, details, ..Member::new(name, name) }
 }

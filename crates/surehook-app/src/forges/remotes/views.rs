@@ -113,6 +113,15 @@ pub struct RemoteView {
     pub as_of: Timestamp,
 }
 
+impl RemoteView {
+    /// Whether a forge connection still polls it. It then cannot be unfollowed, renamed or deleted.
+    pub fn is_managed(&self) -> bool {
+        let is_stopped =
+            matches!(self.status.known(), Some(RemoteHealth::Gone | RemoteHealth::Hidden | RemoteHealth::Excluded));
+        self.forge.is_some() && !is_stopped
+    }
+}
+
 /// A new or changed remote.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 pub struct SavedRemote {

@@ -130,6 +130,19 @@ pub async fn confirm(app: &App, name: &str, request: ConfirmRepository) -> Resul
     Ok(ConfirmedRepository { name, state: state.into(), events, skipped_refs, meaning, explanation, updates })
 }
 
+/// Marks a repository that its forge no longer lists as gone. Unlike [`confirm`], it never confirms anything else.
+pub async fn confirm_gone(app: &App, name: &str) -> Result<(), AppError> {
+    let repository = find(app, name).await?;
+    let name = &repository.name;
+    let remote = remotes::find(&app.database.session().await?, repository.repository_id).await?;
+    if remote.is_none_or(|remote| remote.stopped != Some(Stopped::Hidden)) {
+        return Err(AppError::conflict(format!("No deletion of {name} awaits confirmation."))
+            .hint("The forge lists it again, or its deletion was already confirmed."));
+    }
+    let change = Box::pin(carry_out(app, &repository, &Subject::GoneFromForge, false));
+    app.audited("repository.confirm", name, json!({ "gone": true }), change).await.map(drop)
+}
+
 /// Fails if sending the subject could deploy an old version. Only an operator knows whether that is wanted.
 fn refuse_old_versions(name: &str, subject: &Subject) -> Result<(), AppError> {
     let (problem, skip_effect, send_effect) = match subject {

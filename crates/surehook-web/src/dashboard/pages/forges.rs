@@ -6,7 +6,7 @@ use surehook_app::wording::count;
 
 use super::add_forge::{app_fields, app_id};
 use super::ui::{self, Field, Tone};
-use super::{PageResult, Reply, Routes, Screen, Visit, action, links, page};
+use super::{PageResult, Reply, Routes, Screen, Visit, action, links, page, remotes};
 
 const PROBLEMS_SHOWN_MAX: usize = 20;
 
@@ -63,6 +63,7 @@ async fn show(visit: Visit) -> PageResult {
     let app_form = visit.form(&path("app"), html! { (app_fields(forge.app_id)) div.row { button { "Use this key" } } });
     Ok(screen.show_live(html! {
         (ui::warnings(&problems(&forge)))
+        (skipped(&visit, &forge))
         div.split {
             div.stack { (ui::card("Repositories", repositories(&forge))) (ui::card("Inbound webhooks", hooks(&forge))) }
             div.stack {
@@ -114,12 +115,21 @@ fn problems(forge: &ForgeView) -> Vec<String> {
     if forge.missing > 0 {
         problems.push(format!("The forge no longer lists {} of the repositories.", forge.missing));
     }
-    let skipped = forge.skipped.iter().take(PROBLEMS_SHOWN_MAX);
-    problems.extend(skipped.map(|skipped| format!("{}: {}.", skipped.name, skipped.reason)));
-    if forge.skipped.len() > PROBLEMS_SHOWN_MAX {
-        problems.push(format!("List the others with: surehook forge show {}", forge.name));
-    }
     problems
+}
+
+fn skipped(visit: &Visit, forge: &ForgeView) -> Markup {
+    html! {
+        @for skipped in forge.skipped.iter().take(PROBLEMS_SHOWN_MAX) {
+            (ui::notice(Tone::Warning, html! {
+                (ui::prose(&format!("{}: {}.", skipped.name, skipped.reason)))
+                @if skipped.awaits_confirmation { div.row { (remotes::confirm_gone_button(visit, &skipped.name)) } }
+            }))
+        }
+        @if forge.skipped.len() > PROBLEMS_SHOWN_MAX {
+            (ui::warnings(&[format!("List the others with: surehook forge show {}", forge.name)]))
+        }
+    }
 }
 
 fn repositories(forge: &ForgeView) -> Markup {

@@ -4,6 +4,7 @@ use maud::{Markup, Render as _, html};
 use surehook_app::forges::remotes::{
     self, FetchRemote, FollowRemote, RemoteAccess, RemoteHealth, RemoteQuery, RemoteView, SavedRemote, UpdateRemote,
 };
+use surehook_app::repositories::lifecycle;
 use surehook_app::wording::count;
 use surehook_app::{AppError, PageRequest, WithWarnings};
 
@@ -18,6 +19,7 @@ pub(super) fn routes() -> Routes {
         .route("/-/remotes/edit/{*name}", page(edit).merge(action(update)))
         .route("/-/remotes/fetch/{*name}", action(fetch))
         .route("/-/remotes/prune/{*name}", action(prune))
+        .route("/-/remotes/gone/{*name}", action(confirm_gone))
         .route("/-/remotes/unfollow/{*name}", action(unfollow))
 }
 
@@ -57,6 +59,12 @@ pub(super) async fn upstream(visit: &Visit, name: &str) -> Result<Markup, AppErr
         (ui::warnings(remote.last_error.as_slice()))
         (ui::warnings(remote.set_aside.as_slice()))
         (ui::warnings(hook_error.as_slice()))
+        @if remote.status == RemoteHealth::Hidden {
+            (ui::notice(Tone::Warning, html! {
+                p { "The forge no longer lists this repository. Restore the connection's access, or confirm that it was deleted." }
+                div.row { (confirm_gone_button(visit, name)) }
+            }))
+        }
         (facts)
         p.muted { "A signed webhook to this URL triggers a fetch:" }
         (ui::code(&remote.hook_url))
@@ -66,16 +74,23 @@ pub(super) async fn upstream(visit: &Visit, name: &str) -> Result<Markup, AppErr
             @if remote.status == RemoteHealth::RefsMissing {
                 (visit.danger_button(&path("prune"), "Confirm deletions", "Delete the missing refs and send webhooks?"))
             }
-            (visit.danger_button(&path("unfollow"), "Unfollow", "Stop following for good? The mirror will accept pushes."))
+            @if !remote.is_managed() {
+                (visit.danger_button(&path("unfollow"), "Unfollow", "Stop following for good? The mirror will accept pushes."))
+            }
         }
     };
     Ok(ui::card("Upstream", content))
 }
 
+pub(super) fn confirm_gone_button(visit: &Visit, name: &str) -> Markup {
+    let question = format!("Was {name} deleted in the forge? Its alert ends, and its mirror is kept.");
+    visit.danger_button(&format!("remotes/gone/{name}"), "Confirm deletion", &question)
+}
+
 async fn new(visit: Visit) -> PageResult {
     visit.admin()?;
     let fields = html! {
-        (shared_fields(None))
+        (shared_fields(&Params::default()))
         (Field::new("name", "Name").hint("Defaults to the URL's path.").input(""))
         (Field::new("send_existing", "Send webhooks for existing branches and tags").checkbox(false))
         div.row { button.primary { "Follow" } a.button.quiet href="repositories" { "Cancel" } }
@@ -101,9 +116,11 @@ async fn follow(visit: Visit) -> PageResult {
 
 async fn edit(visit: Visit) -> PageResult {
     let remote = remotes::show(visit.admin()?, visit.params().text("name")).await?;
+    let values = values(&remote);
     let fields = html! {
-        (shared_fields(Some(&remote)))
-        (Field::new("paused", "Pause polling").checkbox(remote.paused))
+        (values.original_field())
+        (shared_fields(&values))
+        (Field::new("paused", "Pause polling").checkbox(values.has("paused")))
         (Field::new("rotate", "Replace the secret of the inbound hook").checkbox(false))
         div.row { button.primary { "Save" } a.button.quiet href=(links::repository(&remote.name)) { "Cancel" } }
     };
@@ -116,12 +133,18 @@ async fn update(visit: Visit) -> PageResult {
     let app = visit.admin()?;
     let form = visit.params();
     let current = remotes::show(app, form.text("name")).await?;
-    // Unchanged access settings are omitted, so that a remote can be paused while it is down.
-    let url = form.optional("url").filter(|url| *url != current.remote_url);
+    // Only edited fields are saved, so that changes made meanwhile stay, and a remote can be paused while it is down.
+    let original = form.original();
+    let is_edited = |name: &str| form.text(name) != original.text(name);
+    let url = form.optional("url").filter(|_| is_edited("url"));
+    let interval_s = is_edited("interval").then(|| form.parse("interval")).transpose()?;
+    let paused = is_edited("paused").then(|| form.has("paused"));
     let mut access = access(form);
-    access.allow_private.take_if(|allowed| url.is_none() && *allowed == current.allow_private);
-    let interval_s = Some(form.parse("interval")?);
-    let paused = Some(form.has("paused"));
+    if !is_edited("allow_private") {
+        // A URL on another server would reset it.
+        access.allow_private = url.is_some().then_some(current.allow_private);
+    }
+
     let request = UpdateRemote { url, interval_s, paused, rotate_hook_secret: form.has("rotate"), access };
     Ok(saved(remotes::update(app, &current.name, request).await.map_err(ui::or_at("url"))?))
 }
@@ -137,6 +160,12 @@ async fn prune(visit: Visit) -> PageResult {
 async fn run_fetch(visit: Visit, request: FetchRemote) -> PageResult {
     let fetched = remotes::fetch(visit.admin()?, visit.params().text("name"), request).await?;
     Ok(visit.done(format!("Fetched: {} updated, {} deleted.", count(fetched.updated, "ref", "refs"), fetched.deleted)))
+}
+
+async fn confirm_gone(visit: Visit) -> PageResult {
+    let name = visit.params().text("name");
+    lifecycle::confirm_gone(visit.admin()?, name).await?;
+    Ok(visit.done(format!("{name} now counts as deleted in its forge.")))
 }
 
 async fn unfollow(visit: Visit) -> PageResult {
@@ -157,17 +186,27 @@ fn saved(WithWarnings { value: SavedRemote { remote, hook_secret }, warnings }: 
     })
 }
 
-pub(super) fn shared_fields(current: Option<&RemoteView>) -> Markup {
-    let url = current.map_or("", |remote| remote.remote_url.as_str());
-    let interval_s = current.map_or(remotes::DEFAULT_INTERVAL_S, |remote| remote.interval_s).to_string();
-    let allows_private = current.is_some_and(|remote| remote.allow_private);
+/// The initial values of the form that edits a remote.
+fn values(remote: &RemoteView) -> Params {
+    let checkbox = |is_checked: bool| if is_checked { "on" } else { "" };
+    let mut values = Params::default();
+    values.set("url", &remote.remote_url);
+    values.set("interval", remote.interval_s.to_string());
+    values.set("paused", checkbox(remote.paused));
+    values.set("allow_private", checkbox(remote.allow_private));
+    values
+}
+
+pub(super) fn shared_fields(values: &Params) -> Markup {
+    let url = values.text("url");
+    let interval_s = values.optional("interval").unwrap_or_else(|| remotes::DEFAULT_INTERVAL_S.to_string());
     html! {
         (Field::new("url", "Clone URL").example("https://github.com/team/app.git").required().input(url))
         div.fields {
             (Field::new("token", "Access token").hint("For a private repository over HTTPS.").password())
             (Field::new("interval", "Seconds between polls").required().number(&interval_s))
         }
-        (Field::new("allow_private", "Allow private addresses").checkbox(allows_private))
+        (Field::new("allow_private", "Allow private addresses").checkbox(values.has("allow_private")))
         (ui::collapsed("SSH and other credentials", html! {
             (Field::new("ssh_key", "SSH private key").hint("Without a passphrase.").textarea(""))
             (Field::new("known_hosts", "SSH host keys").hint("The output of ssh-keyscan HOST.").textarea(""))

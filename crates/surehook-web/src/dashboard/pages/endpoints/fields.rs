@@ -44,10 +44,12 @@ pub(super) fn url(masked: &EndpointView) -> String {
 /// The initial values. An option or filter fills the field of the same name.
 pub(super) fn values(masked: &EndpointView) -> Params {
     let EndpointView { record, filter, template, .. } = masked;
-    let is_application = record.aggregate_id.is_some() && masked.repository.is_none();
+    let is_application = record.aggregate_id.is_some() && masked.repositories.is_empty();
+    // `scope` has only the id of a deleted repository.
+    let repositories = if record.aggregate_id.is_some() { masked.repositories.join(", ") } else { masked.scope() };
     let others = json!({
         "url": url(masked),
-        "repository": (!is_application).then(|| masked.scope()),
+        "repository": repositories,
         "aggregate_id": is_application.then(|| masked.scope()),
         "format": record.format,
         "event_types": record.event_types,
@@ -88,7 +90,13 @@ fn default_result_within_s(form: &Params) -> Option<i32> {
 
 /// The settings that differ from the form's `original` values. Lists every field, so that a forgotten one does not compile.
 pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
-    let original = Params::decode(form.text("original").as_bytes());
+    if form.has("repository") && form.has("aggregate_id") {
+        return Err(AppError::invalid("An endpoint has either repositories or an aggregate id.")
+            .hint("Empty one of the two fields.")
+            .at("aggregate_id"));
+    }
+
+    let original = form.original();
     let is_edited = |name: &str| form.text(name) != original.text(name);
     let is_cleared = |name| is_edited(name) && !form.has(name);
     let text = |name| is_edited(name).then(|| form.text(name).to_owned());
@@ -98,13 +106,14 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
     let number = |name| is_edited(name).then(|| form.parse(name)).transpose();
     let number_or_zero = |name| if is_cleared(name) { Ok(Some(0)) } else { number(name) };
     let scopes = text("repository").map(|text| scopes(&text));
+    let has_scope = form.has("repository") || form.has("aggregate_id");
     let patch = EndpointPatch {
         url: text("url"),
         replace_url: is_edited("url"),
         owner: text("owner"),
         repository: None,
-        // An emptied field is an error, unless an aggregate id replaces it.
-        repositories: (is_cleared("repository") && !form.has("aggregate_id")).then(Vec::new),
+        // Emptying one of the two fields is an error, unless the other replaces it.
+        repositories: ((is_cleared("repository") || is_cleared("aggregate_id")) && !has_scope).then(Vec::new),
         aggregate_id: filled("aggregate_id"),
         secret: text("secret"),
         secret_next: text("secret_next"),
@@ -387,7 +396,7 @@ mod tests {
             request(&values, true),
             retries(&values),
             owner(&values),
-            crate::dashboard::pages::remotes::shared_fields(None),
+            crate::dashboard::pages::remotes::shared_fields(&values),
         ];
         let forms = sections.map(Markup::into_string).concat();
         let lacks_field =
