@@ -98,7 +98,7 @@ def test_writing_back_masked_values_keeps_the_real_ones(api, shop):
             shown = api("GET", path, None, headers)
             assert list(shown["headers"].values()) == [CREDENTIAL if headers else "***"]
             api("PATCH", path, {"url": shown["url"], "headers": shown["headers"]})
-        for edited in ({"url": shop.url + "new?key=***"}, {"headers": {"X-Other": "***"}}, {"secret": "***"}):
+        for edited in ({"url": shop.url + "new?other=***"}, {"headers": {"X-Other": "***"}}, {"secret": "***"}):
             api.send("PATCH", path, edited).assert_problem(422)
 
         assert api("POST", f"{path}/test")["accepted"]

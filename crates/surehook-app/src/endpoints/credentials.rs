@@ -1,5 +1,6 @@
 //! Protects the credentials in endpoint settings from masked write-backs, and keeps them out of the audit log.
 
+use secrecy::ExposeSecret as _;
 use serde_json::{Value, json};
 use surehook_capture::routing::Routing;
 use surehook_core::model::message::{Message, Warning};
@@ -13,7 +14,7 @@ use crate::views::warnings::dropped_header;
 use crate::{App, AppError};
 
 impl EndpointPatch {
-    /// Makes a URL or header value that is written back as it was displayed keep its stored value.
+    /// Makes a header value, a URL or a part of one that is written back as it was displayed keep its stored value.
     pub(super) async fn keep_displayed_values(&mut self, app: &App, stored: &Endpoint) -> Result<(), AppError> {
         for (name, value) in self.headers.iter_mut().flatten().filter(|(_, value)| *value == HIDDEN) {
             if let Some((_, real)) = stored.headers.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)) {
@@ -24,9 +25,12 @@ impl EndpointPatch {
             return Ok(());
         };
         let routing = Routing::load(&app.database.session().await?, stored.endpoint_id).await?;
-        let with_template = routing.template.path.map(|path| format!("{}{path}", stored.url.trim_end_matches('/')));
-        if with_template.iter().chain([&stored.url]).any(|real| url == real || *url == Mask::Hide.url(real)) {
+        let path = routing.template.path.as_deref();
+        let displayed = [with_path(&stored.url, path), stored.url.clone()];
+        if !self.replace_url && displayed.iter().any(|real| url == real || *url == Mask::Hide.url(real)) {
             self.url = None;
+        } else if let Some(restored) = unmask(url.trim(), &entered_url(stored, path)) {
+            self.url = Some(restored);
         }
         Ok(())
     }
@@ -45,7 +49,7 @@ impl EndpointPatch {
             return Err(AppError::invalid(format!("The URL, a header or a secret contains the mask {HIDDEN}.")).hint(
                 Message::either(
                     "Enter the real value, which --reveal shows, or omit the setting to keep it.",
-                    "Enter the real value, or omit the setting to keep it.",
+                    "Enter the real value. A masked one is kept only in its place, and for the same server.",
                 ),
             ));
         }
@@ -64,5 +68,116 @@ impl EndpointPatch {
             "host": url.as_ref().and_then(Url::host_str),
             "repository": self.repository.clone().or_else(|| self.repositories.as_ref().map(|names| names.join(", "))),
         })
+    }
+}
+
+/// An endpoint's URL with its user, its password and the template of its path.
+pub(crate) fn entered_url(endpoint: &Endpoint, template_path: Option<&str>) -> String {
+    let url = with_path(&endpoint.url, template_path);
+    match &endpoint.url_credentials {
+        Some(credentials) => url.replacen("://", &format!("://{}@", credentials.expose_secret()), 1),
+        None => url,
+    }
+}
+
+fn with_path(url: &str, template_path: Option<&str>) -> String {
+    template_path.map_or_else(|| url.to_owned(), |path| format!("{}{path}", url.trim_end_matches('/')))
+}
+
+/// Replaces each mask in `edited` with the part of `stored` that it hides. `None` if a mask has no certain counterpart,
+/// or if the URL names another server, which must never get a stored credential.
+fn unmask(edited: &str, stored: &str) -> Option<String> {
+    let shown = Mask::Hide.url(stored);
+    let [edited, shown, stored] = [edited, &shown, stored].map(UrlParts::of);
+    let [edited, shown, stored] = [edited?, shown?, stored?];
+    if (edited.scheme, edited.host) != (stored.scheme, stored.host) {
+        return None;
+    }
+
+    let mut url = format!("{}://", edited.scheme);
+    if let Some(userinfo) = edited.userinfo {
+        url += if userinfo == HIDDEN { stored.userinfo? } else { userinfo };
+        url.push('@');
+    }
+    url += edited.host;
+    url += &unmask_list(edited.path, shown.path, stored.path, "/")?;
+    if let Some(query) = edited.query {
+        url.push('?');
+        url += &unmask_list(query, shown.query.unwrap_or_default(), stored.query.unwrap_or_default(), "&")?;
+    }
+    if let Some(fragment) = edited.fragment {
+        url.push('#');
+        url += if fragment == HIDDEN { stored.fragment? } else { fragment };
+    }
+    Some(url)
+}
+
+/// Like [`unmask`], for the segments of a path or the pairs of a query.
+fn unmask_list(edited: &str, shown: &str, stored: &str, separator: &str) -> Option<String> {
+    let [edited, shown, stored] = [edited, shown, stored].map(|list| Vec::from_iter(list.split(separator)));
+    let positions = |list: &[&str], item: &str| Vec::from_iter((0..list.len()).filter(|&index| list[index] == item));
+    let mut restored = edited.clone();
+    for (index, item) in edited.iter().enumerate().filter(|(_, item)| item.contains(HIDDEN)) {
+        let (now, before) = (positions(&edited, item), positions(&shown, item));
+        let source = if now.len() == before.len() {
+            // All of these masks remain, in their order.
+            before[now.partition_point(|&earlier| earlier < index)]
+        } else if edited.len() == shown.len() && shown[index] == *item {
+            // Others were overwritten.
+            index
+        } else {
+            return None;
+        };
+        restored[index] = *stored.get(source)?;
+    }
+    Some(restored.join(separator))
+}
+
+/// A URL, split where the mask splits it. `Url` would escape a template's braces.
+struct UrlParts<'a> {
+    scheme: &'a str,
+    userinfo: Option<&'a str>,
+    /// With the port.
+    host: &'a str,
+    path: &'a str,
+    query: Option<&'a str>,
+    fragment: Option<&'a str>,
+}
+
+impl<'a> UrlParts<'a> {
+    fn of(url: &'a str) -> Option<Self> {
+        let split =
+            |text: &'a str, at: char| text.split_once(at).map_or((text, None), |(head, tail)| (head, Some(tail)));
+        let (url, fragment) = split(url, '#');
+        let (url, query) = split(url, '?');
+        let (scheme, rest) = url.split_once("://")?;
+        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        let (userinfo, host) = authority.rsplit_once('@').map_or((None, authority), |(user, host)| (Some(user), host));
+        Some(Self { scheme, userinfo, host, path, query, fragment })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mask_keeps_its_value_only_in_a_certain_place_on_the_same_server() {
+        let ci = "https://bot:pw@ci.test/build?token=t0&job=a#f";
+        let chat = "https://hooks.chat.test/services/T1/B2/c3";
+        for (stored, edited, expected) in [
+            (ci, "https://***@ci.test/v2?token=***&job=b#***", Some("https://bot:pw@ci.test/v2?token=t0&job=b#f")),
+            (ci, "https://ci.test/build?job=***&new=1&token=***", Some("https://ci.test/build?job=a&new=1&token=t0")),
+            (ci, "https://ci.test/build?renamed=***", None),
+            (ci, "https://other.test/build?token=***", None),
+            (ci, "https://ci.test:8443/build?token=***", None),
+            (ci, "http://ci.test/build?token=***", None),
+            (chat, "https://hooks.chat.test/services/***/B9/***", Some("https://hooks.chat.test/services/T1/B9/c3")),
+            (chat, "https://hooks.chat.test/a/b/***/***/***", Some("https://hooks.chat.test/a/b/T1/B2/c3")),
+            (chat, "https://hooks.chat.test/services/***/***", None),
+            (chat, "https://***@hooks.chat.test/", None),
+        ] {
+            assert_eq!(unmask(edited, stored).as_deref(), expected, "{edited}");
+        }
     }
 }

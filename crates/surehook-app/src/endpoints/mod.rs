@@ -58,13 +58,14 @@ use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::store::endpoints::{EndpointError, endpoint_lists, endpoint_rows};
 use utoipa::ToSchema;
 
+pub(crate) use self::credentials::entered_url;
 pub use self::deploying::DeployedRefView;
 pub use self::flag_names::flag_schemas;
 pub use self::patch::EndpointPatch;
 pub(super) use self::preview::preview;
 pub use self::read::{
-    EndpointDetail, EndpointQuery, EndpointView, ExcusedUpdates, list_matching, list_of, list_page, show,
-    summarize_page,
+    EndpointDetail, EndpointQuery, EndpointView, ExcusedUpdates, Receivers, list_matching, list_page, receivers_of,
+    show, summarize_page,
 };
 pub(crate) use self::read::{detail, named_like};
 pub(crate) use self::record::TemplateView;
@@ -72,8 +73,10 @@ pub use self::record::{EndpointRecord, OptionsView};
 pub use self::removal::{RemoveEndpoint, RemovedEndpoint, StartedPurge, purge, remove};
 pub use self::resume::{ResumeEndpoint, ResumedEndpoint, StartedCatchUp, catch_up, resume, resume_without_catch_up};
 pub use self::save::{CreateEndpoint, SavedEndpoint, create, rotate_secret, update};
+pub use self::scopes::recreated_repositories;
 pub use self::sql::ConcurrencyView;
 pub(crate) use self::status::BacklogView;
+pub(crate) use self::verification::is_secret_unused;
 pub use self::verification::{receiver_needs_secret, standard_form_advice};
 use super::wording::count;
 use super::{App, AppError};
@@ -139,6 +142,15 @@ pub(super) async fn find(app: &App, name: &str) -> Result<Endpoint, AppError> {
         }
         found => Ok(found?),
     }
+}
+
+/// A removed endpoint keeps its history, but its settings cannot change.
+pub fn require_not_removed(name: &str, state: EndpointState) -> Result<(), AppError> {
+    if state == EndpointState::Removed {
+        return Err(AppError::conflict(format!("Endpoint {name} was removed, and cannot be changed."))
+            .hint("Add a new endpoint instead."));
+    }
+    Ok(())
 }
 
 /// Some receivers respond with 302 or 303 after they have handled a request. Other redirects ask for it again.

@@ -16,7 +16,7 @@ use surehook_outbox::model::scope::{MULTIPLE, Selector};
 use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns, EndpointName};
 use surehook_runtime::{Session, admission};
-use surehook_store::endpoints::{build_policies, scopes};
+use surehook_store::endpoints::{build_policies, routes, scopes};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -122,6 +122,18 @@ pub struct ExcusedUpdates {
     pub description: String,
 }
 
+/// The endpoints that select a repository's pushes, or other events of its forge.
+#[derive(Clone, Debug)]
+pub struct Receivers {
+    /// The first ones by name, without their `ca_subjects`.
+    pub shown: Vec<EndpointView>,
+    pub total: usize,
+    /// Whether any of them selects the pushes, if only to alert about their builds.
+    pub selects_pushes: bool,
+    /// Whether any of them can be sent a push.
+    pub sends_pushes: bool,
+}
+
 impl EndpointView {
     /// Hides the credentials in its URL, headers and error.
     pub fn masked(mut self, mask: Mask) -> Self {
@@ -211,14 +223,20 @@ pub async fn summarize_page<T>(
     Ok(page.page(found, |(name, _)| name.clone()).map(|(_, summary)| summary))
 }
 
-/// The first `limit` endpoints whose scopes include a repository, without their `ca_subjects`, and the number of all of them.
-pub async fn list_of(app: &App, repository_id: Uuid, limit: usize) -> Result<(Vec<EndpointView>, usize), AppError> {
-    let ids = surehook_store::endpoints::routes::endpoints_of(&app.database.session().await?, repository_id).await?;
-    let mut found = Vec::new();
-    for batch in endpoint_lists::batches(&app.database, &ids[..ids.len().min(limit)], true).await? {
-        found.extend(views(app, &batch).await?);
+/// The receivers of a repository, of which at most `limit` are shown.
+pub async fn receivers_of(app: &App, repository_id: Uuid, limit: usize) -> Result<Receivers, AppError> {
+    let all = routes::subscribers(&app.database.session().await?, repository_id).await?;
+    let ids = Vec::from_iter(all.iter().take(limit).map(|subscriber| subscriber.endpoint_id));
+    let mut shown = Vec::new();
+    for batch in endpoint_lists::batches(&app.database, &ids, true).await? {
+        shown.extend(views(app, &batch).await?);
     }
-    Ok((found, ids.len()))
+    Ok(Receivers {
+        shown,
+        total: all.len(),
+        selects_pushes: all.iter().any(|subscriber| subscriber.selects_pushes),
+        sends_pushes: all.iter().any(|subscriber| subscriber.selects_pushes && !subscriber.only_alerts),
+    })
 }
 
 /// The first `limit` endpoints whose names contain `text` in any case.

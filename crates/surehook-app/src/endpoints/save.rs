@@ -113,6 +113,7 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
 /// Changes an endpoint's settings. If the change can fix a failure, waiting deliveries are retried immediately.
 pub async fn update(app: &App, name: &str, mut settings: EndpointPatch) -> Result<SavedEndpoint, AppError> {
     let stored = find(app, name).await?;
+    super::require_not_removed(&stored.name, stored.state)?;
     settings.keep_displayed_values(app, &stored).await?;
     // A client may write back a name that a manifest has stored.
     for scope in &stored.scopes {

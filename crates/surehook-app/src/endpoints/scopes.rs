@@ -3,8 +3,10 @@
 use surehook_core::message;
 use surehook_core::model::message::{Message, Part, Setting};
 use surehook_outbox::model::scope::{MULTIPLE, SCOPES_MAX, Selector};
+use surehook_store::endpoints::scopes::repository_names;
+use surehook_store::repositories::find_by_name;
 
-use super::EndpointPatch;
+use super::{EndpointPatch, find};
 use crate::{App, AppError, ErrorKind, repositories};
 
 impl EndpointPatch {
@@ -57,6 +59,23 @@ impl EndpointPatch {
         }
         Ok(Some(scopes))
     }
+}
+
+/// The names of an endpoint's deleted repositories that another repository now has. The endpoint gets nothing from the
+/// new one until its scopes are set again.
+pub async fn recreated_repositories(app: &App, name: &str) -> Result<Vec<String>, AppError> {
+    let mut endpoint = find(app, name).await?;
+    endpoint.scopes.retain(|scope| !scope.is_exclusion());
+    let names = repository_names(&app.database.session().await?, &[endpoint]).await?;
+
+    let mut recreated = Vec::new();
+    for (name, exists) in names.into_values() {
+        if !exists && find_by_name(&app.database, &name).await?.is_some() {
+            recreated.push(name);
+        }
+    }
+    recreated.sort();
+    Ok(recreated)
 }
 
 /// Replaces the hint for an unknown repository if its name is a list or a group.

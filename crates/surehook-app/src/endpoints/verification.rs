@@ -16,6 +16,11 @@ pub fn receiver_needs_secret(format: &str) -> bool {
     }
 }
 
+/// Whether the receivers of this format neither verify a signature nor get the secret itself.
+pub(crate) fn is_secret_unused(format: &str) -> bool {
+    Format::parse(format) == Some(Format::Slack)
+}
+
 /// How to convert the secret for a Standard Webhooks library, if the receiver may use one and the secret needs it. The
 /// advice does not contain the secret.
 pub fn standard_form_advice(format: &str, secret: &str) -> Option<&'static str> {

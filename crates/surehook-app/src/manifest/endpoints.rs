@@ -86,13 +86,7 @@ pub(super) fn dependent_defaults(values: &Values) -> Values {
 fn describe(endpoint: &Endpoint, policy: &BuildPolicy, format: Format, routing: Routing) -> Values {
     let expose = |secret: &SecretString| secret.expose_secret().to_owned();
     let Routing { filter, template, error } = routing;
-    let mut url = endpoint.url.clone();
-    if let Some(path) = template.path {
-        url = format!("{}{path}", url.trim_end_matches('/'));
-    }
-    if let Some(credentials) = &endpoint.url_credentials {
-        url = url.replacen("://", &format!("://{}@", expose(credentials)), 1);
-    }
+    let url = endpoints::entered_url(endpoint, template.path.as_deref());
     let event_types =
         endpoint.event_types.clone().filter(|_| endpoint.event_types != configure::default_event_types(format));
     let identity = endpoint.client_identity.as_ref();
@@ -300,7 +294,9 @@ pub(super) async fn check(
     }
     if trial.settings.secret.is_none() {
         wanted.remove("secret");
-        warnings.push("It has no secret, so one will be generated and shown once.".into());
+        if !endpoints::is_secret_unused(&endpoint.format) {
+            warnings.push("It has no secret, so one will be generated and shown once.".into());
+        }
     }
     plan.warnings.extend(warnings.iter().map(|warning| warning_text(Kind::Endpoint, name, warning)));
     Ok(wanted)
@@ -393,7 +389,7 @@ pub(super) async fn save(
         None => endpoints::create(app, request).await?,
         Some(_) => endpoints::update(app, name, request.settings).await?,
     };
-    change.secret = saved.secret;
+    change.secret = saved.secret.filter(|_| !endpoints::is_secret_unused(&saved.detail.endpoint.record.format));
     warnings.extend(saved.detail.warnings);
     // A manifest always gives the whole list.
     warnings.retain(|warning| warning.code != WarningCode::DroppedEntry);

@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 
 use surehook_core::model::endpoints::filter::REVIEW_PREFIXES;
+use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::pushes::payload::EVENT_TYPE;
-use surehook_outbox::store::endpoints::endpoint_rows::in_scope;
-use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
 
 /// Whether an endpoint with this `aggregate_id` can receive the events of a repository.
@@ -17,12 +17,29 @@ pub async fn is_repository_scope(client: &impl Sql, aggregate_id: Option<&str>) 
     Ok(client.fetch_one(&CHECK_REPOSITORY_SCOPE, &[&aggregate_id]).await?.try_get(0)?)
 }
 
-/// The endpoints whose scopes include a repository, whatever their event types. Ordered by name.
-pub async fn endpoints_of(client: &impl Sql, repository_id: Uuid) -> Result<Vec<Uuid>, DatabaseError> {
-    statement!(READ_REPOSITORY_NAME = "SELECT name FROM repositories WHERE repository_id = $1");
-    let row = client.fetch_one(&READ_REPOSITORY_NAME, &[&repository_id]).await?;
-    let name: String = row.try_get(0)?;
-    Ok(in_scope(client, &repository_id.to_string(), &name).await?.into_iter().map(|(id, _)| id).collect())
+/// An endpoint that selects a repository's pushes, or only other events of its forge.
+pub struct Subscriber {
+    pub endpoint_id: Uuid,
+    pub selects_pushes: bool,
+    /// Whether its `send` is `never`.
+    pub only_alerts: bool,
+}
+
+/// The subscribers of a repository, by name.
+pub async fn subscribers(client: &impl Sql, repository_id: Uuid) -> Result<Vec<Subscriber>, DatabaseError> {
+    statement!(
+        LIST_SUBSCRIBERS = "
+        SELECT e.endpoint_id, selects_pushes, e.send = 'never' AS only_alerts
+          FROM repositories AS r, outbox_scoped_endpoints(r.repository_id::text, r.name) AS s,
+               LATERAL (SELECT endpoint_id, name, send FROM endpoints WHERE endpoint_id = s.endpoint_id LIMIT 1) AS e,
+               outbox_subscribes_to(s.event_types, s.format, $2) AS selects_pushes
+         WHERE r.repository_id = $1 AND NOT outbox_scope_omits_pushes(s.endpoint_id)
+           AND (selects_pushes OR s.format = ANY ($3))
+         ORDER BY e.name"
+    );
+    let forge_formats = ForgeKind::ALL.map(ForgeKind::as_str);
+    let rows = client.fetch_all(&LIST_SUBSCRIBERS, &[&repository_id, &EVENT_TYPE, &forge_formats.as_slice()]).await?;
+    rows.iter().map(|row| Ok(read_row!(row => Subscriber { endpoint_id, selects_pushes, only_alerts }))).collect()
 }
 
 /// Whether there is a repository that is neither deleted nor detached.

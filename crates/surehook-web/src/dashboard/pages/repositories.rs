@@ -1,13 +1,14 @@
 //! Lists, creates and shows repositories.
 
 use maud::{Markup, Render as _, html};
+use surehook_app::AppError;
+use surehook_app::endpoints::{Receivers, receivers_of};
 use surehook_app::health::HealthState;
 use surehook_app::pushes::events::EventQuery;
 use surehook_app::repositories::{
     self, CreateRepository, ListedOrigin, RepositoryDetails, RepositoryQuery, RepositorySummary,
 };
 use surehook_app::wording::shell_quote;
-use surehook_app::{self as app, AppError};
 
 use super::ui::{self, Field};
 use super::{PageResult, Reply, Routes, Screen, Visit, action, endpoints, health, links, page, pushes, remotes};
@@ -112,13 +113,13 @@ async fn show(visit: Visit) -> PageResult {
 }
 
 async fn subscribers(visit: &Visit, repository: &RepositorySummary) -> Result<Markup, AppError> {
-    let (shown, total) = app::endpoints::list_of(visit.admin()?, repository.repository_id, ENDPOINTS_SHOWN_MAX).await?;
+    let Receivers { shown, total, selects_pushes, sends_pushes } =
+        receivers_of(visit.admin()?, repository.repository_id, ENDPOINTS_SHOWN_MAX).await?;
+    // Elsewhere, the Git server can send webhooks of its own.
+    let is_covered = if repository.origin == ListedOrigin::Hosted { sends_pushes } else { selects_pushes };
     Ok(html! {
-        @if shown.is_empty() {
-            (ui::warnings(&["No endpoint receives this repository's pushes.".to_owned()]))
-        } @else {
-            (endpoints::table(&shown))
-        }
+        @if !is_covered { (ui::warnings(&["No endpoint receives this repository's pushes.".to_owned()])) }
+        @if !shown.is_empty() { (endpoints::table(&shown)) }
         @if total > shown.len() { small { "Showing " (shown.len()) " of " (total) " endpoints." } }
     })
 }

@@ -1,11 +1,12 @@
 //! The form that adds or edits an endpoint.
 
 use maud::{Markup, html};
-use surehook_app::endpoints::alert_only;
+use surehook_app::endpoints::{EndpointView, alert_only};
 use surehook_app::forges::ForgeView;
-use surehook_app::repositories::{self, RepositoryQuery};
+use surehook_app::repositories::{self, ListedOrigin, RepositoryQuery};
 use surehook_app::views::mask::Mask;
-use surehook_app::{AppError, PageRequest, endpoints, forges};
+use surehook_app::wording::count;
+use surehook_app::{AppError, ErrorKind, PageRequest, endpoints, forges};
 
 use super::fields::{self, application, builds, filters, owner, receiver, repository, request, retries};
 use crate::dashboard::pages::{PageResult, Params, Screen, Visit, links};
@@ -24,9 +25,17 @@ const ALERT_FORMATS: &[(&str, &str)] =
     &[("", "surehook"), ("slack", "Slack"), ("pagerduty", "PagerDuty"), ("template", "Custom template")];
 /// The values of `send`, each with its title and its consequence.
 const MODES: [(&str, &str, &str); 3] = [
-    ("never", "Only alert", "The CI keeps its own webhook, and surehook alerts if a build is missing. Start here."),
+    (
+        "never",
+        "Only alert",
+        "The CI keeps its own webhook, and surehook alerts if a build is missing. Start here for a forge's repositories.",
+    ),
     ("if-missing", "Send lost webhooks", "The CI keeps its own webhook, and surehook sends one if no build starts."),
-    ("always", "Send every webhook", "Turn off the CI's own webhook in the forge, or everything is built twice."),
+    (
+        "always",
+        "Send every webhook",
+        "A hosted repository needs this. In a forge, turn off the CI's own webhook, or everything is built twice.",
+    ),
 ];
 
 pub(super) async fn add(visit: Visit) -> PageResult {
@@ -36,7 +45,10 @@ pub(super) async fn add(visit: Visit) -> PageResult {
     let is_for_pushes = !is_for_alerts && !is_for_events;
     let tabs = html! { div.row { (purposes([is_for_pushes, is_for_events, is_for_alerts])) } };
     let screen = Screen::new("Add an endpoint").parent("endpoints", "Endpoints");
-    if is_for_pushes && let Some(forge) = forges::list(visit.admin()?).await?.first() {
+    if is_for_pushes
+        && let Some(forge) = forges::list(visit.admin()?).await?.first()
+        && !is_for_local_repository(&visit).await?
+    {
         return Ok(screen.show(html! { (tabs) (beside_forge(&visit, forge, &scopes)) }));
     }
     let (formats, secret_hint) = if is_for_alerts {
@@ -66,6 +78,17 @@ pub(super) async fn add(visit: Visit) -> PageResult {
     };
     let path = if is_for_alerts { "add-endpoint?alerts=on" } else { "add-endpoint" };
     Ok(screen.show(html! { (tabs) div.narrow { (visit.form(path, fields)) } }))
+}
+
+/// Whether the form is for one repository that surehook hosts or watches. No connected forge starts its builds.
+async fn is_for_local_repository(visit: &Visit) -> Result<bool, AppError> {
+    let Some(name) = visit.params().optional("repository") else { return Ok(false) };
+    match repositories::show(visit.admin()?, &name).await {
+        Ok(repository) => Ok(repository.summary.origin != ListedOrigin::Followed),
+        // It may be a glob or a list.
+        Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Invalid) => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 /// A forge has webhooks of its own, so the mode has no default, and the form appears only after it is chosen.
@@ -133,14 +156,28 @@ fn purposes(chosen: [bool; 3]) -> Markup {
 }
 
 pub(super) async fn edit(visit: Visit) -> PageResult {
-    let endpoint = endpoints::show(visit.admin()?, visit.params().text("id")).await?.endpoint.masked(Mask::Hide);
+    let app = visit.admin()?;
+    let id = visit.params().text("id");
+    let endpoint = endpoints::show(app, id).await?.endpoint.masked(Mask::Hide);
     let name = &endpoint.record.name;
+    endpoints::require_not_removed(name, endpoint.record.state)?;
     let path = links::endpoint(endpoint.record.endpoint_id);
     let values = fields::values(&endpoint);
+
+    // The name in the field then stands for another repository than the stored one, so the field counts as edited.
+    let recreated = endpoints::recreated_repositories(app, id).await?;
+    let mut original = values.clone();
+    if !recreated.is_empty() {
+        original.set("repository", "(deleted)");
+    }
+
     let scopes = scopes(&visit).await?;
     let is_for_alerts = endpoint.is_for_alerts();
     let fields = html! {
-        input type="hidden" name="original" value=(values.encode());
+        (original.original_field())
+        @for repository in &recreated {
+            (ui::warnings(&[format!("{repository} was deleted and created again. Saving subscribes to the new repository.")]))
+        }
         (ui::card("Receiver", html! {
             div hidden[is_for_alerts] { (repository(&values, &scopes)) }
             (receiver(&values, "Leave empty to keep the current one.", is_for_alerts))
@@ -151,13 +188,23 @@ pub(super) async fn edit(visit: Visit) -> PageResult {
         div hidden[is_for_alerts] { (ui::collapsed("Customer", owner(&values))) }
         div.row { button.primary { "Save changes" } a.button.quiet href=(visit.back()) { "Cancel" } }
     };
-    let question = format!("Remove {name} and cancel its pending deliveries? This cannot be undone.");
+    let question = removal_question(&endpoint);
     let screen = Screen::new(format!("Edit {name}")).parent(&path, name).actions(visit.danger_button(
         &format!("{path}/remove"),
         "Remove endpoint",
         &question,
     ));
     Ok(screen.show(html! { div.narrow { (visit.form(&format!("{path}/edit"), fields)) } }))
+}
+
+fn removal_question(endpoint: &EndpointView) -> String {
+    let pending = count(endpoint.pending, "pending delivery", "pending deliveries");
+    let mut question = format!("Remove {} and cancel {pending}?", endpoint.record.name);
+    if endpoint.dead_letters > 0 {
+        let letters = count(endpoint.dead_letters, "dead letter", "dead letters");
+        question += &format!(" Its {letters} can then no longer be replayed.");
+    }
+    question + " This cannot be undone."
 }
 
 /// Suggestions for the repository field.
