@@ -7,6 +7,7 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use utoipa::ToSchema;
 
+use super::references::is_optional;
 use super::scopes::{self, ALLOW_MISSING};
 use super::values::{is_secret, key_text, name_text, value_text};
 use super::{Kind, MANIFEST_BYTES_MAX, read_installation, repositories};
@@ -50,7 +51,8 @@ pub async fn export(app: &App) -> Result<Exported, AppError> {
             } else {
                 value_text(value)
             };
-            manifest += &format!("{} = {text}\n", key_text(key));
+            let comment = if is_optional(key, values) { "  # optional" } else { "" };
+            manifest += &format!("{} = {text}{comment}\n", key_text(key));
         }
         if scopes::needs_allow_missing(values, &installation, &orgs) {
             manifest += &format!("{ALLOW_MISSING} = true\n");

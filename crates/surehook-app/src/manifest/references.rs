@@ -10,6 +10,7 @@ use url::{Position, Url};
 use super::document::{Entry, Reference, Source};
 use super::values::{HEADER_PREFIX, Values};
 use super::{Kind, Problems};
+use crate::endpoints::is_secret_unused;
 
 /// These have no default to return to: the server generates a secret, the first push selects a branch, and an owner is
 /// permanent.
@@ -38,6 +39,7 @@ pub(super) fn resolve(
         let problem = match (source, stored.and_then(|stored| stored.get(key))) {
             (Source::File(path), _) => format!("the file {path} is empty"),
             (Source::Env(name), _) if !keep => format!("the variable {name} is not set"),
+            (Source::Env(_), None) if is_optional(key, &entry.values) => continue,
             (Source::Env(name), None) => format!("the variable {name} is not set, and there is no value to keep"),
             (Source::Env(name), _) if redirected.is_some_and(|stored| is_sent(key, stored)) => {
                 format!("the variable {name} is not set, and {NEVER_REDIRECTED}")
@@ -92,6 +94,11 @@ pub(super) fn is_sent(key: &str, stored: &Values) -> bool {
         "secret" | "secret_next" => matches!(text(stored, "format"), Some("gitlab" | PAGERDUTY)),
         _ => key.starts_with(HEADER_PREFIX),
     }
+}
+
+/// Whether a new endpoint works without this value, because its receiver ignores signatures.
+pub(super) fn is_optional(key: &str, values: &Values) -> bool {
+    matches!(key, "secret" | "secret_next") && text(values, "format").is_some_and(is_secret_unused)
 }
 
 /// The value that a file or variable stands for. `None` if it counts as unset.

@@ -135,3 +135,19 @@ async fn a_chosen_interval_survives_export_and_apply_even_if_it_is_a_minute() {
         assert_eq!(site.apply(&exported, json!({})).await["changes"], json!([]));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_exported_slack_endpoint_needs_no_signing_secret() {
+    let first = Site::new().await;
+    first.app.add_endpoint("chat", "http://127.0.0.1:1/", json!({ "alerts": true, "format": "slack" })).await;
+    let exported = first.export().await;
+
+    let second = Site::new().await;
+    let applied = second.apply(&exported, json!({})).await;
+    assert_eq!(changes(&applied), ["create endpoint chat"]);
+    assert!(warnings(&applied).is_empty() && applied["changes"][0]["secret"].is_null(), "{applied}");
+    assert!(changes(&second.apply(&exported, json!({})).await).is_empty());
+
+    let signed = exported.replace("chat", "signed").replace("slack", "native");
+    assert!(second.failure(&signed, json!({})).await.contains("there is no value to keep"));
+}
