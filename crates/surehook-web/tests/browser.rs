@@ -1,5 +1,7 @@
 //! A client of the dashboard.
 
+use std::collections::BTreeMap;
+
 use axum::body::Body;
 use axum::http::Request;
 use serde_json::{Value, json};
@@ -41,6 +43,13 @@ impl<'a> Browser<'a> {
         String::from_utf8(self.send("GET", path, "").await.body.to_vec()).unwrap()
     }
 
+    /// The page of a GET that must be refused.
+    pub(crate) async fn error_page(&self, path: &str) -> String {
+        let response = self.respond("GET", path, "").await;
+        assert!(response.status >= 400, "{path}: {response:?}");
+        String::from_utf8_lossy(&response.body).into_owned()
+    }
+
     pub(crate) async fn submit(&self, path: &str, form: &str) -> TestResponse {
         self.send("POST", path, form).await
     }
@@ -69,4 +78,38 @@ impl<'a> Browser<'a> {
             .header("cookie", &self.cookie);
         self.test.send(request.body(Body::from(form.to_owned())).unwrap()).await
     }
+}
+
+/// What a browser sends for the form of `page` with this `action`, after `edits`. An empty value clears a checkbox.
+pub(crate) fn filled_form(page: &str, action: &str, edits: &[(&str, &str)]) -> String {
+    let (_, form) = page.split_once(&format!(" action=\"{action}\"")).unwrap_or_else(|| panic!("{action}: {page}"));
+    let form = form.split("</form>").next().unwrap();
+    let mut fields = BTreeMap::new();
+    let mut select = String::new();
+    for element in form.split('<').skip(1) {
+        let (tag, text) = element.split_once('>').unwrap();
+        let attribute = |name: &str| Some(unescape(tag.split_once(&format!(" {name}=\""))?.1.split('"').next()?));
+        let has_flag = |flag: &str| tag.split(' ').any(|word| word == flag);
+        let name = attribute("name").unwrap_or_default();
+        let field = match tag.split(' ').next().unwrap() {
+            "input" if has_flag("type=\"checkbox\"") => has_flag("checked").then(|| (name, "on".to_owned())),
+            "input" => Some((name, attribute("value").unwrap())),
+            "textarea" => Some((name, unescape(text))),
+            "option" if !select.is_empty() && (has_flag("selected") || !fields.contains_key(&select)) => {
+                Some((select.clone(), attribute("value").unwrap()))
+            }
+            "select" | "/select" => {
+                select = name;
+                None
+            }
+            _ => None,
+        };
+        fields.extend(field);
+    }
+    fields.extend(edits.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
+    url::form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish()
+}
+
+fn unescape(html: &str) -> String {
+    html.replace("&quot;", "\"").replace("&lt;", "<").replace("&gt;", ">").replace("&amp;", "&")
 }

@@ -1,6 +1,7 @@
 //! Tests of endpoints.
 
 mod deployments;
+mod editing;
 mod erasure;
 mod failing_owners;
 mod forms;

@@ -1,0 +1,128 @@
+//! The form that edits an endpoint, submitted as a browser would.
+
+use serde_json::{Value, json};
+use surehook_app::endpoints;
+use surehook_app::repositories::lifecycle;
+use surehook_test_app::{TestApp, request};
+use surehook_testkit::receiver::{MockResponse, Receiver};
+
+use crate::browser::{Browser, filled_form};
+use crate::support::test_app;
+
+const URL: &str = "http://127.0.0.1:1/";
+
+/// Adds an endpoint, and returns the action of its form.
+async fn add(test: &TestApp, name: &str, url: &str, options: Value) -> String {
+    format!("endpoints/{}/edit", test.add_endpoint(name, url, options).await["endpoint_id"].as_str().unwrap())
+}
+
+async fn edited(browser: &Browser<'_>, action: &str, edits: &[(&str, &str)]) -> String {
+    filled_form(&browser.page(&format!("/-/{action}")).await, action, edits)
+}
+
+async fn save(browser: &Browser<'_>, action: &str, edits: &[(&str, &str)]) {
+    browser.submit(&format!("/-/{action}"), &edited(browser, action, edits).await).await;
+}
+
+async fn refusal(browser: &Browser<'_>, action: &str, edits: &[(&str, &str)]) -> String {
+    browser.refusal(&format!("/-/{action}"), &edited(browser, action, edits).await).await
+}
+
+async fn push(test: &TestApp, repository: &str) {
+    let work = test.checkout(repository).await;
+    work.commit("file", "text").await;
+    test.push(&work, "HEAD:refs/heads/main").await;
+}
+
+#[tokio::test]
+async fn saving_subscribes_to_a_repository_that_was_created_again() {
+    let test = test_app().await;
+    for name in ["app", "lib"] {
+        test.create_repository(name).await;
+    }
+    let actions = [
+        add(&test, "one", URL, json!({ "repository": "app" })).await,
+        add(&test, "two", URL, json!({ "repositories": ["app", "lib"] })).await,
+    ];
+    let browser = Browser::sign_in(&test).await;
+    Box::pin(lifecycle::delete(&test.app, "app", request(json!({})))).await.unwrap();
+    for action in &actions {
+        // The deleted repository does not prevent other changes.
+        save(&browser, action, &[("max_attempts", "3")]).await;
+    }
+
+    test.create_repository("app").await;
+    for action in &actions {
+        save(&browser, action, &[]).await;
+    }
+    push(&test, "app").await;
+    assert_eq!(test.count("SELECT count(DISTINCT endpoint_id) FROM outbox_status").await, 2);
+}
+
+#[tokio::test]
+async fn a_scope_is_replaced_only_when_its_field_is_emptied() {
+    let test = test_app().await;
+    test.create_repository("app").await;
+    let action = add(&test, "ci", URL, json!({ "repository": "app" })).await;
+    let browser = Browser::sign_in(&test).await;
+    let scope = async || endpoints::show(&test.app, "ci").await.unwrap().endpoint.scope();
+
+    assert!(refusal(&browser, &action, &[("aggregate_id", "order-7")]).await.contains("Empty one of the two fields"));
+    assert_eq!(scope().await, "app");
+    save(&browser, &action, &[("aggregate_id", "order-7"), ("repository", "")]).await;
+    assert!(refusal(&browser, &action, &[("repository", "app")]).await.contains("Empty one of the two fields"));
+    assert!(refusal(&browser, &action, &[("aggregate_id", "")]).await.contains("An endpoint needs 1 to"));
+    assert_eq!(scope().await, "order-7");
+}
+
+#[tokio::test]
+async fn removal_states_its_losses_and_ends_all_editing() {
+    let test = test_app().await;
+    let receiver = Receiver::start(|_| MockResponse::status(400)).await;
+    let action = add(&test, "ci", &receiver.url("/"), json!({ "repository": "*", "max_attempts": 1 })).await;
+    for name in ["a", "b", "c"] {
+        test.create_repository(name).await;
+    }
+    let _worker = test.start_worker();
+    push(&test, "a").await;
+    test.until("(SELECT count(*) FROM outbox_dlq) = 1").await;
+    endpoints::pause(&test.app, "ci", "test").await.unwrap();
+    push(&test, "b").await;
+    push(&test, "c").await;
+
+    let browser = Browser::sign_in(&test).await;
+    let path = format!("/-/{action}");
+    let page = browser.page(&path).await;
+    assert!(page.contains("Remove ci and cancel 2 pending deliveries? Its 1 dead letter can"), "{page}");
+
+    endpoints::remove(&test.app, "ci").await.unwrap();
+    assert!(browser.error_page(&path).await.contains("was removed"));
+    assert!(
+        browser
+            .refusal(&path, &filled_form(&page, &action, &[("max_attempts", "9"), ("secret", "another-secret")]))
+            .await
+            .contains("was removed")
+    );
+    assert_eq!(test.count("SELECT max_attempts::bigint FROM endpoints").await, 1);
+}
+
+#[tokio::test]
+async fn a_masked_url_is_edited_in_part() {
+    let test = test_app().await;
+    let receiver = Receiver::accepting().await;
+    let url = |userinfo: &str, path: &str| receiver.url(path).replace("://", &format!("://{userinfo}"));
+    let action = add(&test, "ci", &url("bot:pw@", "/old?token=t0&job=a"), json!({ "repository": "*" })).await;
+    test.create_repository("app").await;
+    let browser = Browser::sign_in(&test).await;
+
+    assert!(refusal(&browser, &action, &[("url", "http://127.0.0.1:1/old?token=***")]).await.contains("same server"));
+    save(&browser, &action, &[("url", &url("***@", "/new?token=***&job=b"))]).await;
+    let _worker = test.start_worker();
+    push(&test, "app").await;
+    let sent = &receiver.wait_for(1).await[0];
+    assert_eq!((sent.path.as_str(), sent.header("authorization")), ("/new?token=t0&job=b", Some("Basic Ym90OnB3")));
+
+    save(&browser, &action, &[("url", &url("", "/new?token=***&job=***"))]).await;
+    let record = endpoints::show(&test.app, "ci").await.unwrap().endpoint.record;
+    assert_eq!((record.url, record.options.basic_auth), (receiver.url("/new?token=t0&job=b"), false));
+}
