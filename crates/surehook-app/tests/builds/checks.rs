@@ -227,3 +227,22 @@ async fn the_check_reads_no_more_at_ten_times_the_history() {
     println!("statuses read: {costs:?}");
     assert!((1..=costs[0]).contains(&costs[1]), "{costs:?}");
 }
+
+#[tokio::test]
+async fn an_endpoint_for_pull_requests_is_not_judged_by_the_default_branch() {
+    let site = new_site(Dialect::Gitea).await;
+    site.mock.create("acme/app");
+    commit(&site, "acme/app", "main", "Built", &["ci/test"]);
+    commit(&site, "acme/app", "main", "Lost", &[]);
+    site.connect(json!({})).await;
+
+    let options = json!({ "format": "gitea", "event_types": ["pull_request"], "expect_status": "ci/pr/*" });
+    let report = check(&site, "pulls", options).await;
+    let findings = &report["findings"];
+    assert_eq!(json!([findings["unbuilt"], findings["too_recent"], report["warnings"]]), json!([[], [], []]));
+
+    site.mock.open_pull("acme/app", &commit(&site, "acme/app", "a", "Proposed", &["ci/merge/test"]), HOUR);
+    let report = check_again(&site, "pulls").await;
+    assert_warns(&report, "matches none");
+    assert_eq!(report["findings"]["suggested_glob"], Value::Null, "ci/* would match the builds of branches");
+}

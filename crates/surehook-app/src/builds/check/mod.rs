@@ -25,8 +25,10 @@ use surehook_core::model::builds::{BuildPolicy, ContextGlob};
 use surehook_core::model::forges::DORMANT_AFTER;
 use surehook_core::model::message::Warning;
 use surehook_forge::Client;
+use surehook_outbox::store::endpoints::{EndpointError, endpoint_rows};
 use surehook_runtime::{Database, DatabaseError};
 use surehook_store::endpoints::build_policies;
+use surehook_store::endpoints::scopes::takes_pushes;
 use surehook_store::installation;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -108,6 +110,8 @@ struct CheckRun<'a> {
     glob: ContextGlob,
     policy: BuildPolicy,
     rules: BuildRules,
+    /// False for an endpoint that gets only pull requests, and so expects no build of a default branch.
+    takes_pushes: bool,
     within: SignedDuration,
     result_within: Option<SignedDuration>,
     honors_skip_markers: bool,
@@ -157,12 +161,16 @@ pub async fn check_to_extent(
         expects_only_usual: run.policy.expects_only_usual(),
         ..BuildCheck::default()
     };
+    // The contexts of pushes say nothing about the glob for pull requests.
+    let can_judge_glob = run.takes_pushes || readings.iter().any(|reading| reading.has_pull_request_status);
     check.add_readings(&run, readings);
     check.awaited_heads = kept::keep(&run, &selection, &check.findings).await?;
     if check.has_ended_early {
         check.warnings.push(text::early_end_warning(extent, &endpoint.name));
     }
-    check.warnings.extend(text::setting_warnings(&check.findings, &policy));
+    if can_judge_glob {
+        check.warnings.extend(text::setting_warnings(&check.findings, &policy));
+    }
     Ok(check)
 }
 
@@ -202,6 +210,10 @@ impl BuildCheck {
             self.findings.masking_contexts.clear();
             self.findings.suggested_glob = None;
         }
+        // It would match the builds of branches, which could then hide the lost build of a pull request.
+        if !run.takes_pushes {
+            self.findings.suggested_glob = None;
+        }
     }
 }
 
@@ -213,6 +225,11 @@ impl<'a> CheckRun<'a> {
         clock: DatabaseClock,
     ) -> Result<Self, DatabaseError> {
         let filter = Routing::load(&database.session().await?, policy.endpoint_id).await?.filter;
+        let endpoint = endpoint_rows::find_by_id(&database.session().await?, policy.endpoint_id).await;
+        let takes_pushes = match endpoint {
+            Err(EndpointError::Database(error)) => return Err(error),
+            endpoint => endpoint.is_ok_and(|endpoint| takes_pushes(endpoint.event_types.as_deref())),
+        };
         let policy = policy.clone();
         let honors_skip_markers = policy.honors_skip_markers() || filter.skip_ci;
         Ok(Self {
@@ -220,6 +237,7 @@ impl<'a> CheckRun<'a> {
             clock,
             glob: policy.glob(),
             rules: BuildRules { is_in_scope: true, filter, pull_requests: policy.expect_pull_requests },
+            takes_pushes,
             within: SignedDuration::from_secs(policy.within_s().into()),
             result_within: policy.expect_result_within_s.map(|seconds| SignedDuration::from_secs(seconds.into())),
             policy,

@@ -34,7 +34,7 @@ impl Sampler<'_> {
         Box::pin(self.search_build()).await?;
         Box::pin(self.search_usual_ci()).await?;
         self.list_workflows().await?;
-        if self.run.rules.filter.refs.check(&format!("refs/heads/{branch}")).is_err() {
+        if !self.run.takes_pushes || self.run.rules.filter.refs.check(&format!("refs/heads/{branch}")).is_err() {
             return Ok(());
         }
 

@@ -59,6 +59,7 @@ pub(super) struct RepositoryReading {
     pub(super) is_final: bool,
     /// Nothing more was read.
     pub(super) is_dormant: bool,
+    pub(super) has_pull_request_status: bool,
     /// Without their statuses, of which there can be thousands.
     heads: Vec<SampledHead>,
     unreadable_runs: Option<String>,
@@ -129,10 +130,11 @@ pub(super) async fn read(
     sample.workflows = workflows;
     sample.accepts_previews = run.policy.chooses_contexts();
     sample.is_incomplete = gap.is_some() || !is_final;
+    let has_pull_request_status = heads.iter().any(|head| head.pull_request.is_some() && !head.reports.is_empty());
     for head in &mut heads {
         head.reports = Vec::new();
     }
-    Ok(RepositoryReading { sample, gap, is_final, is_dormant, heads, unreadable_runs })
+    Ok(RepositoryReading { sample, gap, is_final, is_dormant, has_pull_request_status, heads, unreadable_runs })
 }
 
 /// What has become of a head that an earlier check has found. `None` if that cannot be read now.
