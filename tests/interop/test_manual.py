@@ -107,7 +107,6 @@ class Host:
         text = text.replace("https://git.example.com", self.forge_url)
         text = text.replace("--format pagerduty", "--format pagerduty --url https://pager.example.com/hook")
         text = re.sub(r"https://(\w+)\.example\.com/", rf"{self.receiver_url}\1/", text)
-        text = re.sub(r"(endpoint set|--endpoint) ci ", r"\1 acme-builds ", text)
         text = re.sub(r"endpoint (add|set) \S+", r"\g<0> --allow-private", text)
         assert set(re.findall(r"https?://([^/:\s]+)", text)) <= {"127.0.0.1"}, text
         # Without --url, a connection would go to a real service.
@@ -185,11 +184,16 @@ def connect_the_forge_and_ci(host: Host, acme: Organization) -> None:
     host.follow(commands(4)[0], *commands(4, "Actions and GitLab CI"), *commands(4, "Buildbot"))
 
 
+def about_builds(heading: str = "") -> list[str]:
+    """The blocks of step 5, for a reader who has replaced acme-builds with ci in step 3."""
+    return [block.replace("acme-builds", "ci") for block in commands(5, heading)]
+
+
 def set_up_deadlines_and_alerts(host: Host) -> None:
     # The endpoint has a URL by now, so its test would send a sample push to the CI.
-    host.follow(re.sub("surehook endpoint test .*", "", commands(5)[0]))
-    host.follow(*commands(5, "Check builds without a forge connection"))
-    [deadlines] = commands(5, "Change the deadlines")
+    host.follow(re.sub("surehook endpoint test .*", "", about_builds()[0]))
+    host.follow(*about_builds("Check builds without a forge connection"))
+    [deadlines] = about_builds("Change the deadlines")
     host.follow(deadlines.replace("--expect-within 10m", "--expect-within 1s"))
     (host.root / "routing-key.txt").write_text("0" * 32)
     host.follow(*commands(6))
@@ -230,7 +234,7 @@ def back_up(host: Host) -> Path:
 
 def follow_the_runbook(host: Host) -> None:
     page = host.wait_for_request("ops").payload
-    assert (page["kind"], page["name"]) == ("build_missing", "acme-builds")
+    assert (page["kind"], page["name"]) == ("build_missing", "ci")
     assert host.wait_for_request("pager").payload["event_action"] == "trigger"
     assert "acme/app" in host.wait_for_request("chat").payload["text"]
 
@@ -239,13 +243,13 @@ def follow_the_runbook(host: Host) -> None:
     assert "acme/app" in host.follow(rest.replace(" ID ", f" {page['alert_id']} "))
 
     [first] = host.received("ci")
-    [resolve] = commands(5, "Resolve a missing build")
+    [resolve] = about_builds("Resolve a missing build")
     delivery = first.headers["x-webhook-id"]
     host.follow(resolve.replace("DELIVERY", delivery))
-    assert host.surehook("build", "list", "--state=missing", "--endpoint=acme-builds") == []
+    assert host.surehook("build", "list", "--state=missing", "--endpoint=ci") == []
     host.surehook("delivery", "redeliver", delivery)
     assert host.wait_for_request("ci", 2).body == first.body
-    host.follow(*commands(5, "Name the status that counts"))
+    host.follow(*about_builds("Name the status that counts"))
 
 
 def restore(host: Host, backup: Path) -> None:
