@@ -92,8 +92,10 @@ impl Cause {
             CauseKind::Unreachable | CauseKind::Unavailable | CauseKind::ServerError => None,
             _ => Some(Action::ShowEndpoint { endpoint }),
         };
-        // A subscriber runs inside an application and takes no test requests.
-        let test = url.contains("://").then(|| Action::TestEndpoint { endpoint: name.into() });
+        // A subscriber runs inside an application and takes no test requests. A receiver whose rules refuse with 403,
+        // such as adnanh/webhook, still refuses a ping after it has been corrected.
+        let can_test = url.contains("://") && self.status_code != Some(403);
+        let test = can_test.then(|| Action::TestEndpoint { endpoint: name.into() });
         change.into_iter().chain(test).collect()
     }
 

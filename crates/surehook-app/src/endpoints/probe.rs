@@ -310,12 +310,22 @@ fn hint(endpoint: &Endpoint, subject: TestSubject, failed: &TestAttempt) -> Stri
     if is_pagerduty && failed.response.is_some() {
         return "Check the URL, and that the secret is the routing key of an Events API v2 integration.".into();
     }
-    if failed.response.as_ref().is_some_and(|found| found.status_code == 403 && !may_reject_signature(&found.body)) {
+
+    let advice = advice_for_response(endpoint, failed.response.as_ref());
+    let is_rejected = failed.response.as_ref().is_some_and(|response| response.status_code >= 400);
+    if is_rejected && matches!(subject, TestSubject::Ping) {
+        return format!("{advice} Some receivers reject pings: try --latest.");
+    }
+    advice
+}
+
+fn advice_for_response(endpoint: &Endpoint, response: Option<&TestResponse>) -> String {
+    if response.is_some_and(|found| found.status_code == 403 && !may_reject_signature(&found.body)) {
         return FORBIDDEN_FIX.into();
     }
 
-    let status = failed.response.as_ref().map(|response| response.status_code);
-    let hint = hint_for_status(endpoint, subject, status);
+    let status = response.map(|response| response.status_code);
+    let hint = hint_for_status(endpoint, status);
     // A receiver that does not catch its library's exception responds with 500.
     let may_be_signature = matches!(status, Some(400 | 401 | 403 | 422 | 500));
     match standard_form_advice(&endpoint.format, endpoint.secret.expose_secret()) {
@@ -324,21 +334,20 @@ fn hint(endpoint: &Endpoint, subject: TestSubject, failed: &TestAttempt) -> Stri
     }
 }
 
-fn hint_for_status(endpoint: &Endpoint, subject: TestSubject, status: Option<u16>) -> String {
+fn hint_for_status(endpoint: &Endpoint, status: Option<u16>) -> String {
     let name = &endpoint.name;
-    match (status, subject) {
-        (None, _) => format!("Check the receiver, and the settings in: surehook endpoint show {name}"),
-        (Some(status @ 300..=399), _) => {
+    match status {
+        None => format!("Check the receiver, and the settings in: surehook endpoint show {name}"),
+        Some(status @ 300..=399) => {
             let hint = "Redirects are not followed. If the receiver has moved, change the endpoint's URL.";
             match accept_redirect_advice(endpoint, status.into()) {
                 Some(advice) => format!("{hint} {advice}"),
                 None => hint.into(),
             }
         }
-        (Some(401), _) => SIGNATURE_FIX.into(),
-        (Some(403), _) => format!("{SIGNATURE_FIX} A firewall in front of the receiver can also respond with 403."),
-        (_, TestSubject::Ping) => format!("{GENERAL_FIX} Some receivers reject pings: try --latest."),
-        _ => GENERAL_FIX.into(),
+        Some(401) => SIGNATURE_FIX.into(),
+        Some(403) => format!("{SIGNATURE_FIX} A firewall in front of the receiver can also respond with 403."),
+        Some(_) => GENERAL_FIX.into(),
     }
 }
 

@@ -126,6 +126,8 @@ async fn only_a_response_that_may_come_from_the_receiver_blames_the_secret() {
         let diagnosis =
             view(deliveries::explain(&site.app, id.parse().unwrap()).await.unwrap())["diagnosis"].to_string();
 
+        assert!(hint.ends_with("try --latest."), "{code} {body}: {hint}");
+        assert_eq!(diagnosis.contains("test_endpoint"), code != 403, "{code} {body}: {diagnosis}");
         for advice in [hint, diagnosis] {
             assert_eq!(advice.contains("secret"), blames_secret, "{code} {body}: {advice}");
             assert_eq!(advice.contains("raw body"), blames_secret, "{code} {body}: {advice}");
