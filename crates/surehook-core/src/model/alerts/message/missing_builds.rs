@@ -6,7 +6,7 @@
 //! | A run executed nothing | Correct its file, or restore the runners |
 //! | No trigger matches | Correct the workflow |
 //! | An update by a workflow's token | Push with another account |
-//! | The CI server got surehook's webhook | Correct the CI server, and redeliver |
+//! | The CI server got surehook's webhook | Correct the CI server, and redeliver under a new id |
 //! | The forge's own CI started nothing | Push again, or reopen the pull request: no webhook or run exists |
 //! | Anything else | Resend the forge's webhook, or push again |
 //!
@@ -279,7 +279,9 @@ fn remedy(build: &AlertedBuild, diagnosis: &MissDiagnosis) -> Vec<String> {
         return vec!["It has a newer update, whose build will cover this one".into()];
     }
 
-    let redeliver = format!("surehook delivery redeliver {}", short_id(build.delivery_id));
+    // A CI server that has accepted an id may drop its repetition.
+    let new_id = if matches!(diagnosis.webhook, WebhookOutcome::Delivered(_)) { " --new-id" } else { "" };
+    let redeliver = format!("surehook delivery redeliver {}{new_id}", short_id(build.delivery_id));
     if diagnosis.has_higher_tag {
         let mut steps = vec!["A higher version has followed it, so its build could roll that release back".to_owned()];
         if diagnosis.has_url {

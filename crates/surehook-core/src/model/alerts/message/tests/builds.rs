@@ -191,6 +191,12 @@ fn shared_advice_is_given_once_and_a_quotation_stays_whole() {
     let text = chat_text(&message(builds), &Origin::default());
 
     assert_eq!(text.matches("ci/test has built this branch before.").count(), 1, "{text}");
-    assert!(text.contains("HTTP 202: \"Ignored. No job\". Correct") && text.contains("redeliver 00000001\n"), "{text}");
-    assert!(text.contains("HTTP 202: \"Ignored. No branch\"") && text.ends_with("redeliver 00000002"), "{text}");
+    assert!(
+        text.contains("HTTP 202: \"Ignored. No job\". Correct") && text.contains("redeliver 00000001 --new-id\n"),
+        "{text}"
+    );
+    assert!(
+        text.contains("HTTP 202: \"Ignored. No branch\"") && text.ends_with("redeliver 00000002 --new-id"),
+        "{text}"
+    );
 }
