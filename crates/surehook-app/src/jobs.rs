@@ -14,6 +14,7 @@ use surehook_outbox::store::operate::DeadLetterReason;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use super::deliveries::sql::jobs::count_failed;
 use super::health::sql::delivery::workers_alive;
 use super::time::{self, TimeSpec};
 use super::{App, AppError, Page, PageRequest};
@@ -72,6 +73,9 @@ row_view! {
         pub items_total: i64,
         /// Items queued for delivery, or payloads erased.
         pub items_done: i64,
+        /// Those of the queued items that are dead letters now. Set only when one replay or backfill that has ended is read.
+        #[serde(default)]
+        pub items_failed: Option<i64> = None,
         /// New events that a backfill held back and then queued, to preserve order.
         pub items_taken_up: i64,
         /// Skipped items, by reason.
@@ -126,7 +130,11 @@ pub async fn list(app: &App, query: JobQuery, page: PageRequest) -> Result<Page<
 }
 
 pub async fn show(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
-    jobs::find(&app.database, job_id).await?.map(JobView::from).ok_or_else(|| not_found(job_id))
+    let mut job = jobs::find(&app.database, job_id).await?.map(JobView::from).ok_or_else(|| not_found(job_id))?;
+    if job.kind != JobKind::Purge && job.state != JobState::Running {
+        job.items_failed = Some(count_failed(&app.database, job_id).await?);
+    }
+    Ok(job)
 }
 
 /// Stops a running job, or dismisses a failed one. Deliveries that it has queued are still sent.

@@ -17,6 +17,9 @@ use crate::{App, AppError};
 pub struct CauseGroup {
     pub endpoint_id: Uuid,
     pub endpoint_name: String,
+    /// If so, the dead letters can only be dismissed.
+    #[serde(default)]
+    pub is_endpoint_removed: bool,
     /// The class of failure, such as `http_500` or `timeout`.
     pub cause: String,
     /// The failure in plain words.
@@ -39,6 +42,7 @@ pub async fn list(app: &App) -> Result<Vec<CauseGroup>, AppError> {
 
 fn group(count: CauseCount) -> CauseGroup {
     let (message, fix) = message_and_fix(&count.cause);
+    let fix = if count.is_endpoint_removed { "The endpoint was removed, so they cannot be replayed." } else { fix };
     CauseGroup {
         filter: DeadLetterQuery {
             state: Some(DeadLetterState::Dead),
@@ -49,6 +53,7 @@ fn group(count: CauseCount) -> CauseGroup {
         },
         endpoint_id: count.endpoint_id,
         endpoint_name: count.endpoint_name,
+        is_endpoint_removed: count.is_endpoint_removed,
         cause: count.cause,
         message: message.into(),
         fix: fix.into(),

@@ -10,6 +10,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::next_steps::{self, Diagnosis};
+use super::offers::{self, RedeliveryOffer};
 use super::{AttemptView, DeliveryQuery, DeliveryView, list, view};
 use crate::diagnosis::Action;
 use crate::diagnosis::sql::states::{self, LaneStatus};
@@ -171,7 +172,7 @@ pub async fn explain(app: &App, id: Uuid) -> Result<DeliveryExplanation, AppErro
         diagnosis.notes.extend(line.rule.map(|rule| format!("The deciding rule is \"{rule}\".")));
         diagnosis.notes.extend(line.notes);
         if build.state == ProgressState::Missing {
-            diagnosis.notes.push(step_for_missing_build(&facts.delivery));
+            diagnosis.notes.push(Box::pin(step_for_missing_build(app, &facts.delivery)).await?);
         }
     }
     Ok(DeliveryExplanation {
@@ -195,12 +196,15 @@ pub async fn explain(app: &App, id: Uuid) -> Result<DeliveryExplanation, AppErro
     })
 }
 
-fn step_for_missing_build(delivery: &Delivery) -> String {
+async fn step_for_missing_build(app: &App, delivery: &Delivery) -> Result<String, AppError> {
     let Delivery { delivery_id, endpoint_name, event_id, .. } = delivery;
-    if delivery.webhook_url.is_empty() {
-        let dismiss = format!("surehook build dismiss --endpoint {endpoint_name} --event {event_id}");
-        format!("If the build is not needed, run: {dismiss}")
-    } else {
-        format!("After you have corrected the cause, run: surehook delivery redeliver {delivery_id}")
-    }
+    let redeliver = format!("After you have corrected the cause, run: surehook delivery redeliver {delivery_id}");
+    Ok(match offers::of_delivery(app, *delivery_id).await? {
+        RedeliveryOffer::SameId => redeliver,
+        RedeliveryOffer::NewId => format!("{redeliver} --new-id"),
+        RedeliveryOffer::None | RedeliveryOffer::Forced => {
+            let dismiss = format!("surehook build dismiss --endpoint {endpoint_name} --event {event_id}");
+            format!("If the build is not needed, run: {dismiss}")
+        }
+    })
 }

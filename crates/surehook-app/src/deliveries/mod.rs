@@ -3,6 +3,7 @@
 //! - This file lists, retries and skips deliveries, as the types in `views`. `request` rebuilds what was sent.
 //! - `explanation` and `next_steps` say why one waits or has failed, and what to do, from [`crate::diagnosis`].
 //! - `dead_letters` lists those that have failed for good, `causes` groups them, and `replay` sends them again.
+//!   `offers` predicts what that would accept.
 //! - `publish` adds an application's event, and `catch_up` serves events to a receiver that polls.
 //! - `feed` and `statistics` report on attempts.
 //!
@@ -14,6 +15,7 @@ pub mod dead_letters;
 mod explanation;
 pub mod feed;
 pub mod next_steps;
+pub mod offers;
 pub mod publish;
 pub mod replay;
 mod request;

@@ -81,6 +81,9 @@ pub struct ReplayPreview {
     pub letters: i64,
     /// Those that would be replayed.
     pub replayable: i64,
+    /// The outdated ones among those, which only `force` replays.
+    #[serde(default)]
+    pub outdated: i64,
     /// Those that would be skipped, by reason: `outdated`, `endpoint_removed` or `body_missing`.
     pub skipped: BTreeMap<String, i64>,
     /// The matching dead letters by endpoint and reason.
@@ -156,12 +159,13 @@ pub async fn preview(app: &App, request: BulkReplay) -> Result<ReplayPreview, Ap
     jobs::rate(request.rate)?;
     let filter = DeadLetterSelection::new(&request.filter.resolve_bulk(app).await?, request.filter.cause.as_deref());
     let counts = operate::count_selected(&app.database.session().await?, &filter).await?;
-    let preview =
-        operate::preview_replay(&app.database, &filter, ReplaySettings::from(&request.options).subject_of).await?;
+    let mut preview = operate::preview_replay(&app.database, &filter, Some(subject_of)).await?;
+    let outdated = if request.options.force { preview.skipped.remove("outdated").unwrap_or(0) } else { 0 };
     Ok(ReplayPreview {
         dry_run: true,
         letters: counts.iter().map(|group| group.letters).sum(),
-        replayable: preview.replayable,
+        replayable: preview.replayable + outdated,
+        outdated,
         skipped: preview.skipped,
         counts: counts.into_iter().map(Into::into).collect(),
     })

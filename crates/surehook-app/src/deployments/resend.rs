@@ -32,6 +32,12 @@ pub(crate) async fn resend(
     )))
 }
 
+/// Whether [`resend`] would refuse this delivery without `force`.
+pub(crate) async fn needs_rollback(database: &Database, delivery_id: Uuid) -> Result<bool, AppError> {
+    let Some((deployed, push)) = find(database, delivery_id).await? else { return Ok(false) };
+    Ok(deployed.read(database).await?.is_some_and(|row| !row.admits(push.event_id, delivery_id)))
+}
+
 /// Queues the deliveries under new ids, which the gate admits. Returns the outcome for `asked`.
 async fn roll_back(
     database: &Database,

@@ -1,4 +1,5 @@
 //! Tests of deliveries.
 
 mod history;
+mod redelivery;
 mod unmatched_events;

@@ -258,7 +258,7 @@ async fn the_links_of_an_alert_open_for_a_token_that_reads_only_that_repository(
         assert_eq!(target, format!("./{path}"));
         let page = reader.page(&format!("/-/{path}")).await;
         assert!(page.contains(&own[..7]) && page.contains(">Missing</span>"), "{page}");
-        for hidden in ["acme/secret", &receiver.url("/"), ">Dismiss<", ">Redeliver<"] {
+        for hidden in ["acme/secret", &receiver.url("/"), ">Dismiss<", ">Redeliver"] {
             assert!(!page.contains(hidden), "{hidden}: {page}");
         }
     }

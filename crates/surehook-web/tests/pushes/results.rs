@@ -140,6 +140,6 @@ async fn a_missing_build_leads_to_its_commit_and_to_commands_that_can_be_run() {
     for (browser, has_actions) in [(Browser::sign_in(&test).await, true), (reader, false)] {
         let page = browser.page(&format!("/-/events/{event_id}")).await;
         assert!(page.contains(&format!("href=\"{}/acme/app/commit/{lost}\"", forge.url())), "{page}");
-        assert_eq!([">Redeliver<", ">Dismiss<"].map(|label| page.contains(label)), [has_actions; 2]);
+        assert_eq!([">Redeliver with a new id<", ">Dismiss<"].map(|label| page.contains(label)), [has_actions; 2]);
     }
 }

@@ -21,6 +21,8 @@ pub struct EventWebhook {
     pub is_withheld: bool,
     /// Whether that was the decision of a gate.
     pub is_withheld_by_gate: bool,
+    /// Whether it repeats an earlier delivery, under the same id or a new one.
+    pub is_redelivery: bool,
     /// When its last attempt was recorded, if it has ended.
     pub ended_at: Option<Timestamp>,
     /// Those of that attempt, as `name: value` lines with lowercase names.
@@ -33,7 +35,7 @@ pub async fn list(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> Res
     let read = |row: &Row| -> Result<EventWebhook, DatabaseError> {
         let response_headers = String::from_utf8_lossy(row.try_get("response_headers")?).into_owned();
         Ok(
-            read_row!(row => EventWebhook { delivery_id, status, is_withheld, is_withheld_by_gate, ended_at; response_headers }),
+            read_row!(row => EventWebhook { delivery_id, status, is_withheld, is_withheld_by_gate, is_redelivery, ended_at; response_headers }),
         )
     };
     let rows =

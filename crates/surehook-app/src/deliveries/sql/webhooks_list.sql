@@ -5,11 +5,13 @@
 -- $3  The error of an attempt that a gate has withheld.
 --
 -- Returns an EventWebhook for each, in the order of their lane.
-SELECT s.delivery_id, s.status, a.created_at AS ended_at, coalesce(a.response_headers, '') AS response_headers,
+SELECT s.delivery_id, s.status, s.is_redelivery, a.created_at AS ended_at,
+       coalesce(a.response_headers, '') AS response_headers,
        outbox_is_withheld(a.ends, a.cause_code, a.worker) AS is_withheld,
        a.error IS NOT DISTINCT FROM $3::text AS is_withheld_by_gate
-  FROM (SELECT DISTINCT ON (webhook_name) delivery_id, status, lane_id, seq
-          FROM (SELECT lane_id, seq FROM outbox_deliveries WHERE event_id = $2) AS d,
+  FROM (SELECT DISTINCT ON (webhook_name) delivery_id, status, is_redelivery, lane_id, seq
+          FROM (SELECT lane_id, seq, replay OR has_new_id AS is_redelivery FROM outbox_deliveries
+                 WHERE event_id = $2) AS d,
                -- OFFSET 0 reads the view for one known lane at a time. The planner could otherwise read all lanes.
                LATERAL (SELECT delivery_id, status, webhook_name, endpoint_id FROM outbox_status AS v
                          WHERE v.event_id = $2 AND v.lane_id = d.lane_id AND v.seq = d.seq OFFSET 0) AS of_event

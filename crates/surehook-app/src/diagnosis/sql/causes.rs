@@ -17,6 +17,8 @@ pub struct CauseCount {
     pub endpoint_id: Uuid,
     /// The endpoint's name.
     pub endpoint_name: String,
+    /// Whether the endpoint was removed.
+    pub is_endpoint_removed: bool,
     /// The value of `outbox_dlq.cause`.
     pub cause: String,
     /// The number of dead letters.
@@ -32,7 +34,8 @@ pub async fn count_by_cause(database: &Database) -> Result<Vec<CauseCount>, Data
     // With equalities, the planner could scan all dead letters by time to find the newest of a group.
     statement!(
         COUNT_BY_CAUSE = "
-        SELECT g.endpoint_id, g.cause, g.letters, newest.delivery_id, newest.failed_at, newest.endpoint_name
+        SELECT g.endpoint_id, g.cause, g.letters, newest.delivery_id, newest.failed_at, newest.endpoint_name,
+               (SELECT state = 'removed' FROM endpoints WHERE endpoint_id = g.endpoint_id) IS TRUE AS is_removed
           FROM (SELECT endpoint_id, cause, count(*) AS letters FROM outbox_dlq WHERE state = 'dead'
                  GROUP BY 1, 2) AS g,
                LATERAL (SELECT delivery_id, failed_at, endpoint_name FROM outbox_dlq
@@ -45,6 +48,7 @@ pub async fn count_by_cause(database: &Database) -> Result<Vec<CauseCount>, Data
         Ok(CauseCount {
             endpoint_id: row.try_get("endpoint_id")?,
             endpoint_name: row.try_get("endpoint_name")?,
+            is_endpoint_removed: row.try_get("is_removed")?,
             cause: row.try_get("cause")?,
             letters: row.try_get("letters")?,
             newest_id: row.try_get("delivery_id")?,

@@ -57,6 +57,8 @@ pub use lists::{
     LIMIT_MAX, list_dead_letters, list_dead_letters_after, list_deliveries, list_events, list_subscribed_events,
 };
 pub use outdated::COMPARED_MAX;
+#[doc(hidden)]
+pub use preview::replay_refusals;
 pub use preview::{ReplayPreview, preview_replay, replay_refusal};
 pub use redeliver::redeliver;
 #[doc(hidden)]

@@ -1,6 +1,6 @@
 //! Predicts the outcome of a replay without locking or changing anything.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use jiff::Timestamp;
 use surehook_runtime::postgres::session::Params;
@@ -53,7 +53,7 @@ pub async fn preview_replay(
         let mut remaining = column(&rows, |row| row.get("delivery_id"));
         while !remaining.is_empty() {
             let predicted = admission::transient(predict(&session, &mut remaining, check.as_mut())).await?;
-            for refusal in predicted {
+            for (_, refusal) in predicted {
                 match refusal.and_then(|refusal| refusal.skip_word()) {
                     Some(reason) => *preview.skipped.entry(reason.to_owned()).or_default() += 1,
                     None => preview.replayable += 1,
@@ -71,15 +71,31 @@ pub async fn replay_refusal(
 ) -> Result<Option<Replayed>, DatabaseError> {
     let mut check = subject_of.map(OutdatedCheck::new);
     let mut predicted = predict(&database.session().await?, &mut vec![delivery_id], check.as_mut()).await?;
-    Ok(predicted.pop().unwrap_or(Some(Replayed::Unknown)))
+    Ok(predicted.pop().map_or(Some(Replayed::Unknown), |(_, refusal)| refusal))
 }
 
-/// Takes the first of the `remaining` dead letters, and returns the refusal of each that exists, if it has one.
+/// Like [`replay_refusal`], for several letters. Omits those that could be replayed, and unknown ones.
+pub async fn replay_refusals(
+    database: &Database,
+    mut delivery_ids: Vec<Uuid>,
+    subject_of: SubjectOf,
+) -> Result<HashMap<Uuid, Replayed>, DatabaseError> {
+    let session = database.session().await?;
+    let mut check = OutdatedCheck::new(subject_of);
+    let mut refusals = HashMap::new();
+    while !delivery_ids.is_empty() {
+        let predicted = admission::transient(predict(&session, &mut delivery_ids, Some(&mut check))).await?;
+        refusals.extend(predicted.into_iter().filter_map(|(id, refusal)| Some((id, refusal?))));
+    }
+    Ok(refusals)
+}
+
+/// Takes the first of the `remaining` dead letters, and returns the id of each that exists, with its refusal.
 async fn predict(
     client: &impl Sql,
     remaining: &mut Vec<Uuid>,
     mut check: Option<&mut OutdatedCheck>,
-) -> Result<Vec<Option<Replayed>>, DatabaseError> {
+) -> Result<Vec<(Uuid, Option<Replayed>)>, DatabaseError> {
     let mut letters = read_letters(client, remaining).await?;
     let covered = match &mut check {
         Some(check) => check.read(client, &column(&letters, |letter| letter.original.clone())).await?,
@@ -88,5 +104,5 @@ async fn predict(
     *remaining = column(&letters.split_off(covered), Letter::id);
 
     let mut refusals = refusals(client, &letters, check).await?;
-    Ok(column(&letters, Letter::id).iter().map(|id| refusals.remove(id)).collect())
+    Ok(column(&letters, Letter::id).into_iter().map(|id| (id, refusals.remove(&id))).collect())
 }

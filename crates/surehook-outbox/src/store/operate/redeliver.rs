@@ -1,11 +1,12 @@
 //! Queues a finished delivery again, whether it was published, skipped or dead-lettered.
 
-use surehook_runtime::{Database, DatabaseError, RunStatement as _, Transaction, read_row, statement};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, Transaction, read_row, statement};
 use uuid::Uuid;
 
 use super::dead_letters::{DeadLetterState, find_dead_letter};
 use super::outdated::{Original, OutdatedCheck, Placement};
-use super::replay::{ReplaySettings, Replayed, read_letters, replay_in};
+use super::preview::replay_refusal;
+use super::replay::{ReplaySettings, Replayed, SubjectOf, read_letters, replay_in};
 
 /// Appends a finished delivery to its lane, with the same body. A dead letter is [replayed](super::replay()).
 ///
@@ -52,6 +53,32 @@ pub async fn redeliver_in(
     })
 }
 
+/// Returns the reason why [`redeliver`] would refuse a delivery now, without locking or changing anything. It does not
+/// check that the delivery's event is still stored.
+pub async fn refusal(
+    database: &Database,
+    delivery_id: Uuid,
+    subject_of: SubjectOf,
+) -> Result<Option<Replayed>, DatabaseError> {
+    match replay_refusal(database, delivery_id, Some(subject_of)).await? {
+        Some(Replayed::Unknown | Replayed::AlreadyDelivered) => {}
+        of_dead_letter => return Ok(of_dead_letter),
+    }
+
+    let session = database.session().await?;
+    Ok(match newest_entry(&session, delivery_id).await? {
+        None => Some(Replayed::Unknown),
+        Some(entry) if entry.endpoint_removed => Some(Replayed::EndpointRemoved),
+        Some(entry) if entry.pending => Some(Replayed::AlreadyReplaying),
+        Some(entry) => {
+            let originals = [entry.original];
+            let mut check = OutdatedCheck::new(subject_of);
+            check.read(&session, &originals).await?;
+            check.refusals(&session, &originals).await?.into_values().next()
+        }
+    })
+}
+
 /// A row of `outbox_deliveries`, with the state of its lane and endpoint.
 struct Entry {
     original: Original,
@@ -61,7 +88,7 @@ struct Entry {
     endpoint_removed: bool,
 }
 
-async fn newest_entry(transaction: &Transaction<'_>, delivery_id: Uuid) -> Result<Option<Entry>, DatabaseError> {
+async fn newest_entry(client: &impl Sql, delivery_id: Uuid) -> Result<Option<Entry>, DatabaseError> {
     statement!(
         FIND_NEWEST_ENTRY = "
         SELECT d.event_id, d.event_created_at, d.lane_id, d.seq, l.endpoint_id, l.ordering_key, l.last_seq,
@@ -71,7 +98,7 @@ async fn newest_entry(transaction: &Transaction<'_>, delivery_id: Uuid) -> Resul
           JOIN endpoints AS p ON p.endpoint_id = l.endpoint_id
          WHERE d.delivery_id = $1 ORDER BY d.lane_id DESC, d.seq DESC LIMIT 1"
     );
-    let Some(row) = transaction.fetch_optional(&FIND_NEWEST_ENTRY, &[&delivery_id]).await? else { return Ok(None) };
+    let Some(row) = client.fetch_optional(&FIND_NEWEST_ENTRY, &[&delivery_id]).await? else { return Ok(None) };
     let original = read_row!(row => Original {
         endpoint_id, ordering_key, event_id, event_created_at, last_seq;
         delivery_id, placement: Placement::Last,

@@ -1,12 +1,14 @@
 //! Filters the list of pushes by their expected builds, and redelivers or dismisses missing ones.
 //! A repository token can see the list of one repository, without the actions.
 
+use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use maud::{Markup, Render as _, html};
 use surehook_app::AppError;
 use surehook_app::builds::unbuilt_heads::UnbuiltHeadView;
 use surehook_app::builds::{self, DismissBuilds, ExpectationState, ForgetExcuses};
+use surehook_app::deliveries::offers::{self, RedeliveryOffer};
 use surehook_app::endpoints::ExcusedUpdates;
 use surehook_app::pushes::build_list::{BuildQuery, ExpectedBuildView};
 use surehook_app::pushes::changes::ChangeView;
@@ -15,7 +17,7 @@ use surehook_app::pushes::progress::{PushOutcome, PushResult};
 use uuid::Uuid;
 
 use super::pushes::{self, PushRow};
-use super::ui::{self, Field};
+use super::ui::{self, Field, Tone};
 use super::{PageResult, Reply, Routes, Visit, action, links, page, unbuilt_heads};
 
 pub(super) fn routes() -> Routes {
@@ -93,12 +95,19 @@ async fn missing_heads(visit: &Visit) -> Result<Vec<UnbuiltHeadView>, AppError> 
 
 /// One row for each push that these builds belong to.
 pub(super) async fn table(visit: &Visit, builds: &[ExpectedBuildView]) -> Result<Markup, AppError> {
-    let mut event_ids = Vec::from_iter(builds.iter().map(|build| build.event_id));
+    let mut listed = Vec::new();
+    for build in builds {
+        listed.push((build, actions(visit, build).await?));
+    }
+    // The builds are in the order of their deliveries, in which a redelivery would move its row.
+    listed.sort_by_key(|(build, _)| Reverse((build.pushed_at, build.event_id, build.endpoint_id)));
+
+    let mut event_ids = Vec::from_iter(listed.iter().map(|(build, _)| build.event_id));
     let mut seen = HashSet::new();
     event_ids.retain(|id| seen.insert(*id));
 
     let events = visit.caller().events_with_ids(&event_ids).await?;
-    Ok(pushes::table_of_rows(html! { @for id in &event_ids { (row(visit, *id, &events, builds)) } }))
+    Ok(pushes::table_of_rows(html! { @for id in &event_ids { (row(*id, &events, &listed)) } }))
 }
 
 async fn dismiss(visit: Visit) -> PageResult {
@@ -120,9 +129,10 @@ async fn forget(visit: Visit) -> PageResult {
     Ok(visit.done(forgotten.summary()))
 }
 
-fn row(visit: &Visit, event_id: Uuid, events: &[EventView], builds: &[ExpectedBuildView]) -> Markup {
-    let builds = Vec::from_iter(builds.iter().filter(|build| build.event_id == event_id));
-    let Some(first) = builds.first() else { return html! {} };
+/// `listed` has each build with its actions.
+fn row(event_id: Uuid, events: &[EventView], listed: &[(&ExpectedBuildView, Markup)]) -> Markup {
+    let builds = Vec::from_iter(listed.iter().filter(|(build, _)| build.event_id == event_id));
+    let Some((first, _)) = builds.first() else { return html! {} };
     // A missing build outlasts its event.
     let change = ChangeView::of_ref(first.ref_name.clone(), Some(first.commit.clone()));
     let outcome = PushOutcome {
@@ -144,35 +154,60 @@ fn row(visit: &Visit, event_id: Uuid, events: &[EventView], builds: &[ExpectedBu
         extra: html! {},
     };
     let row = events.iter().find(|event| event.event_id == event_id).and_then(PushRow::of).unwrap_or(expired);
-    let extra = html! { @for build in &builds { (particulars(visit, build, row.outcome, builds.len())) } };
+    let extra =
+        html! { @for (build, actions) in &builds { (particulars(build, row.outcome, builds.len())) (actions) } };
     PushRow { extra, ..row }.render()
 }
 
-/// What the push's outcome does not say about one of its `listed` builds, and the actions for a missing one.
-fn particulars(visit: &Visit, build: &ExpectedBuildView, outcome: &PushOutcome, listed: usize) -> Markup {
+/// What the push's outcome does not say about one of its `listed` builds.
+fn particulars(build: &ExpectedBuildView, outcome: &PushOutcome, listed: usize) -> Markup {
     let name = build.endpoint_name.as_str();
     html! {
         @if listed > 1 || outcome.endpoint.as_deref() != Some(name) { small { (name) ": " (build.result().to_string()) } }
         @if let Some(reason) = build.explanation().filter(|reason| !outcome.detail.contains(reason)) { small { (reason) } }
-        @if build.state == ExpectationState::Missing && visit.is_admin() { div.row { (actions(visit, build)) } }
     }
 }
 
-/// The buttons for a missing build.
-pub(super) fn actions(visit: &Visit, build: &ExpectedBuildView) -> Markup {
+/// An administrator's buttons for a missing build, after the state of its redelivery. Empty for any other build.
+pub(super) async fn actions(visit: &Visit, build: &ExpectedBuildView) -> Result<Markup, AppError> {
+    if build.state != ExpectationState::Missing || !visit.is_admin() {
+        return Ok(html! {});
+    }
+    let redelivery = Box::pin(offers::of_build(visit.admin()?, build)).await?;
+    let redeliver = format!("{}/redeliver", links::delivery(build.delivery_id));
     let event = build.event_id.to_string();
     let query = [("endpoint", build.endpoint_name.as_str()), ("event", event.as_str())];
-    html! {
-        @if build.can_redeliver {
-            (visit.button(&format!("{}/redeliver", links::delivery(build.delivery_id)), "Redeliver"))
+    let subject = format!("{} {}", build.repository, build.subject());
+
+    let buttons = html! {
+        @match redelivery.offer {
+            RedeliveryOffer::SameId => (visit.button(&redeliver, "Redeliver")),
+            // The same id has started no build, and the CI server may drop it as a duplicate.
+            RedeliveryOffer::NewId => (visit.button(&format!("{redeliver}?new_id=on"), "Redeliver with a new id")),
+            RedeliveryOffer::Forced => (ui::badge(Tone::Neutral, "Outdated")),
+            RedeliveryOffer::None => {},
         }
-        (visit.button(&links::with_query("builds/dismiss", query), "Dismiss"))
+        (dismiss_button(visit, &links::with_query("builds/dismiss", query), &subject, &build.commit))
         @if let Some(updates) = &build.similar_updates {
             @let path = links::with_query("builds/dismiss", [query[0], query[1], ("remember", "true")]);
             @let question = format!("In {}, stop alerting about {updates}?", build.repository);
             (visit.danger_button(&path, "Silence similar updates", &question))
         }
-    }
+    };
+    Ok(html! {
+        @if redelivery.is_pending {
+            small { strong { "Redelivery queued." } }
+        } @else if let Some(at) = redelivery.redelivered_at {
+            small { strong { "Redelivered " (ui::time(at)) "." } " The build stays missing until the CI reports." }
+        }
+        div.row.build-actions { (buttons) }
+    })
+}
+
+/// Its question names the build, because the rows of a live list can move before the click.
+pub(super) fn dismiss_button(visit: &Visit, path: &str, subject: &str, commit: &str) -> Markup {
+    let question = format!("Dismiss the missing build of {subject} at {commit:.7}?");
+    visit.form(path, html! { button data-confirm=(question) { "Dismiss" } })
 }
 
 /// The updates of which an endpoint has learned to expect no build. They are ordered by repository.

@@ -1,6 +1,6 @@
 //! Dead letters grouped by cause, and their replay or dismissal in bulk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use maud::{Markup, html};
 use surehook_app::AppError;
@@ -8,9 +8,11 @@ use surehook_app::deliveries::causes::{self, CauseGroup};
 use surehook_app::deliveries::dead_letters::{
     self, DeadLetterDetail, DeadLetterQuery, DeadLetterState, DeadLetterView,
 };
+use surehook_app::deliveries::offers;
 use surehook_app::deliveries::replay::{self, BulkReplay, ReplayOptions, ReplayPreview};
 use surehook_app::time::TimeSpec;
 use surehook_app::wording::count;
+use uuid::Uuid;
 
 use super::ui::{self, Field, Tone};
 use super::{PageResult, Params, Reply, Routes, Screen, Visit, action, diagnosis, links, page, status};
@@ -39,6 +41,7 @@ async fn list(visit: Visit) -> PageResult {
     let app = visit.admin()?;
     let endpoint = visit.params().text("endpoint");
     let found = async { dead_letters::list(app, selection(visit.params())?, visit.page()).await }.await;
+    let marks = offers::skipped_letters(app, found.as_ref().map_or(&[], |page| page.items.as_slice())).await?;
     let mut groups = causes::list(app).await?;
     groups.retain(|group| endpoint.is_empty() || group.endpoint_name == endpoint);
     // The groups ignore the time range, so their buttons would select more than the list shows.
@@ -61,7 +64,7 @@ async fn list(visit: Visit) -> PageResult {
             }))
         } @else {
             @if !has_range { (ui::card("By cause", html! { ul.issues { @for group in &groups { (cause(group)) } } })) }
-            (ui::card("Most recent", table(letters)))
+            (ui::card("Most recent", table(letters, &marks)))
         }
     })
 }
@@ -81,15 +84,16 @@ async fn preview(visit: Visit) -> PageResult {
     }
     let preview = replay::preview(app, bulk_replay(&params)?).await?;
     let letters = dead_letters::list(app, selection(&params)?, visit.page()).await?;
+    let marks = offers::skipped_letters(app, &letters.items).await?;
     let screen = Screen::new("Replay dead letters")
         .parent("dead-letters", "Dead letters")
-        .actions(visit.tabs("force", &[("", "Skip superseded pushes"), ("on", "Include them")]));
+        .actions(visit.tabs("force", &[("", "Skip outdated events"), ("on", "Include them")]));
     Ok(screen.show(html! {
         @if preview.letters == 0 {
             (ui::empty("Nothing to replay", html! { p { "These dead letters were already replayed or dismissed." } }))
         } @else {
             (confirmation(&visit, &params, &preview))
-            (table(&letters.items))
+            (table(&letters.items, &marks))
             (visit.pager(&letters))
         }
     }))
@@ -138,8 +142,12 @@ fn cause(group: &CauseGroup) -> Markup {
     };
     let actions = html! {
         a.button.quiet href=(links::delivery(group.sample_delivery_id)) { "See an example" }
-        a.button href={ (links::endpoint(&endpoint)) "/edit?back=dead-letters" } { "Edit endpoint" }
-        a.button.primary href=(review) { "Review and replay" }
+        @if group.is_endpoint_removed {
+            a.button href=(review) { "Review and dismiss" }
+        } @else {
+            a.button href={ (links::endpoint(&endpoint)) "/edit?back=dead-letters" } { "Edit endpoint" }
+            a.button.primary href=(review) { "Review and replay" }
+        }
     };
     ui::issue(&review, Tone::Bad, description, actions)
 }
@@ -149,14 +157,21 @@ fn confirmation(visit: &Visit, selection: &Params, preview: &ReplayPreview) -> M
     let new_id =
         Field::new("new_id", "Use new delivery ids").hint("For a receiver that would drop them as duplicates.");
     let dismiss = format!("Dismiss {}", letters(preview.letters));
+    let outdated = count(preview.outdated, "outdated event", "outdated events");
+    let warning = format!("This sends {outdated} after newer ones. The receiver may build or deploy an older commit.");
     let content = html! {
-        p { "Replays are sent to the endpoint's current URL, oldest first." }
+        @if preview.replayable > 0 { p { "Replays are sent to the endpoint's current URL, oldest first." } }
+        @if preview.outdated > 0 { (ui::notice(Tone::Warning, html! { p { (warning) } })) }
         (skipped(&preview.skipped))
         div.row.choices {
             @if preview.replayable > 0 {
                 (visit.form(&path("replay"), html! {
                     (new_id.checkbox(false))
-                    div.row { button.primary { "Replay " (letters(preview.replayable)) } }
+                    @let label = format!("Replay {}", letters(preview.replayable));
+                    div.row {
+                        @if preview.outdated > 0 { button.bad data-confirm={ (warning) " Replay anyway?" } { (label) } }
+                        @else { button.primary { (label) } }
+                    }
                 }))
             }
             (visit.danger_button(&path("dismiss"), &dismiss, &format!("{dismiss} without sending?")))
@@ -165,14 +180,18 @@ fn confirmation(visit: &Visit, selection: &Params, preview: &ReplayPreview) -> M
     ui::card(&format!("{} of {} will be replayed", preview.replayable, letters(preview.letters)), content)
 }
 
-fn table(letters: &[DeadLetterView]) -> Markup {
+/// `marks` has the reasons for which a replay skips them.
+fn table(letters: &[DeadLetterView], marks: &HashMap<Uuid, &'static str>) -> Markup {
     let rows = html! {
         @for letter in letters {
             @let path = links::delivery(letter.delivery_id);
             tr data-key=(letter.delivery_id) {
                 (status::event_cell(&path, &letter.aggregate_name, &letter.push, &letter.event_type))
                 td { (letter.endpoint_name) }
-                td { (ui::masked(letter.last_error.as_deref().unwrap_or(letter.reason.as_str()))) }
+                td {
+                    @if let Some(mark) = marks.get(&letter.delivery_id) { (ui::badge(Tone::Warning, ui::label(mark))) " " }
+                    (ui::masked(letter.last_error.as_deref().unwrap_or(letter.reason.as_str())))
+                }
                 td { (ui::time(letter.failed_at)) }
             }
         }
@@ -184,7 +203,7 @@ fn table(letters: &[DeadLetterView]) -> Markup {
 pub(super) fn skipped(counts: &BTreeMap<String, i64>) -> Markup {
     let explain = |(reason, count): (&String, &i64)| {
         let reason = match reason.as_str() {
-            "outdated" => "superseded by a higher tag or a newer event of the same ref or pull request",
+            "outdated" => "outdated by a higher tag or a newer event of the same ref or pull request",
             "body_missing" => "the body is no longer stored",
             other => &other.replace('_', " "),
         };

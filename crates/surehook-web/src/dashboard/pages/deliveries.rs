@@ -1,6 +1,7 @@
 //! Lists and shows deliveries, and acts on one. Repository tokens see only their states.
 
 use maud::{Markup, Render as _, html};
+use surehook_app::deliveries::offers::{self, RedeliveryOffer};
 use surehook_app::deliveries::replay::{self, ReplayOptions};
 use surehook_app::deliveries::{self, AttemptView, DeliveryQuery, DeliveryStatus, DeliveryView};
 use surehook_app::endpoints::probe::TestRequest;
@@ -107,10 +108,12 @@ async fn show(visit: Visit) -> PageResult {
     let delivery = &explanation.delivery;
     let request = deliveries::request(app, delivery).await?;
     let history = history(&visit, delivery, &explanation.attempts, request).await?;
-    let actions = html! {
-        @if matches!(delivery.status, DeliveryStatus::Published | DeliveryStatus::Skipped) && !delivery.webhook_url.is_empty() {
-            (visit.button(&format!("{}/redeliver", links::delivery(id)), "Redeliver"))
+    // The diagnosis has the buttons for the other states.
+    let actions = match delivery.status {
+        DeliveryStatus::Published | DeliveryStatus::Skipped => {
+            redelivery_buttons(&visit, delivery, Box::pin(offers::of_delivery(app, id)).await?)
         }
+        _ => html! {},
     };
     let build = explanation.build.as_ref().map(|build| build.state);
     let tone = match &explanation.build {
@@ -122,6 +125,21 @@ async fn show(visit: Visit) -> PageResult {
         (diagnosis::panel(&visit, tone, &explanation.diagnosis))
         (history)
     }))
+}
+
+fn redelivery_buttons(visit: &Visit, delivery: &DeliveryView, offer: RedeliveryOffer) -> Markup {
+    let path = format!("{}/redeliver", links::delivery(delivery.delivery_id));
+    match offer {
+        RedeliveryOffer::None => html! {},
+        RedeliveryOffer::SameId => visit.button(&path, "Redeliver"),
+        RedeliveryOffer::NewId => html! {
+            (visit.button(&path, "Redeliver")) (visit.button(&format!("{path}?new_id=on"), "Redeliver with a new id"))
+        },
+        RedeliveryOffer::Forced => {
+            let path = format!("{path}?force=on&new_id=on");
+            visit.danger_button(&path, "Redeliver out of order", diagnosis::OUT_OF_ORDER_QUESTION)
+        }
+    }
 }
 
 fn screen(delivery: &DeliveryView, build: Option<ProgressState>) -> Screen {
@@ -180,8 +198,16 @@ async fn replay(visit: Visit) -> PageResult {
 }
 
 async fn redeliver(visit: Visit) -> PageResult {
-    replay::redeliver(visit.admin()?, visit.id()?, ReplayOptions::default()).await?;
-    Ok(visit.done("Queued the webhook again, with the same id."))
+    let options = ReplayOptions { force: visit.params().has("force"), new_id: visit.params().has("new_id") };
+    let queued = replay::redeliver(visit.admin()?, visit.id()?, options).await?;
+    if queued.delivery_id == queued.redelivery_of {
+        return Ok(visit.done("Queued the webhook again, with the same id."));
+    }
+
+    // The page of the original would not show the new delivery.
+    let is_from_original = visit.back() == links::delivery(queued.redelivery_of);
+    let next = if is_from_original { links::delivery(queued.delivery_id) } else { visit.back().to_owned() };
+    Ok(Reply::done(next, "Queued the webhook again, with a new id.", Vec::new()))
 }
 
 async fn dismiss(visit: Visit) -> PageResult {

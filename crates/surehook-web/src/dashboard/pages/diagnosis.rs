@@ -8,6 +8,9 @@ use uuid::Uuid;
 use super::ui::{self, Tone};
 use super::{Visit, links};
 
+pub(super) const OUT_OF_ORDER_QUESTION: &str =
+    "Send this event after a newer one? The receiver may build or deploy the older commit.";
+
 pub(super) fn panel(visit: &Visit, tone: Tone, diagnosis: &Diagnosis) -> Markup {
     let content = html! {
         strong { (diagnosis.summary) }
@@ -38,8 +41,7 @@ fn control(visit: &Visit, action: &Action) -> Markup {
             visit.form(&on_delivery(delivery_id, "replay"), html! { button.primary { (label) } })
         }
         Action::Replay { delivery_id, force: true } => {
-            let question = "Send this event after a newer one? The receiver may build or deploy the older commit.";
-            visit.danger_button(&on_delivery(delivery_id, "replay?force=on"), label, question)
+            visit.danger_button(&on_delivery(delivery_id, "replay?force=on"), label, OUT_OF_ORDER_QUESTION)
         }
         Action::ShowEndpoint { endpoint } => edit(endpoint, "Edit the endpoint"),
         Action::SetSecret { endpoint } => edit(endpoint, label),

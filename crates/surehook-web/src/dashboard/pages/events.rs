@@ -1,13 +1,16 @@
 //! Lists and shows events. Repository tokens can use these pages.
 
+use std::collections::HashMap;
+
 use maud::{Markup, Render as _, html};
 use surehook_app::deliveries::DeliveryStatus;
-use surehook_app::pushes::build_list::{self, ExpectedBuildView};
+use surehook_app::pushes::build_list;
 use surehook_app::pushes::events::{EventQuery, EventView};
 use surehook_app::pushes::progress::EndpointProgress;
 use surehook_app::wording::count;
 use surehook_core::model::pushes::payload::PushEvent;
 use surehook_core::model::state::StateWord as _;
+use uuid::Uuid;
 
 use super::pushes::{self, PushRow, filter_fields, query};
 use super::ui::{self, Field, Icon, Tone};
@@ -105,10 +108,12 @@ async fn show(visit: Visit) -> PageResult {
     let lines = visit.caller().event_progress(visit.id()?).await?;
     let (event, payload) = visit.caller().event_with_optional_payload(visit.id()?).await?;
     let push = payload.as_ref().and_then(|payload| serde_json::from_str::<PushEvent>(payload.as_str()).ok());
-    let missing = match visit.admin() {
-        Ok(app) if event.missing_builds > 0 => build_list::missing_of_event(app, event.event_id).await?,
-        _ => Vec::new(),
-    };
+    let mut actions = HashMap::new();
+    if visit.is_admin() && event.missing_builds > 0 {
+        for build in build_list::missing_of_event(visit.admin()?, event.event_id).await? {
+            actions.insert(build.endpoint_id, builds::actions(&visit, &build).await?);
+        }
+    }
     let screen = match PushRow::of(&event) {
         Some(row) => Screen::new(&row.change.title)
             .section("pushes")
@@ -128,7 +133,7 @@ async fn show(visit: Visit) -> PageResult {
     Ok(screen.show_live(html! {
         div.split {
             div.stack {
-                (ui::card("Webhooks and builds", progress_table(&visit, &lines, &missing)))
+                (ui::card("Webhooks and builds", progress_table(&lines, &actions)))
                 @if let Some(push) = &push { (commits(push)) }
                 @if let Some(payload) = &payload { (ui::collapsed("Payload", ui::body(payload.as_str()))) }
             }
@@ -157,7 +162,8 @@ fn delivery_counts(EventView { statuses, .. }: &EventView) -> Markup {
     }
 }
 
-fn progress_table(visit: &Visit, lines: &[EndpointProgress], missing: &[ExpectedBuildView]) -> Markup {
+/// `actions` are those for missing builds, by endpoint.
+fn progress_table(lines: &[EndpointProgress], actions: &HashMap<Uuid, Markup>) -> Markup {
     if lines.is_empty() {
         let advice = html! { p { "An administrator can add one, and send it earlier events with a backfill." } };
         return ui::empty("No endpoint subscribes to this event", advice);
@@ -176,9 +182,7 @@ fn progress_table(visit: &Visit, lines: &[EndpointProgress], missing: &[Expected
                     }
                     small { bdi { (ui::with_code(&line.description())) } }
                     @for note in &line.notes { small { bdi { (ui::with_code(note)) } } }
-                    @if let Some(build) = missing.iter().find(|build| build.endpoint_id == line.endpoint_id) {
-                        div.row.build-actions { (builds::actions(visit, build)) }
-                    }
+                    @if let Some(actions) = actions.get(&line.endpoint_id) { (actions) }
                 };
                 @let link = html! {
                     @let label = if line.covered_by.is_some() && !line.is_cancelled { "Open later build" } else { "Open build" };

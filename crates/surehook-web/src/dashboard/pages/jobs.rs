@@ -34,7 +34,7 @@ async fn list(visit: Visit) -> PageResult {
                 @for job in jobs {
                     tr data-key=(job.job_id) {
                         td { a.row-link href=(links::job(job.job_id)) { (title(job)) } }
-                        td { (state_badge(job.state)) }
+                        td { (state_badge(job)) }
                         td { (progress(job)) }
                         td { (ui::time(job.created_at)) }
                     }
@@ -70,7 +70,7 @@ async fn show(visit: Visit) -> PageResult {
     };
     let screen = Screen::new(title(&job))
         .parent("jobs", "Jobs")
-        .subtitle(html! { (state_badge(job.state)) span { "Started " (ui::time(job.created_at)) } })
+        .subtitle(html! { (state_badge(&job)) span { "Started " (ui::time(job.created_at)) } })
         .actions(actions);
     Ok(screen.show_live(html! {
         (ui::card("Progress", html! {
@@ -80,6 +80,7 @@ async fn show(visit: Visit) -> PageResult {
                 @if job.kind != JobKind::Purge { "A webhook that runs out of attempts becomes a dead letter." }
                 @if let Some(obstacle) = &job.waiting_for { "It waits for " (obstacle) "." }
             }
+            (failures(&job))
             (skipped(&job.skipped))
             @if let Some(error) = &job.last_error { (ui::notice(Tone::Bad, ui::prose(error))) }
         }))
@@ -110,12 +111,21 @@ fn progress(job: &JobView) -> String {
     format!("{} of {} {}", ui::number(job.items_done), ui::number(job.items_total), job.done_word())
 }
 
-fn state_badge(state: JobState) -> Markup {
-    let tone = match state {
-        JobState::Running => Tone::Busy,
-        JobState::Done => Tone::Good,
-        JobState::Cancelled => Tone::Neutral,
-        JobState::Failed => Tone::Bad,
+fn failures(job: &JobView) -> Markup {
+    let Some(failed) = job.items_failed.filter(|failed| *failed > 0) else { return html! {} };
+    let letters = links::with_query("dead-letters", [("endpoint", job.endpoint_name.as_deref().unwrap_or_default())]);
+    let summary = format!("{} of {} could not be delivered.", ui::number(failed), ui::number(job.items_done));
+    ui::notice(Tone::Bad, html! { p { (summary) " " a href=(letters) { "See the dead letters" } } })
+}
+
+fn state_badge(job: &JobView) -> Markup {
+    let tone = match (job.state, job.items_failed) {
+        (JobState::Done, Some(failed @ 1..)) => return ui::badge(Tone::Bad, format!("{} failed", ui::number(failed))),
+        (JobState::Running, _) => Tone::Busy,
+        (JobState::Done, _) if job.kind == JobKind::Purge => Tone::Good,
+        // The other jobs are done when they have queued their webhooks, which can still fail.
+        (JobState::Done | JobState::Cancelled, _) => Tone::Neutral,
+        (JobState::Failed, _) => Tone::Bad,
     };
-    ui::badge(tone, ui::label(state.as_str()))
+    ui::badge(tone, ui::label(job.state.as_str()))
 }

@@ -5,7 +5,7 @@ use surehook_app::builds::ExpectationState;
 use surehook_app::builds::unbuilt_heads::{HEADS_LISTED_MAX, UnbuiltHeadView};
 
 use super::ui::{self, Tone};
-use super::{Visit, links};
+use super::{Visit, builds, links};
 
 const TITLE: &str = "Found by the check of builds";
 
@@ -48,5 +48,7 @@ fn item(visit: &Visit, head: &UnbuiltHeadView, names_endpoint: bool) -> Markup {
 
     let id = head.head_id.to_string();
     let dismiss = links::with_query("builds/dismiss", [("endpoint", head.endpoint.as_str()), ("event", id.as_str())]);
-    ui::issue(&id, tone, description, html! { @if is_missing { (visit.button(&dismiss, "Dismiss")) } })
+    let button =
+        builds::dismiss_button(visit, &dismiss, &format!("{} {}", head.repository, head.subject()), &head.commit);
+    ui::issue(&id, tone, description, html! { @if is_missing { (button) } })
 }

@@ -178,6 +178,7 @@ fn detail_text(job: &JobView, now: Timestamp) -> String {
     rows.extend(job.since.map(|since| ("since", since.to_string())));
     rows.extend(job.until.map(|until| ("until", until.to_string())));
     rows.extend([("items", job.items_total.to_string()), (job.done_word(), job.items_done.to_string())]);
+    rows.extend(job.items_failed.filter(|items| *items > 0).map(|items| ("dead letters", items.to_string())));
     rows.extend(
         job.skipped.iter().map(|(reason, items)| ("skipped", format!("{items} ({})", reason.replace('_', " ")))),
     );

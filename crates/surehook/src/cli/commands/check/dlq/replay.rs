@@ -107,6 +107,9 @@ fn preview_text(preview: &ReplayPreview) -> String {
     }
     let matching = count(preview.letters, "dead letter", "dead letters");
     let mut lines = vec![format!("Would replay {} of {matching}.", preview.replayable)];
+    if preview.outdated > 0 {
+        lines.push(format!("Outdated: {}. The receiver may build or deploy an older commit.", preview.outdated));
+    }
     lines.extend(skipped_lines("Would skip", &preview.skipped));
     format!("{}\n\n{}\nNothing was changed.", trimmed(&table), lines.join("\n"))
 }

@@ -1,0 +1,187 @@
+//! The dashboard's buttons that send a webhook again: each that is offered works, and the page shows its result.
+
+use serde_json::json;
+use surehook_app::deliveries::{self, replay};
+use surehook_app::endpoints;
+use surehook_test_app::{TestApp, request};
+use surehook_testkit::receiver::{MockResponse, Receiver};
+
+use crate::browser::Browser;
+use crate::builds::deadlines::{deliver_commit, prepare};
+use crate::builds::resending::last_delivery;
+use crate::problems::{assert_reported, observed_app};
+use crate::support::test_app;
+
+const MISSING: &str = "/-/builds?state=missing";
+
+/// The row of a table that contains this text.
+fn row<'a>(page: &'a str, text: &str) -> &'a str {
+    let mut rows = page.split("<tr").skip(1).map(|rest| rest.split("</tr>").next().unwrap());
+    rows.find(|row| row.contains(text)).unwrap_or_else(|| panic!("no row has {text}: {page}"))
+}
+
+/// The form of the first button with this label.
+fn form_of<'a>(html: &'a str, label: &str) -> &'a str {
+    let (before, _) = html.split_once(&format!(">{label}</button>")).unwrap_or_else(|| panic!("no {label}: {html}"));
+    before.rsplit_once("<form").unwrap().1
+}
+
+/// Presses a button, and returns the path of the next page.
+async fn press(browser: &Browser<'_>, html: &str, label: &str) -> String {
+    let form = form_of(html, label);
+    let after = |start: &str| form.split_once(start).unwrap().1.split('"').next().unwrap().replace("&amp;", "&");
+    let fields = ["csrf", "back"].map(|name| (name, after(&format!("name=\"{name}\" value=\""))));
+    let body = url::form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
+    let response = browser.submit(&format!("/-/{}", after("action=\"")), &body).await;
+    let location = response.headers["location"].to_str().unwrap();
+    format!("/-/{}", location.trim_start_matches(['.', '/', '-']))
+}
+
+/// An endpoint `ci` whose receiver rejects the first push to `main`, and accepts the second. Returns the first commit.
+async fn outdate_a_dead_letter(test: &TestApp, receiver: &Receiver) -> String {
+    let checkout = prepare(test, "app", receiver, json!({ "max_attempts": 1 })).await;
+    receiver.respond_to_all(MockResponse::status(400));
+    let old = deliver_commit(test, &checkout, "main", "1").await;
+    deliver_commit(test, &checkout, "topic", "2").await;
+    receiver.respond_to_all(MockResponse::status(200));
+    deliver_commit(test, &checkout, "main", "3").await;
+    old
+}
+
+#[tokio::test]
+async fn a_missing_build_is_redelivered_under_a_new_id_and_its_row_stays_in_place() {
+    let receiver = Receiver::accepting().await;
+    let test = observed_app().await;
+    let worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let checkout = prepare(&test, "app", &receiver, json!({})).await;
+    let older = deliver_commit(&test, &checkout, "main", "1").await[..7].to_owned();
+    let original = last_delivery(&test).await.delivery;
+    let newer = deliver_commit(&test, &checkout, "topic", "2").await[..7].to_owned();
+    assert_eq!(check.states_after(2).await, "missing missing");
+
+    assert!(assert_reported(&test, "build_missing").await["details"].as_str().unwrap().contains("--new-id"));
+    let notes = deliveries::explain(&test.app, original).await.unwrap().diagnosis.notes;
+    let advice = Vec::from_iter(notes.iter().filter(|note| note.contains("delivery redeliver")));
+    assert!(!advice.is_empty() && advice.iter().all(|note| note.ends_with(" --new-id")), "{notes:?}");
+
+    worker.stop().await;
+    let browser = Browser::sign_in(&test).await;
+    let next = press(&browser, row(&browser.page(MISSING).await, &older), "Redeliver with a new id").await;
+    let page = browser.page(&next).await;
+    assert!(row(&page, &older).contains("Redelivery queued") && !row(&page, &older).contains("/redeliver"), "{page}");
+
+    let _worker = test.start_worker();
+    let requests = receiver.wait_for(3).await;
+    assert_eq!(requests[2].text(), requests[0].text());
+    assert_ne!(requests[2].header("x-webhook-id"), requests[0].header("x-webhook-id"));
+
+    assert_eq!(check.states_after(0).await, "missing missing");
+    let page = browser.page(MISSING).await;
+    assert_eq!([&older, &newer].map(|commit| row(&page, commit).contains("Redelivered")), [true, false]);
+    assert!(page.find(&newer) < page.find(&older), "{page}");
+    assert!(form_of(row(&page, &older), "Dismiss").contains(&format!("build of app main at {older}?")), "{page}");
+}
+
+#[tokio::test]
+async fn a_redelivery_is_offered_only_as_it_would_be_accepted() {
+    let receiver = Receiver::accepting().await;
+    let test = observed_app().await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let checkout = prepare(&test, "app", &receiver, json!({ "send": "never" })).await;
+    let old = deliver_commit(&test, &checkout, "main", "1").await;
+    let old_id = last_delivery(&test).await.delivery;
+    let new = deliver_commit(&test, &checkout, "main", "2").await;
+    assert_eq!(check.states_after(2).await, "missing missing");
+
+    let browser = Browser::sign_in(&test).await;
+    let page = browser.page(MISSING).await;
+    assert!(row(&page, &old[..7]).contains(">Outdated<") && !row(&page, &old[..7]).contains("/redeliver"), "{page}");
+    press(&browser, row(&page, &new[..7]), "Redeliver").await;
+    assert!(receiver.wait_for(1).await[0].text().contains(&new));
+
+    let path = format!("/-/deliveries/{old_id}");
+    let page = browser.page(&path).await;
+    assert!(!page.contains(">Redeliver<") && !page.contains("delivery redeliver"), "{page}");
+    assert!(form_of(&page, "Redeliver out of order").contains("data-confirm"));
+    let next = press(&browser, &page, "Redeliver out of order").await;
+    let sent = &receiver.wait_for(2).await[1];
+    assert!(sent.text().contains(&format!("\"after\":\"{old}\"")));
+    assert_eq!(next, format!("/-/deliveries/{}", sent.header("x-webhook-id").unwrap()));
+
+    test.drained().await;
+    endpoints::remove(&test.app, "ci").await.unwrap();
+    assert!(!browser.page(&path).await.contains("/redeliver"));
+}
+
+#[tokio::test]
+async fn outdated_dead_letters_are_marked_and_their_replay_asks_first() {
+    let receiver = Receiver::accepting().await;
+    let test = test_app().await;
+    let _worker = test.start_worker();
+    let old = outdate_a_dead_letter(&test, &receiver).await;
+
+    let browser = Browser::sign_in(&test).await;
+    for path in ["", "/replay", "/replay?force=on"] {
+        let page = browser.page(&format!("/-/dead-letters{path}")).await;
+        assert_eq!([&old[..7], ">topic<"].map(|text| row(&page, text).contains(">Outdated<")), [true, false], "{path}");
+    }
+
+    let skipping = browser.page("/-/dead-letters/replay").await;
+    assert!(!form_of(&skipping, "Replay 1 dead letter").contains("data-confirm"));
+    let including = browser.page("/-/dead-letters/replay?force=on").await;
+    assert!(form_of(&including, "Replay 2 dead letters").contains("data-confirm=\"This sends 1 outdated event after"));
+
+    let forced = json!({ "filter": { "all": true }, "options": { "force": true } });
+    let preview = replay::preview(&test.app, request(forced.clone())).await.unwrap();
+    assert_eq!((preview.replayable, preview.outdated), (2, 1));
+    assert_eq!(test.replay_many(forced).await["items_done"], 2);
+}
+
+#[tokio::test]
+async fn the_dead_letters_of_a_removed_endpoint_can_only_be_dismissed() {
+    let receiver = Receiver::accepting().await;
+    let test = test_app().await;
+    let _worker = test.start_worker();
+    outdate_a_dead_letter(&test, &receiver).await;
+    let endpoint_id = last_delivery(&test).await.endpoint;
+    endpoints::remove(&test.app, "ci").await.unwrap();
+
+    let browser = Browser::sign_in(&test).await;
+    let page = browser.page("/-/dead-letters").await;
+    assert!(page.contains(">Review and dismiss<") && page.contains(">Endpoint removed<"), "{page}");
+    assert!(!page.contains("Review and replay") && !page.contains("Edit endpoint"), "{page}");
+
+    let review = browser.page(&format!("/-/dead-letters/replay?endpoint={endpoint_id}")).await;
+    assert!(!review.contains("action=\"dead-letters/replay"), "{review}");
+    press(&browser, &review, "Dismiss 2 dead letters").await;
+    assert_eq!(test.count("SELECT count(*) FROM outbox_dlq WHERE state = 'dismissed'").await, 2);
+}
+
+#[tokio::test]
+async fn a_job_shows_how_many_of_its_webhooks_have_failed_again() {
+    for on_dead in ["skip", "block"] {
+        let receiver = Receiver::with_responses([], MockResponse::status(400)).await;
+        let test = test_app().await;
+        let _worker = test.start_worker();
+        let checkout = prepare(&test, "app", &receiver, json!({ "max_attempts": 1, "on_dead": on_dead })).await;
+        checkout.commit("file", "1").await;
+        test.push(&checkout, "HEAD:refs/heads/main").await;
+        test.until("EXISTS (SELECT FROM outbox_dlq)").await;
+
+        let browser = Browser::sign_in(&test).await;
+        let replay = async |state: &str| {
+            let job = test.replay_many(json!({ "filter": { "endpoint": "ci" } })).await;
+            test.until(&format!("EXISTS (SELECT FROM outbox_dlq WHERE state = '{state}' AND replays > 0)")).await;
+            browser.page(&format!("/-/jobs/{}", job["job_id"].as_str().unwrap())).await
+        };
+        let page = replay("dead").await;
+        assert!(page.contains("badge bad\">1 failed<") && !page.contains(">Done<"), "{on_dead}: {page}");
+        assert!(!browser.page("/-/jobs").await.contains("badge good"));
+
+        receiver.respond_to_all(MockResponse::status(200));
+        let page = replay("delivered").await;
+        assert!(page.contains(">Done<") && !page.contains("could not be delivered"), "{on_dead}: {page}");
+    }
+}
