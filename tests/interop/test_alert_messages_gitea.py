@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from harness import gitea, watch
+from harness.dashboard import Dashboard
 from harness.processes import TIMEOUT_S, wait_for
 from harness.web import Request, recorder
 
@@ -129,6 +130,41 @@ def test_a_lost_pull_request(team: Team) -> None:
     team.finish("web", sha)
     team.message(f"Built late, and passed: acme/web pull request {number}\n")
     assert team.server.surehook("alert", "list") == []
+
+    resolve_a_pull_request_in_the_dashboard(team)
+
+
+def resolve_a_pull_request_in_the_dashboard(team: Team) -> None:
+    dashboard = Dashboard(team.server.surehook)
+    team.enable_actions("web", False)
+    number, first = team.open_pull_request("web", "pay")
+
+    def missing_row(sha: str, *parts: str) -> str:
+        parts = (f"pull request {number}<", sha[:7], *parts)
+        return wait_for(f"a row with {parts}", lambda: dashboard.row("builds?state=missing", *parts))
+
+    row = missing_row(first, ">Add pay<")
+    assert "/redeliver" not in row, "the endpoint has no URL"
+    [event] = re.findall(r'href="(events/[^"]+)"', row)
+    assert f'/acme/web/pulls/{number}" rel="noreferrer">Open pull request<' in dashboard.open(event)
+
+    with recorder() as (url, requests):
+        team.server.surehook("endpoint", "set", "acme-builds", "--url", url, "--allow-private")
+        dashboard.press(missing_row(first), "Redeliver")
+        dashboard.press(missing_row(first, "Redelivered", "new id</button>"), "Redeliver with a new id")
+        wait_for("both webhooks", lambda: len(requests) == 2)
+        assert [request.payload["pull_request"]["head"]["sha"] for request in requests] == [first, first]
+        assert len({request.headers["x-gitea-delivery"] for request in requests}) == 2
+
+    second = team.commit("web", "refund.c", branch="pay")
+    assert ">Redeliver<" in missing_row(second)
+    outdated = missing_row(first, ">Outdated<")
+    assert "/redeliver" not in outdated
+
+    assert f"acme/web pull request {number} at {first[:7]}?" in outdated
+    dashboard.press(outdated, "Dismiss")
+    missing = team.server.surehook("build", "list", "--state=missing")
+    assert [build["commit"] for build in missing if build["ref"] == f"refs/pull/{number}/head"] == [second]
 
 
 def test_a_hung_build(team: Team) -> None:

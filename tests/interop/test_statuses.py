@@ -6,12 +6,14 @@ creates, each listed status, and the commit's state.
 
 import urllib.error
 import urllib.request
+from pathlib import Path
 
 import pytest
 from harness.api import Api
+from harness.dashboard import Dashboard
 from harness.history import Clone
 from harness.processes import environment, free_port, installed, run, server, wait_for
-from harness.surehook import SECRET, Repository
+from harness.surehook import SECRET, Repository, Surehook
 from harness.web import call
 
 PYGITHUB = ["bin/python", "statuses.py"]
@@ -93,3 +95,34 @@ def test_the_receiver_links_its_log_for_those_who_hold_a_token(surehook, reposit
             assert log.read() == b"built\n"
         with pytest.raises(urllib.error.HTTPError, match="401"):
             call(url)
+
+
+@pytest.mark.receive
+def test_the_dashboard_restarts_a_build_whose_webhook_the_receiver_has_accepted(
+    surehook: Surehook, repository: Repository, clone: Clone, tmp_path: Path
+) -> None:
+    port, token, runs = free_port(), tmp_path / "token", tmp_path / "runs"
+    token.write_text(repository.status_token())
+    command = [*surehook.command, "receive", f"--listen=127.0.0.1:{port}", f"--secret={SECRET}"]
+    command.append(f"--exec=echo built >> {runs}")
+    missing = f"builds?state=missing&endpoint={repository.name}"
+
+    # Without a status URL, the receiver reports nothing.
+    with server(command, port, tmp_path / "first.log"):
+        options = ["--expect-status=surehook/receive", "--expect-within=1s"]
+        repository.add_endpoint(f"http://127.0.0.1:{port}/", "native", *options)
+        clone.commit("Initial commit", "README.md")
+        commit = clone.push("first push").commit
+        wait_for("the first run", runs.exists)
+        wait_for("the missing build", lambda: repository.build_states() == ["missing"])
+
+    report = ["--status-url", surehook.status_url, "--status-token-file", token]
+    with server([*command, *report], port, tmp_path / "second.log"):
+        dashboard = Dashboard(surehook)
+        dashboard.press(dashboard.row(missing, commit[:7]), "Redeliver with a new id")
+        wait_for("the second run", lambda: runs.read_text() == "built\n" * 2)
+        wait_for("the result", lambda: repository.build_states() == ["finished"])
+
+    responses = [repository.attempts(delivery)[-1]["status_code"] for delivery in repository.finished_deliveries(1)]
+    assert responses == [202, 202]
+    assert dashboard.row(missing, commit[:7]) == ""
