@@ -1,16 +1,19 @@
 //! Lists and shows events. Repository tokens can use these pages.
 
+use std::collections::HashMap;
+
 use maud::{Markup, Render as _, html};
 use surehook_app::deliveries::DeliveryStatus;
-use surehook_app::pushes::build_list::{self, ExpectedBuildView};
+use surehook_app::pushes::build_list;
 use surehook_app::pushes::events::{EventQuery, EventView};
 use surehook_app::pushes::progress::EndpointProgress;
 use surehook_app::wording::count;
 use surehook_core::model::pushes::payload::PushEvent;
 use surehook_core::model::state::StateWord as _;
+use uuid::Uuid;
 
 use super::pushes::{self, PushRow, filter_fields, query};
-use super::ui::{self, Icon, Tone};
+use super::ui::{self, Field, Icon, Tone};
 use super::{PageResult, Reply, Routes, Screen, Visit, builds, links, page, status};
 
 const COMMITS_SHOWN: usize = 20;
@@ -48,16 +51,24 @@ fn other_row(event: &EventView) -> Markup {
 }
 
 async fn list(visit: Visit) -> PageResult {
-    let screen = Screen::new("Events").subtitle("Pushes and other events, and whether their webhooks arrived.");
-    let mut found =
-        async { visit.caller().events(EventQuery { outcomes: true, ..query(&visit)? }, visit.page()).await }.await;
+    let screen = Screen::new("Events")
+        .subtitle("Pushes and other events, and whether their webhooks arrived.")
+        .tab_parameter("show");
+    let found = async {
+        let [event_type, aggregate_id] = ["event_type", "aggregate_id"].map(|name| visit.params().optional(name));
+        let query = EventQuery { event_type, aggregate_id, outcomes: true, ..query(&visit)? };
+        visit.caller().events(query, visit.page()).await
+    };
+    let mut found = found.await;
     // They are hidden from the page that was read, because no index skips them.
+    let shows_all = visit.params().has("show") || visit.params().has("event_type");
     let hidden = match &mut found {
-        Ok(page) if !visit.params().has("show") => page.items.extract_if(.., |event| event.is_unused_webhook()).count(),
+        Ok(page) if !shows_all => page.items.extract_if(.., |event| event.is_unused_webhook()).count(),
         _ => 0,
     };
     let show_all = links::with_query("events", visit.params().pairs().chain([("show", "all")]));
-    visit.list(screen, filter_fields(&visit), found, |events| html! {
+    let fields = html! { (filter_fields(&visit)) (type_and_aggregate_fields(&visit)) };
+    visit.list(screen, fields, found, |events| html! {
         @if !events.is_empty() {
             (table(events))
         } @else if hidden == 0 && visit.is_filtered() {
@@ -74,6 +85,17 @@ async fn list(visit: Visit) -> PageResult {
     })
 }
 
+/// The filters that find an application's events. A repository token sees none of those.
+pub(super) fn type_and_aggregate_fields(visit: &Visit) -> Markup {
+    let params = visit.params();
+    html! {
+        (Field::new("event_type", "Event type").input(params.text("event_type")))
+        @if visit.is_admin() || params.has("aggregate_id") {
+            (Field::new("aggregate_id", "Aggregate id").input(params.text("aggregate_id")))
+        }
+    }
+}
+
 /// The target of the link that `git push` prints.
 async fn open_push(visit: Visit) -> PageResult {
     Ok(Reply::redirect(match visit.caller().events(query(&visit)?, visit.page()).await?.items.as_slice() {
@@ -86,10 +108,12 @@ async fn show(visit: Visit) -> PageResult {
     let lines = visit.caller().event_progress(visit.id()?).await?;
     let (event, payload) = visit.caller().event_with_optional_payload(visit.id()?).await?;
     let push = payload.as_ref().and_then(|payload| serde_json::from_str::<PushEvent>(payload.as_str()).ok());
-    let missing = match visit.admin() {
-        Ok(app) if event.missing_builds > 0 => build_list::missing_of_event(app, event.event_id).await?,
-        _ => Vec::new(),
-    };
+    let mut actions = HashMap::new();
+    if visit.is_admin() && event.missing_builds > 0 {
+        for build in build_list::missing_of_event(visit.admin()?, event.event_id).await? {
+            actions.insert(build.endpoint_id, builds::actions(&visit, &build).await?);
+        }
+    }
     let screen = match PushRow::of(&event) {
         Some(row) => Screen::new(&row.change.title)
             .section("pushes")
@@ -109,7 +133,7 @@ async fn show(visit: Visit) -> PageResult {
     Ok(screen.show_live(html! {
         div.split {
             div.stack {
-                (ui::card("Webhooks and builds", progress_table(&visit, &lines, &missing)))
+                (ui::card("Webhooks and builds", progress_table(&lines, &actions)))
                 @if let Some(push) = &push { (commits(push)) }
                 @if let Some(payload) = &payload { (ui::collapsed("Payload", ui::body(payload.as_str()))) }
             }
@@ -138,7 +162,8 @@ fn delivery_counts(EventView { statuses, .. }: &EventView) -> Markup {
     }
 }
 
-fn progress_table(visit: &Visit, lines: &[EndpointProgress], missing: &[ExpectedBuildView]) -> Markup {
+/// `actions` are those for missing builds, by endpoint.
+fn progress_table(lines: &[EndpointProgress], actions: &HashMap<Uuid, Markup>) -> Markup {
     if lines.is_empty() {
         let advice = html! { p { "An administrator can add one, and send it earlier events with a backfill." } };
         return ui::empty("No endpoint subscribes to this event", advice);
@@ -155,11 +180,9 @@ fn progress_table(visit: &Visit, lines: &[EndpointProgress], missing: &[Expected
                         }
                         (ui::badge(tone, ui::label(line.word())))
                     }
-                    small { bdi { (line.description()) } }
-                    @for note in &line.notes { small { bdi { (note) } } }
-                    @if let Some(build) = missing.iter().find(|build| build.endpoint_id == line.endpoint_id) {
-                        div.row.build-actions { (builds::actions(visit, build)) }
-                    }
+                    small { bdi { (ui::with_code(&line.description())) } }
+                    @for note in &line.notes { small { bdi { (ui::with_code(note)) } } }
+                    @if let Some(actions) = actions.get(&line.endpoint_id) { (actions) }
                 };
                 @let link = html! {
                     @let label = if line.covered_by.is_some() && !line.is_cancelled { "Open later build" } else { "Open build" };
@@ -193,7 +216,12 @@ fn commits(push: &PushEvent) -> Markup {
 }
 
 fn details(event: &EventView, push: Option<&PushEvent>) -> Markup {
-    let mut facts = vec![("Type", event.event_type.render()), ("Recorded", ui::local_time(event.created_at, "exact"))];
+    let filter = |name: &str, value: &str| html! { a href=(links::with_query("events", [(name, value)])) { (value) } };
+    let mut facts = vec![
+        ("Type", filter("event_type", &event.event_type)),
+        ("Aggregate id", html! { @if event.change.is_none() { (filter("aggregate_id", &event.aggregate_id)) } }),
+        ("Recorded", ui::local_time(event.created_at, "exact")),
+    ];
     if let Some(push) = push {
         facts.extend([
             ("Pusher", html! { @if let Some(pusher) = &push.pusher { (pusher.name) } }),
