@@ -23,7 +23,7 @@ SELECT e.endpoint_id, e.name, e.state, e.has_owner, e.is_for_alerts, e.gone_reas
        lanes.queued + coalesce(staged.events, 0) AS pending, least(heads.since, staged.since) AS oldest_pending_at,
        coalesce(staged.events, 0) AS staged, staged.since AS staged_since,
        lanes.lanes_with_work, lanes.lanes_due, lanes.due_since, lanes.lanes_failing, lanes.lanes_blocked,
-       lanes.next_try_at, failing.last_error, failing.last_error_at,
+       lanes.lanes_parked, lanes.next_try_at, failing.last_error, failing.last_error_at,
        (SELECT count(*) FROM (SELECT FROM outbox_lanes
                                WHERE e.is_detailed AND endpoint_id = e.endpoint_id AND held_since IS NOT NULL
                                ORDER BY lane_id LIMIT {COUNTED_MAX}) AS held) AS lanes_held,
@@ -55,11 +55,11 @@ SELECT e.endpoint_id, e.name, e.state, e.has_owner, e.is_for_alerts, e.gone_reas
  CROSS JOIN LATERAL (
            SELECT coalesce(sum(last_seq - done_seq - is_blocked::integer), 0)::bigint AS queued,
                   count(*) AS lanes_with_work, count(last_error) AS lanes_failing,
-                  count(*) FILTER (WHERE is_blocked) AS lanes_blocked,
+                  count(*) FILTER (WHERE is_blocked) AS lanes_blocked, count(parked_for) AS lanes_parked,
                   count(*) FILTER (WHERE ready_at <= statement_timestamp()) AS lanes_due,
                   min(ready_at) FILTER (WHERE ready_at <= statement_timestamp()) AS due_since,
                   min(ready_at) FILTER (WHERE attempts > 0 AND owner IS NULL AND ready_at < 'infinity') AS next_try_at
-             FROM (SELECT last_seq, done_seq, ready_at, attempts, owner, last_error, {IS_BLOCKED} AS is_blocked
+             FROM (SELECT last_seq, done_seq, ready_at, attempts, owner, last_error, parked_for, {IS_BLOCKED} AS is_blocked
                      FROM outbox_lanes WHERE endpoint_id = e.endpoint_id AND ready_at IS NOT NULL
                     ORDER BY ready_at LIMIT {COUNTED_MAX}) AS l) AS lanes
  -- The oldest pending delivery, in the lanes that are due first and those due last, which are blocked or backing off.

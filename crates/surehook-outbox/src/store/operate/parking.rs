@@ -2,7 +2,8 @@
 //!
 //! A backup has push 1 to `main` pending, and the receiver has since got pushes 1 to 3. The restore *parks* the lane, so
 //! no worker claims it. Pushes 2 and 3 are captured again, and [`release`] then leaves only push 3 in the lane. The
-//! others become dead letters, because nobody knows whether they have arrived.
+//! others become dead letters, because nobody knows whether they have arrived. They alert until a person sends or
+//! dismisses them: the newest push may not replace them, as when it has a skip marker.
 //!
 //! Two kinds of endpoint are not parked. One with `on_dead = block` needs every event in order, and one that withholds
 //! its webhooks sends none.

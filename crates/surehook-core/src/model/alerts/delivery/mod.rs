@@ -35,6 +35,9 @@ pub const KINDS: [Kind; 6] = [
 /// The details of `workers_away`.
 pub const WORKERS_AWAY: &str = "deliveries are due, and no worker has been alive for 30 seconds";
 
+const AWAITS_CAPTURE: &str = "; after the restore, it waits until its repository can be read. \
+    Restore that repository's files, or remove it with `surehook repo detach`";
+
 /// A worker is alive for this long after its heartbeat.
 const ALIVE_FOR: SignedDuration = SignedDuration::from_secs(10);
 /// The time that a restart gets before due work without a worker is a problem.
@@ -114,6 +117,8 @@ pub struct EndpointFacts {
     pub lanes_blocked: i64,
     /// The lanes in which new events wait for a backfill.
     pub lanes_held: i64,
+    /// The lanes that wait for their repository's capture after a restore.
+    pub lanes_parked: i64,
     /// The earliest scheduled retry.
     pub next_try_at: Option<Timestamp>,
 
@@ -297,6 +302,7 @@ impl EndpointFacts {
         if let Some(since) = self.oldest_pending_at.filter(|since| has_lasted(Some(*since), pending_max, now)) {
             let cause = match self.state {
                 Some(EndpointState::Paused) => "; the endpoint is paused, and delivery is stopped until you resume it",
+                _ if self.lanes_parked > 0 => AWAITS_CAPTURE,
                 _ => &response,
             };
             let details = format!("endpoint {name} has had a delivery pending since {}{cause}", minute(since));

@@ -131,6 +131,7 @@ fn the_details_name_the_latest_response() {
     for (endpoint, expected) in [
         (letters(1), format!("has 1 dead letter {failed}")),
         (letters(1_001), format!("has more than 1000 dead letters {failed}")),
+        (EndpointFacts { lanes_parked: 1, ..refused.clone() }, format!("{pending}{AWAITS_CAPTURE}")),
         (refused.clone(), format!("{pending}; the last response was HTTP 503")),
         (
             EndpointFacts { state: PAUSED, ..refused },

@@ -65,9 +65,9 @@ impl Kind {
         let fill_in = |step: &str| step.replace("DELIVERY", &delivery).replace("{name}", name);
 
         let mut steps = self.steps(facts.cause);
-        // The first step of these kinds only leads to the delivery. Behind a failed proxy, it has no response.
+        // The first step of these kinds only leads to the delivery. It has no response if it was not sent.
         let is_about_delivery = matches!(self, Self::DeadLetters | Self::EndpointFailing);
-        if is_about_delivery && facts.delivery_id.is_some() && facts.cause != Cause::Proxy {
+        if is_about_delivery && facts.delivery_id.is_some() && !matches!(facts.cause, Cause::Proxy | Cause::Restored) {
             steps[0] = EXPLAIN;
         }
         steps.into_iter().map(fill_in).collect()
@@ -84,6 +84,12 @@ impl Kind {
             ],
             (Cause::Proxy, DeadLetters) => vec![PROXY_FIX, "Then replay them: surehook dlq replay --endpoint {name}"],
             (Cause::Proxy, _) => [&[PROXY_FIX], self.remedy()].concat(),
+            (Cause::Restored, DeadLetters) => vec![
+                "List them: surehook dlq list --endpoint {name}",
+                "After a restore, only the newest push of each ref is sent. If the receiver needs the earlier ones too: \
+                 surehook dlq replay --endpoint {name} --reason outdated --force",
+                "Otherwise: surehook dlq dismiss --endpoint {name} --reason outdated",
+            ],
             (Cause::Timeout, CircuitOpen | DeadLetters | EndpointFailing | OldestPending) => {
                 // It precedes the step that sends the webhook again.
                 let mut steps = self.remedy().to_vec();

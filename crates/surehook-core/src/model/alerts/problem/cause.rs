@@ -67,6 +67,7 @@ causes! {
     NotSent = "request cannot be built",
     RowMissing = "stored webhook missing",
     CrashedWorker = "workers crashed while sending",
+    Restored = "not sent after a restore",
 
     // Builds
     NoStatus = "no status",

@@ -17,12 +17,14 @@ WITH RECURSIVE dead AS (
     SELECT q.delivery_id, q.endpoint_id, q.event_id, q.event_created_at
       FROM dead AS f
      CROSS JOIN LATERAL (
-           SELECT delivery_id, endpoint_id, ordering_key, event_id, event_created_at, event_type, lane_id, seq
+           SELECT delivery_id, endpoint_id, ordering_key, event_id, event_created_at, event_type, lane_id, seq, reason
              FROM outbox_dlq
             -- BETWEEN selects outbox_dlq_of_endpoint. An equality would allow a scan of all dead letters by time.
             WHERE endpoint_id BETWEEN f.endpoint_id AND f.endpoint_id AND state = 'dead' AND NOT is_outdated
             ORDER BY endpoint_id DESC, failed_at DESC LIMIT $1) AS q
      WHERE outbox_is_repository_event(q.event_type)
+       -- A letter that a restore has left is outdated from the start, so its mark would prevent any alert.
+       AND q.reason <> 'outdated'
        -- A letter that blocks an ordered lane still needs an operator. An unordered lane has the event's id as its key.
        AND (q.ordering_key = q.event_id::text OR NOT {BLOCKS_LANE})
 )
