@@ -216,6 +216,15 @@ fn create_request(name: &str, mut values: Values) -> Result<CreateEndpoint, AppE
     Ok(CreateEndpoint { name: name.into(), format, alerts, backfill_since: None, settings })
 }
 
+/// Whether a stored endpoint receives every kind of event, but a new one with its settings would get only pushes.
+pub(super) fn would_imply_pushes(name: &str, values: &Values) -> bool {
+    create_request(name, values.clone()).is_ok_and(|mut request| {
+        let has_types = request.settings.event_types.is_some();
+        request.default_to_pushes();
+        !has_types && request.settings.event_types.is_some() && request.implies_pushes()
+    })
+}
+
 fn take_headers(values: &mut Values) -> Result<BTreeMap<String, String>, AppError> {
     let mut headers = BTreeMap::new();
     for key in Vec::from_iter(values.keys().cloned()) {

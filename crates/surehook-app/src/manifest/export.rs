@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use super::references::is_optional;
 use super::scopes::{self, ALLOW_MISSING};
 use super::values::{is_secret, key_text, name_text, value_text};
-use super::{Kind, MANIFEST_BYTES_MAX, read_installation, repositories};
+use super::{Kind, MANIFEST_BYTES_MAX, endpoints, read_installation, repositories};
 use crate::views::mask::Mask;
 use crate::{App, AppError};
 
@@ -53,6 +53,9 @@ pub async fn export(app: &App) -> Result<Exported, AppError> {
             };
             let comment = if is_optional(key, values) { "  # optional" } else { "" };
             manifest += &format!("{} = {text}{comment}\n", key_text(key));
+        }
+        if *kind == Kind::Endpoint && endpoints::would_imply_pushes(name, values) {
+            manifest += "event_types = [\"*\"]\n";
         }
         if scopes::needs_allow_missing(values, &installation, &orgs) {
             manifest += &format!("{ALLOW_MISSING} = true\n");

@@ -56,6 +56,20 @@ async fn an_export_applies_although_its_scopes_name_repositories_that_it_does_no
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_export_keeps_both_kinds_of_events_where_a_filter_would_imply_pushes() {
+    let (first, second) = (Site::new().await, Site::new().await);
+    let table = "[endpoints.ci]\nurl = 'https://ci.example.com/'\nrepositories = ['team/*']\nbranches = ['main']\n";
+    first.apply(table, json!({})).await;
+    // As release 0.11.0 stored it.
+    first.app.execute("UPDATE endpoints SET event_types = NULL").await;
+
+    let references = json!({ "env:SUREHOOK_ENDPOINT_CI_SECRET": "a-secret" });
+    second.apply(&first.export().await, json!({ "references": references })).await;
+    second.app.execute("SELECT outbox_enqueue('order.paid', 'team/order-1', '{}')").await;
+    assert_eq!(second.app.count("SELECT count(*) FROM outbox_deliveries").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_repository_that_is_new_upstream_is_found_and_a_misspelled_one_is_reported() {
     let mut site = Site::new().await;
     let forge = forge_with(&["acme/api"]).await;
