@@ -104,6 +104,7 @@ enum Remedy {
     AcceptAbsence,
     AcceptContext(String),
     NameContext(String),
+    ExpectBuilds,
 }
 
 /// A stage between a push and the result of its build.
@@ -219,6 +220,9 @@ impl EndpointProgress {
             (Some(Remedy::AcceptContext(context) | Remedy::NameContext(context)), _) => {
                 format!(" If \"{context}\" is your CI, name it in the endpoint's --expect-status.")
             }
+            (Some(Remedy::ExpectBuilds), _) => {
+                format!(" If {endpoint} is your CI, run: surehook endpoint set {endpoint} --expect-status '*'")
+            }
             (None, _) if self.state == ProgressState::Delivered && !self.expects_build => {
                 " To wait only for the webhooks, use --wait=delivery.".to_owned()
             }
@@ -240,6 +244,7 @@ impl EndpointProgress {
     pub(super) fn add_absent_judge(&mut self, judge: &str) {
         let webhook = self.detail.split("; ").next().unwrap_or_default();
         self.detail = format!("{webhook}; only {judge} can confirm a build, and it has no webhook for this change");
+        self.remedy = Some(Remedy::ExpectBuilds);
         self.awaits_status = false;
     }
 
