@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::candidate;
 use super::sql::{self, DUE_MAX, DeployedRef, Deployment};
+use crate::builds::sql::status_reads;
 use crate::deliveries::sql::webhooks;
 
 /// Decides about the refs of a storage's repositories. Returns whether more are due.
@@ -42,7 +43,11 @@ async fn decide(database: &Database, deployed: &DeployedRef) -> Result<(), Datab
     // A push that needed no build can still get one.
     let may_be_built = row.needs_build && (row.state == DeploymentState::Unneeded || row.sequence < row.head_sequence);
     match &decision.candidate {
-        Some(push) if may_pass => sql::request_read(database, push).await,
+        Some(push) if may_pass => {
+            let Some(commit) = push.commit() else { return Ok(()) };
+            status_reads::request_again(&database.session().await?, push.event.repository.id, commit, push.pushed_at)
+                .await
+        }
         _ if is_releasing || is_retrying || may_be_built => Ok(()),
         _ => deployed.close(database, &row).await,
     }

@@ -32,6 +32,6 @@ pub(crate) mod rescues;
 pub(super) mod samples;
 mod shared_pushes;
 pub mod start_times;
-pub(super) mod status_reads;
+pub(crate) mod status_reads;
 pub mod statuses;
 pub(crate) mod unbuilt_heads;

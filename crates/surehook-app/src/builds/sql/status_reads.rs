@@ -55,16 +55,23 @@ pub(crate) enum ReadPermit {
     BudgetSpent,
 }
 
+statement!(REQUEST_READ = include_str!("status_reads_request.sql"));
+
 /// Asks for a read. It is made once a build of the commit is expected, which may be after this call. The request
 /// remains until a read that started after it has been stored.
 pub(crate) async fn request(client: &impl Sql, repository_id: Uuid, sha: &str) -> Result<(), DatabaseError> {
-    statement!(
-        REQUEST_READ = "
-        INSERT INTO status_reads (repository_id, sha, requested_at) VALUES ($1, $2, clock_timestamp())
-            ON CONFLICT (repository_id, sha) DO UPDATE
-           SET requested_at = excluded.requested_at, changed_at = excluded.changed_at"
-    );
-    client.run(&REQUEST_READ, &[&repository_id, &sha]).await.map(drop)
+    client.run(&REQUEST_READ, &[&repository_id, &sha, &None::<Timestamp>]).await.map(drop)
+}
+
+/// Like [`request`], for a caller that keeps asking, because a forge may send no webhook for a rerun. The reads become
+/// rarer as the push ages. Does nothing unless the repository is on a forge.
+pub(crate) async fn request_again(
+    client: &impl Sql,
+    repository_id: Uuid,
+    sha: &str,
+    pushed_at: Timestamp,
+) -> Result<(), DatabaseError> {
+    client.run(&REQUEST_READ, &[&repository_id, &sha, &pushed_at]).await.map(drop)
 }
 
 /// Like [`request`], unless a read of the commit is known to have succeeded. Returns whether one is needed.

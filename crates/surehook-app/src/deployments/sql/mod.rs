@@ -322,14 +322,6 @@ impl DeployedRef {
     }
 }
 
-/// Keeps reading the statuses of a push that could still be sent, if its repository is on a forge.
-pub(super) async fn request_read(database: &Database, push: &Push) -> Result<(), DatabaseError> {
-    statement!(REQUEST_READ = include_str!("request_read.sql"));
-    let Some(commit) = push.commit() else { return Ok(()) };
-    let params: Params<'_> = &[&push.event.repository.id, &commit, &push.pushed_at];
-    database.session().await?.run(&REQUEST_READ, params).await.map(drop)
-}
-
 /// Whether a deployment waits for a read of statuses that has not started.
 pub(crate) async fn awaits_read(database: &Database) -> Result<bool, DatabaseError> {
     statement!(
