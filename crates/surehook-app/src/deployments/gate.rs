@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use surehook_core::model::deployments::DeploymentState;
-use surehook_outbox::worker::{Gate, GateFuture, GatedRequest, Passage};
+use surehook_outbox::worker::{Admitted, Gate, GateFuture, GatedRequest, Passage};
 use surehook_runtime::{Database, DatabaseError};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::sql::{DeployedRef, Deployment, Push};
+use super::sql::{DeployedRef, Deployment, Push, StartedRequest};
 
 pub(super) const AWAITS_TIMEOUT: &str = "an abandoned request may still be running, so this one waits for its time-out";
 /// A worker keeps its lane for this long while the server decides.
@@ -28,12 +28,11 @@ impl Gate for DeploymentGate {
     fn admit<'a>(&'a self, database: &'a Database, request: &'a GatedRequest) -> GateFuture<'a, Passage> {
         Box::pin(admit(database, request))
     }
+}
 
-    fn ended<'a>(&'a self, database: &'a Database, request: &'a GatedRequest, is_accepted: bool) -> GateFuture<'a, ()> {
-        Box::pin(async move {
-            let Some(push) = Push::read(database, request.event_id).await? else { return Ok(()) };
-            DeployedRef::of(request.endpoint_id, &push.event).end_request(database, &push, is_accepted).await
-        })
+impl Admitted for StartedRequest {
+    fn end<'a>(&'a self, database: &'a Database, is_accepted: bool) -> GateFuture<'a, ()> {
+        Box::pin(self.record_end(database, is_accepted))
     }
 }
 
@@ -80,7 +79,7 @@ async fn admit(database: &Database, request: &GatedRequest) -> Result<Passage, D
         let is_forced = row.forced_delivery_ids.contains(&request.delivery_id);
         let passed = push.commit().filter(|_| row.needs_build && !is_forced);
         if deployed.start_request(database, &row, (&push, passed), request.timeout + START_DELAY_MAX).await? {
-            return Ok(Passage::Send);
+            return Ok(Passage::Send(Box::new(StartedRequest::new(deployed, &push))));
         }
     }
     Ok(Passage::Wait("it waits for the repository's server to confirm that it is the newest update"))

@@ -13,9 +13,12 @@ use uuid::Uuid;
 pub trait Gate: Send + Sync {
     /// Called before the request. After an error, nothing is sent and the worker asks again later.
     fn admit<'a>(&'a self, database: &'a Database, request: &'a GatedRequest) -> GateFuture<'a, Passage>;
+}
 
-    /// Called once an admitted request has ended, or will not be made. It is not called for one that was abandoned.
-    fn ended<'a>(&'a self, database: &'a Database, request: &'a GatedRequest, is_accepted: bool) -> GateFuture<'a, ()>;
+/// A request that a [`Gate`] has admitted.
+pub trait Admitted: Send + Sync {
+    /// Called once the request has ended, or will not be made. It is not called for one that was abandoned.
+    fn end<'a>(&'a self, database: &'a Database, is_accepted: bool) -> GateFuture<'a, ()>;
 }
 
 /// The future that a [`Gate`] returns.
@@ -36,10 +39,9 @@ pub struct GatedRequest {
 }
 
 /// The answer of a [`Gate`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Passage {
     /// The request is made.
-    Send,
+    Send(Box<dyn Admitted>),
     /// The delivery stays pending for this reason, and the worker asks again in a few seconds.
     Wait(&'static str),
     /// The delivery ends as withheld.

@@ -53,6 +53,14 @@ pub(super) struct Push {
     pub(super) event: PushEvent,
 }
 
+/// A request whose start is recorded. It keeps only a few fields of its push, which can be large.
+pub(super) struct StartedRequest {
+    deployed: DeployedRef,
+    event_id: Uuid,
+    sequence: i64,
+    commit: Option<String>,
+}
+
 /// A row of `deployments`, whose comments describe the fields, with the facts around it.
 #[expect(clippy::struct_excessive_bools, reason = "they are independent columns")]
 pub(super) struct Deployment {
@@ -288,26 +296,6 @@ impl DeployedRef {
         Ok(database.session().await?.fetch_optional(&START_REQUEST, params).await?.is_some())
     }
 
-    /// Idempotent. The decider looks again soon, because a newer push may have superseded a request that has failed.
-    pub(super) async fn end_request(
-        &self,
-        database: &Database,
-        push: &Push,
-        is_accepted: bool,
-    ) -> Result<(), DatabaseError> {
-        statement!(END_REQUEST = include_str!("end_request.sql"));
-        let params: Params<'_> = &[
-            &self.endpoint_id,
-            &self.repository_id,
-            &self.name,
-            &push.event_id,
-            &push.event.sequence,
-            &push.commit(),
-            &is_accepted,
-        ];
-        database.session().await?.run(&END_REQUEST, params).await.map(drop)
-    }
-
     /// Lets these deliveries pass, and supersedes every push so far. The row must exist.
     pub(super) async fn force(&self, client: &impl Sql, delivery_ids: &[Uuid]) -> Result<(), DatabaseError> {
         statement!(
@@ -319,6 +307,21 @@ impl DeployedRef {
         );
         let params: Params<'_> = &[&self.endpoint_id, &self.repository_id, &self.name, &delivery_ids];
         client.run(&FORCE_DELIVERIES, params).await.map(drop)
+    }
+}
+
+impl StartedRequest {
+    pub(super) fn new(deployed: DeployedRef, push: &Push) -> Self {
+        let commit = push.commit().map(String::from);
+        Self { deployed, event_id: push.event_id, sequence: push.event.sequence, commit }
+    }
+
+    /// Idempotent. The decider checks again soon, because a newer push may have superseded a request that has failed.
+    pub(super) async fn record_end(&self, database: &Database, is_accepted: bool) -> Result<(), DatabaseError> {
+        statement!(END_REQUEST = include_str!("end_request.sql"));
+        let Self { deployed: DeployedRef { endpoint_id, repository_id, name }, event_id, sequence, commit } = self;
+        let params: Params<'_> = &[endpoint_id, repository_id, name, event_id, sequence, commit, &is_accepted];
+        database.session().await?.run(&END_REQUEST, params).await.map(drop)
     }
 }
 

@@ -122,16 +122,16 @@ impl LaneRun {
         delivery: &Delivery,
         head: &mut Head,
     ) -> Result<(Sent, Details), NotSent> {
-        self.pass_gate(delivery).await?;
+        let admitted = self.pass_gate(delivery).await?;
         if !self.is_claim_valid() {
-            self.leave_gate(delivery, false).await;
+            self.leave_gate(delivery, &*admitted, false).await;
             return Err(NotSent::Postponed(Release::Now));
         }
 
         // An abandoned request is not reported, because it may still be running.
         let (sent, details) = self.attempt(request, head).await.ok_or(NotSent::Postponed(Release::Now))?;
         let next = retry::evaluate_for(&self.target, *head, sent.answer, jitter).next;
-        self.leave_gate(delivery, next == Next::Published).await;
+        self.leave_gate(delivery, &*admitted, next == Next::Published).await;
         Ok((sent, details))
     }
 
