@@ -13,7 +13,7 @@ use surehook_core::model::deployments::{Readiness, keeps_previous_head};
 use surehook_core::model::endpoints::filter::PushFilter;
 use surehook_runtime::{Database, DatabaseError};
 
-use super::sql::{Decision, DeployedRef, Deployment, Push};
+use super::sql::{Decision, DeployedRef, Deployment, Push, latest_pushes};
 use crate::builds::{self, read_repository};
 
 /// One search for a ref's candidate.
@@ -44,7 +44,7 @@ pub(super) async fn decide(
         ends_rollback: false,
     };
     let mut expected_value = row.ref_value.clone();
-    for event_id in deployed.latest_pushes(database).await? {
+    for event_id in latest_pushes(database, std::slice::from_ref(deployed)).await?.concat() {
         let push = Push::read(database, event_id).await?;
         let Some(push) = push.filter(|push| Some(&push.event.after) == expected_value.as_ref()) else { break };
 

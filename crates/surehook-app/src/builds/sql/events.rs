@@ -16,13 +16,13 @@ use super::pull_request_changes;
 
 /// Whether a row of `surehook_push_events` is a push to the ref `$3` of the repository `$1`, from the time `$2` on.
 /// It is a range of the index `outbox_events_by_repository_ref`.
-pub(crate) const IS_PUSH_TO_REF: &str = "event_type = 'RepositoryPushed' AND created_at >= $2
+pub(super) const IS_PUSH_TO_REF: &str = "event_type = 'RepositoryPushed' AND created_at >= $2
     AND repository_ref = $1::uuid::text || ' ' || left(convert_from($3::bytea, getdatabaseencoding()), 500)";
 /// Several refs, each from a time on: the arrays `$1` to `$3` of [`fetch_for_refs`].
-pub(super) const ASKED: &str =
+pub(crate) const ASKED: &str =
     "unnest($1::uuid[], $2::timestamptz[], $3::bytea[]) WITH ORDINALITY AS asked (repository_id, since, ref, nth)";
 /// Like [`IS_PUSH_TO_REF`], for a row of [`ASKED`].
-pub(super) const IS_PUSH_TO_ASKED_REF: &str = "event_type = 'RepositoryPushed' AND created_at >= asked.since
+pub(crate) const IS_PUSH_TO_ASKED_REF: &str = "event_type = 'RepositoryPushed' AND created_at >= asked.since
     AND repository_ref = asked.repository_id::text || ' ' || left(convert_from(asked.ref, getdatabaseencoding()), 500)";
 
 /// Runs a query over [`ASKED`] for the refs of these pushes. Returns each row with the index of its push.

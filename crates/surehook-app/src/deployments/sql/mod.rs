@@ -7,13 +7,14 @@ use jiff::Timestamp;
 use surehook_core::model::builds::short_ref_name;
 use surehook_core::model::deployments::{DeploymentState, Readiness};
 use surehook_core::model::pushes::payload::PushEvent;
+use surehook_core::text::text;
 use surehook_outbox::store::operate::outdated::tags::TAG_VERSION;
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::postgres::session::Params;
 use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
 
-use crate::builds::sql::events::{IS_PUSH_TO_REF, inspect_pushes};
+use crate::builds::sql::events::{ASKED, IS_PUSH_TO_ASKED_REF, inspect_pushes};
 
 const STUCK_MAX: u32 = 1_000;
 const DECISION_AGE_MAX_S: u32 = 10;
@@ -187,23 +188,6 @@ impl DeployedRef {
         client.run(&ASK_FOR_DECISION, params).await.map(drop)
     }
 
-    /// The events of the ref's latest pushes, newest first, whichever endpoints they were for.
-    pub(super) async fn latest_pushes(&self, database: &Database) -> Result<Vec<Uuid>, DatabaseError> {
-        // Times can be equal, or go back with the clock, so the numbers decide the order.
-        statement!(
-            LIST_LATEST_PUSHES = "
-            SELECT event_id FROM (SELECT event_id, padded_sequence FROM surehook_push_events WHERE {IS_PUSH_TO_REF}
-                                   ORDER BY created_at DESC FETCH FIRST {PUSHES_MAX} ROWS WITH TIES) AS latest
-             ORDER BY padded_sequence DESC LIMIT {PUSHES_MAX}",
-            IS_PUSH_TO_REF,
-            PUSHES_MAX
-        );
-        let name = String::from_utf8_lossy(&self.name);
-        let params: Params<'_> = &[&self.repository_id, &Timestamp::UNIX_EPOCH, &name.as_bytes()];
-        let rows = fetch_planned(Plan::Indexed, database, &LIST_LATEST_PUSHES, params).await?;
-        rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
-    }
-
     /// Complements [`Deployment::higher_tag`].
     pub(super) async fn unrecorded_higher_tag(&self, database: &Database) -> Result<Option<String>, DatabaseError> {
         statement!(
@@ -325,6 +309,16 @@ impl StartedRequest {
     }
 }
 
+/// For each ref, the events of its latest pushes, newest first, whichever endpoints they were for.
+pub(super) async fn latest_pushes(database: &Database, refs: &[DeployedRef]) -> Result<Vec<Vec<Uuid>>, DatabaseError> {
+    statement!(LIST_LATEST_PUSHES = include_str!("latest_pushes.sql"), ASKED, IS_PUSH_TO_ASKED_REF, PUSHES_MAX);
+    let repository_ids = Vec::from_iter(refs.iter().map(|deployed| deployed.repository_id));
+    let names = Vec::from_iter(refs.iter().map(|deployed| text(&deployed.name).into_bytes()));
+    let params: Params<'_> = &[&repository_ids, &vec![Timestamp::UNIX_EPOCH; refs.len()], &names];
+    let rows = fetch_planned(Plan::Indexed, database, &LIST_LATEST_PUSHES, params).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
 /// Whether a deployment waits for a read of statuses that has not started.
 pub(crate) async fn awaits_read(database: &Database) -> Result<bool, DatabaseError> {
     statement!(
@@ -388,13 +382,16 @@ pub(crate) async fn last_sent(database: &Database, endpoint_id: Uuid) -> Result<
     statement!(LIST_LAST_SENT = include_str!("last_sent.sql"), REFS_SHOWN);
     let rows = database.session().await?.fetch_all(&LIST_LAST_SENT, &[&endpoint_id]).await?;
 
+    let mut refs = Vec::new();
+    for row in &rows {
+        refs.push(read_row!(row => DeployedRef { repository_id; endpoint_id, name: row.try_get("ref")? }));
+    }
+
     let mut found = Vec::new();
-    for row in rows {
-        let deployed = read_row!(row => DeployedRef { repository_id; endpoint_id, name: row.try_get("ref")? });
+    for (row, pushes) in rows.iter().zip(latest_pushes(database, &refs).await?) {
         let sent_event_id: Option<Uuid> = row.try_get("sent_event_id")?;
-        let pushes = deployed.latest_pushes(database).await?;
         let pushes_ahead = pushes.into_iter().take_while(|&event_id| Some(event_id) != sent_event_id).count();
-        let ref_name = String::from_utf8_lossy(&deployed.name).into_owned();
+        let ref_name = text(row.try_get("ref")?);
         found.push(read_row!(row => LastSent { repository, commit, sent_at, reason; ref_name, pushes_ahead }));
     }
     Ok(found)
