@@ -126,12 +126,8 @@ impl Search<'_> {
             || push.event.branch().is_none()
             || self.row.requested_event_id == Some(push.event_id)
             || self.predates_restore(push);
-        let Some((base, head)) = self.row.base_sha.clone().zip(push.commit().map(String::from)) else {
-            return Ok(true);
-        };
-        if is_exempt {
-            return Ok(true);
-        }
+        let range = self.row.base_sha.clone().zip(push.commit().map(String::from));
+        let Some((base, head)) = range.filter(|_| !is_exempt) else { return Ok(true) };
         let read = move |git_dir: &Path, id| heads::changed_paths(git_dir, id, &base, &head);
         let paths = read_repository(self.database, self.deployed.repository_id, read).await?;
         Ok(paths.is_none_or(|paths| self.filter.selects_change(&Vec::from_iter(&paths))))

@@ -161,14 +161,15 @@ impl Sender {
         let deadline = started + target.timeout();
         let connect_timeout = target.timeout().min(CONNECT_TIMEOUT);
         // The pool can repeat a request on its own, which would bypass a gate.
-        let exchanged = if target.send.is_gated() {
+        let uses_pool = !target.send.is_gated();
+        let exchanged = if uses_pool {
+            self.pool.exchange(&route.origin, build, deadline, connect_timeout, &mut details.was_resent).await
+        } else {
             let once = async {
                 let request = build().map_err(ExchangeError::Unsendable)?;
                 self.pool.exchange_once(&route.origin, request, deadline, connect_timeout).await
             };
             Box::pin(once).await
-        } else {
-            self.pool.exchange(&route.origin, build, deadline, connect_timeout, &mut details.was_resent).await
         };
         let (response, mut connection) = match exchanged {
             Ok(response) => response,
@@ -185,7 +186,7 @@ impl Sender {
         let wait = target.timeout().saturating_sub(started.elapsed()).min(RESPONSE_BODY_WAIT_MAX);
         let (body, is_whole) = read_capped(body, &mut connection, wait).await;
         details.traffic = Some(connection.traffic.clone()).filter(traffic::Traffic::is_large);
-        if is_whole && !target.send.is_gated() {
+        if is_whole && uses_pool {
             self.pool.give_back(&route.origin, connection).await;
         }
         let is_duplicate = head.status == StatusCode::CONFLICT && is_marked_duplicate(&head.headers, &body);
