@@ -1,4 +1,4 @@
-//! Reads whether the build of one update lets an endpoint with `--send if-passed` have it.
+//! Decides whether the build of one update lets an endpoint with `--send if-passed` have it.
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::{Update, judge};
@@ -11,8 +11,8 @@ use super::due::DueReader;
 use super::read_labeled;
 use super::sql::{expected, precedents, records};
 
-/// Only the update's own commit counts.
-pub(crate) async fn readiness(
+/// Only the update's own commit counts. If the ref's earlier builds are unread, it also asks for their survey.
+pub(crate) async fn survey_and_judge(
     database: &Database,
     endpoint_id: Uuid,
     update: &Update,

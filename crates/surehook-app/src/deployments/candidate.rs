@@ -1,4 +1,4 @@
-//! Finds the one update of a ref that an endpoint may get, and reads whether it is ready.
+//! Finds the one update of a ref that an endpoint may get, and decides whether it is ready.
 //!
 //! It reads the ref's pushes and not the endpoint's deliveries, because a push that a filter skips can still remove an
 //! earlier commit.
@@ -48,16 +48,16 @@ pub(super) async fn decide(
         let push = Push::read(database, event_id).await?;
         let Some(push) = push.filter(|push| Some(&push.event.after) == expected_value.as_ref()) else { break };
 
-        decision.readiness = Box::pin(search.readiness(&push)).await?;
+        decision.readiness = Box::pin(search.examine(&push)).await?;
         decision.head_sequence = decision.head_sequence.max(push.event.sequence);
         decision.commits.extend([&push.event.after, push.commit().unwrap_or_default()].map(String::from));
-        let is_passed_over = decision.readiness.state == Unneeded && keeps_previous_head(&push.event);
+        let is_skipped = decision.readiness.state == Unneeded && keeps_previous_head(&push.event);
         if decision.readiness.may_be_unneeded && keeps_previous_head(&push.event) {
             decision.commits.push(push.event.before.clone());
         }
         expected_value = Some(push.event.before.clone());
         decision.candidate = Some(push);
-        if !is_passed_over {
+        if !is_skipped {
             break;
         }
     }
@@ -84,7 +84,7 @@ impl Search<'_> {
         Ok(read_repository(self.database, self.deployed.repository_id, read).await?.unwrap_or(false))
     }
 
-    async fn readiness(&self, push: &Push) -> Result<Readiness, DatabaseError> {
+    async fn examine(&self, push: &Push) -> Result<Readiness, DatabaseError> {
         let Self { database, row, .. } = *self;
         if push.event.sequence <= row.forced_sequence {
             return Ok(Readiness::new(Superseded, "superseded by a forced redelivery"));
@@ -103,7 +103,7 @@ impl Search<'_> {
             return Ok(Readiness::new(Held, "it cannot have a build"));
         };
         let mut readiness =
-            Box::pin(builds::readiness(database, self.deployed.endpoint_id, &update, row.as_of)).await?;
+            Box::pin(builds::survey_and_judge(database, self.deployed.endpoint_id, &update, row.as_of)).await?;
         if readiness.state == Stuck && row.sent_event_id == Some(push.event_id) {
             readiness.state = Held;
         }

@@ -3,11 +3,11 @@
 //! The *candidate* is the ref's newest update, apart from fast-forwards that need no build. Many hooks run `git pull`,
 //! whatever the body says, so a newer push holds back an older one even if that has passed.
 //!
-//! | The candidate's build | State | Who is told |
+//! | The candidate's build | State | Reported by |
 //! |---|---|---|
 //! | Has passed, or none is required | [`DeploymentState::Cleared`] | |
 //! | May still pass | [`DeploymentState::Waiting`] | |
-//! | Has failed | [`DeploymentState::Held`] | The CI server tells its author |
+//! | Has failed | [`DeploymentState::Held`] | The CI server, to its author |
 //! | Is missing or hangs | [`DeploymentState::Held`] | The alert about that build |
 //! | Has ended in any other way | [`DeploymentState::Stuck`] | An alert about the deployment |
 

@@ -1,4 +1,4 @@
-//! Checks that no deployment is held by a build that will not pass by itself, and of which nobody else is told.
+//! Checks that no deployment is held by a build that will not pass by itself, and that nothing else reports.
 //! An endpoint has one problem, whose members are the refs.
 
 use surehook_core::model::alerts::problem::{Kind, Member, Problem};
