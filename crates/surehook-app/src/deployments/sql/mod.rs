@@ -172,7 +172,9 @@ impl DeployedRef {
         let Some(row) = database.session().await?.fetch_optional(&READ_DEPLOYMENT, params).await? else {
             return Ok(None);
         };
-        let state = row.try_get::<_, &str>("state")?.parse().unwrap_or(DeploymentState::Waiting);
+        let name: &str = row.try_get("state")?;
+        let unknown = |_| DatabaseError::Unsuitable(format!("invalid state {name:?} in the table deployments"));
+        let state = name.parse().map_err(unknown)?;
         Ok(Some(read_row!(row => Deployment {
             as_of, revision, started_at, detail, event_id, sequence, commit_sha, head_sequence, commits,
             requested_event_id, requested_sequence, base_sha, sent_event_id, forced_delivery_ids, forced_sequence,
