@@ -57,6 +57,5 @@ pub async fn find(database: &Database, kind: Kind, prefix: Prefix, limit: i64) -
         Kind::Job => &FIND_JOB_IDS,
         Kind::Token => &FIND_TOKEN_IDS,
     };
-    let rows = database.session().await?.fetch_all(statement, &[&prefix.first, &prefix.last, &limit]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    database.session().await?.fetch_column(statement, &[&prefix.first, &prefix.last, &limit]).await
 }

@@ -40,7 +40,7 @@ pub(super) fn compare<'a>(entry: &Migration, applied: &'a BTreeMap<String, Strin
 /// Whether a schema rename or a restore has undone a part of the installed functions.
 pub(super) async fn need_repair(sql: &impl Sql, entry: &Migration) -> Result<bool, DatabaseError> {
     statement!(NEED_REPAIR = include_str!("sql/functions_need_repair.sql"));
-    Ok(sql.fetch_one(&NEED_REPAIR, &[&names(entry.sql)]).await?.try_get(0)?)
+    sql.fetch_value(&NEED_REPAIR, &[&names(entry.sql)]).await
 }
 
 /// The SQL that records and installs the functions. May be repeated.
@@ -63,7 +63,7 @@ pub(super) async fn revocations(sql: &impl Sql, migrations: &[Migration]) -> Res
            AND format('search_path=%s, pg_temp', p.pronamespace::regnamespace) = ANY (p.proconfig)"
     );
     let names = Vec::from_iter(migrations.iter().flat_map(|migration| names(migration.sql)));
-    Ok(sql.fetch_one(&LIST_REVOCATIONS, &[&names]).await?.try_get(0)?)
+    sql.fetch_value(&LIST_REVOCATIONS, &[&names]).await
 }
 
 /// The functions that a source file defines.

@@ -170,9 +170,7 @@ pub async fn named_schemas(database: &Database, table: &str) -> Result<Vec<Strin
          WHERE c.relname = 'surehook_migrations' AND obj_description(c.oid, 'pg_class') = $1
            AND EXISTS (SELECT FROM pg_class WHERE relnamespace = n.oid AND relname = $2::text) ORDER BY 1"
     );
-    let rows =
-        database.session().await?.fetch_all(&LIST_NAMED_SCHEMAS, &[&statements::IN_NAMED_SCHEMA, &table]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    database.session().await?.fetch_column(&LIST_NAMED_SCHEMAS, &[&statements::IN_NAMED_SCHEMA, &table]).await
 }
 
 /// The role that a restore must act as, or `None` if that is the login itself. Creates the schema if it is missing.
@@ -186,7 +184,7 @@ pub async fn prepare_restore(
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     transaction.batch_execute(&statements::enter(database.settings().schema(), components)).await?;
-    let role = transaction.fetch_one(&READ_ASSUMED_ROLE, &[]).await?.try_get(0)?;
+    let role = transaction.fetch_value(&READ_ASSUMED_ROLE, &[]).await?;
     transaction.commit().await?;
     Ok(role)
 }

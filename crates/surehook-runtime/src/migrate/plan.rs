@@ -73,8 +73,7 @@ impl<'a> Plan<'a> {
 /// The hashes of a component's applied migrations, by name.
 async fn hashes(sql: &impl Sql, component: &str) -> Result<BTreeMap<String, String>, DatabaseError> {
     statement!(LIST_HASHES = "SELECT name, text_hash FROM surehook_migrations WHERE component = $1");
-    let rows = sql.fetch_all(&LIST_HASHES, &[&component]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    sql.fetch_pairs(&LIST_HASHES, &[&component]).await
 }
 
 /// An older binary would ignore settings that it does not know, such as an endpoint's filters, and misdeliver events.

@@ -98,7 +98,7 @@ pub async fn evaluate(session: &mut Session, conditions: &[Statement]) -> Result
     }
     let transaction = session.transaction().await?;
     transaction.run_batch(&SET_LIMITS).await?;
-    let values = transaction.fetch_one(&evaluate_all(conditions), &[]).await?.try_get(0)?;
+    let values = transaction.fetch_value(&evaluate_all(conditions), &[]).await?;
     transaction.commit().await?;
     Ok(values)
 }

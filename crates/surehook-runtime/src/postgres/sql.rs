@@ -9,6 +9,7 @@
 use std::future::Future;
 
 use tokio_postgres::Row;
+use tokio_postgres::types::FromSqlOwned;
 
 use super::error::DatabaseError;
 use super::session::{self, Params, Sql};
@@ -41,6 +42,34 @@ pub trait RunStatement: Sql {
         params: Params<'_>,
     ) -> impl Future<Output = Result<Option<Row>, DatabaseError>> + Send {
         self.query_opt(statement.text(), params)
+    }
+
+    /// Returns the first column of exactly one row, or fails.
+    fn fetch_value<T: FromSqlOwned>(
+        &self,
+        statement: &Statement,
+        params: Params<'_>,
+    ) -> impl Future<Output = Result<T, DatabaseError>> + Send {
+        async move { Ok(self.fetch_one(statement, params).await?.try_get(0)?) }
+    }
+
+    /// Returns the first column of every row.
+    fn fetch_column<T: FromSqlOwned, All: FromIterator<T>>(
+        &self,
+        statement: &Statement,
+        params: Params<'_>,
+    ) -> impl Future<Output = Result<All, DatabaseError>> + Send {
+        async move { self.fetch_all(statement, params).await?.iter().map(|row| Ok(row.try_get(0)?)).collect() }
+    }
+
+    /// Returns the first two columns of every row.
+    fn fetch_pairs<A: FromSqlOwned, B: FromSqlOwned, All: FromIterator<(A, B)>>(
+        &self,
+        statement: &Statement,
+        params: Params<'_>,
+    ) -> impl Future<Output = Result<All, DatabaseError>> + Send {
+        let pair = |row: &Row| Ok((row.try_get(0)?, row.try_get(1)?));
+        async move { self.fetch_all(statement, params).await?.iter().map(pair).collect() }
     }
 
     /// Returns the number of affected rows.

@@ -64,13 +64,12 @@ pub async fn start(database: &Database, entry: NewEntry<'_>) -> Result<Uuid, Dat
         INSERT INTO audit_log (actor, token_id, channel, action, target, details)
         VALUES ($1, $2, $3, $4, $5, jsonb_strip_nulls($6::text::jsonb)) RETURNING audit_id"
     );
-    let row = session
-        .fetch_one(
+    session
+        .fetch_value(
             &START_ENTRY,
             &[&actor, &token_id, &channel, &action, &target, &details.to_string(), &RETENTION_DAYS, &PRUNED_MAX],
         )
-        .await?;
-    Ok(row.try_get(0)?)
+        .await
 }
 
 /// Records the outcome, and the target if it was unknown at the start.

@@ -6,8 +6,7 @@ use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
 /// Each such role, with the statements that revoke its privileges.
 pub async fn exposed_roles(database: &Database) -> Result<Vec<(String, String)>, DatabaseError> {
     statement!(LIST_EXPOSED_ROLES = include_str!("sql/database_roles_exposed.sql"));
-    let rows = database.session().await?.fetch_all(&LIST_EXPOSED_ROLES, &[&crate::table_names()]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    database.session().await?.fetch_pairs(&LIST_EXPOSED_ROLES, &[&crate::table_names()]).await
 }
 
 /// The login that owns the whole installation, if it may be a rotated one: it is a member of the role that owns the schema

@@ -55,6 +55,5 @@ pub async fn list(database: &Database, kinds: &[Blocker]) -> Result<Vec<String>,
 /// Names the long transactions that a migration, in any process, is waiting for at this moment.
 pub async fn of_migration(database: &Database) -> Result<Vec<String>, DatabaseError> {
     statement!(DESCRIBE_MIGRATION_BLOCKERS = include_str!("sql/blockers_migration.sql"));
-    let rows = database.session().await?.fetch_all(&DESCRIBE_MIGRATION_BLOCKERS, &[]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    database.session().await?.fetch_column(&DESCRIBE_MIGRATION_BLOCKERS, &[]).await
 }

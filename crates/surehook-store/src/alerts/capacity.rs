@@ -26,13 +26,13 @@ pub async fn connection_limit(database: &Database) -> Result<Option<i32>, Databa
           FROM pg_roles AS r, pg_database AS d
          WHERE r.rolname = session_user AND NOT r.rolsuper AND d.datname = current_database()"
     );
-    Ok(database.session().await?.fetch_one(&READ_CONNECTION_LIMIT, &[]).await?.try_get(0)?)
+    database.session().await?.fetch_value(&READ_CONNECTION_LIMIT, &[]).await
 }
 
 /// Whether the database is a replica, or set to be read-only.
 pub async fn is_read_only(database: &Database) -> Result<bool, DatabaseError> {
     statement!(CHECK_READ_ONLY = "SELECT current_setting('transaction_read_only')::boolean");
-    Ok(database.session().await?.fetch_one(&CHECK_READ_ONLY, &[]).await?.try_get(0)?)
+    database.session().await?.fetch_value(&CHECK_READ_ONLY, &[]).await
 }
 
 /// Why the database accepts no writes, if it does not. Changes nothing.

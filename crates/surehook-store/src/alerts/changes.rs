@@ -74,7 +74,7 @@ pub async fn open_sources(client: &impl Sql) -> Result<Vec<String>, DatabaseErro
     statement!(
         LIST_OPEN_SOURCES = "SELECT DISTINCT source FROM alerts WHERE resolved_at IS NULL AND source IS NOT NULL"
     );
-    client.fetch_all(&LIST_OPEN_SOURCES, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    client.fetch_column(&LIST_OPEN_SOURCES, &[]).await
 }
 
 /// The open alerts as problems, oldest first. Omits the kinds of a later release.

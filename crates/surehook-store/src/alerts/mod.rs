@@ -9,6 +9,8 @@ pub mod changes;
 pub mod public_urls;
 pub mod receivers;
 
+use std::collections::HashMap;
+
 use jiff::Timestamp;
 use surehook_core::model::alerts::message::title;
 use surehook_core::model::alerts::problem::{AdviceFacts, Cause, Kind, Listing, MEMBERS_MAX, Member, Problem};
@@ -170,15 +172,8 @@ pub async fn list_open_except(database: &Database, sources: &[&str]) -> Result<V
 /// The number of open alerts of every kind.
 pub async fn count_open(client: &impl Sql) -> Result<Vec<(&'static str, i64)>, DatabaseError> {
     statement!(COUNT_OPEN_ALERTS = "SELECT kind, count(*) FROM alerts WHERE resolved_at IS NULL GROUP BY kind");
-    let rows = client.fetch_all(&COUNT_OPEN_ALERTS, &[]).await?;
-    let mut counts: Vec<(&'static str, i64)> = kind_names().map(|name| (name, 0)).collect();
-    for row in rows {
-        let kind: &str = row.try_get(0)?;
-        if let Some((_, count)) = counts.iter_mut().find(|(name, _)| *name == kind) {
-            *count = row.try_get(1)?;
-        }
-    }
-    Ok(counts)
+    let counts: HashMap<String, i64> = client.fetch_pairs(&COUNT_OPEN_ALERTS, &[]).await?;
+    Ok(kind_names().map(|name| (name, counts.get(name).copied().unwrap_or(0))).collect())
 }
 
 /// The alert with this id or with a page that has it, or else the oldest open alert of this kind.
@@ -248,5 +243,5 @@ pub async fn try_lock(transaction: &Transaction<'_>) -> Result<bool, DatabaseErr
                                                          nullif(relnamespace, to_regnamespace('public')::oid))))
           FROM pg_class WHERE oid = 'alerts'::regclass"
     );
-    Ok(transaction.fetch_one(&TRY_MONITOR_LOCK, &[]).await?.try_get(0)?)
+    transaction.fetch_value(&TRY_MONITOR_LOCK, &[]).await
 }

@@ -27,6 +27,5 @@ pub async fn with_other_branches(
         json!({ "id": endpoint.endpoint_id, "scope_ids": scope_ids, "branches": branches })
     }));
     statement!(FIND_OTHER_BRANCHES = include_str!("sql/branches.sql"), MATCHES);
-    let rows = session.fetch_all(&FIND_OTHER_BRANCHES, &[&scopes, &wanted.to_string()]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    session.fetch_pairs(&FIND_OTHER_BRANCHES, &[&scopes, &wanted.to_string()]).await
 }

@@ -122,7 +122,7 @@ pub async fn expecting_builds(client: &impl Sql) -> Result<Vec<Uuid>, DatabaseEr
         LIST_EXPECTING_BUILDS =
             "SELECT endpoint_id FROM endpoints WHERE expect_status IS NOT NULL AND state <> 'removed'"
     );
-    client.fetch_all(&LIST_EXPECTING_BUILDS, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    client.fetch_column(&LIST_EXPECTING_BUILDS, &[]).await
 }
 
 /// Those of these endpoints that expect only usual builds.
@@ -132,6 +132,5 @@ pub async fn expecting_usual_builds(client: &impl Sql, endpoint_ids: &[Uuid]) ->
         SELECT endpoint_id FROM endpoints
          WHERE endpoint_id = ANY ($1) AND expect_status IS NOT NULL AND expect_builds = 'usual'"
     );
-    let rows = client.fetch_all(&LIST_EXPECTING_USUAL_BUILDS, &[&endpoint_ids]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    client.fetch_column(&LIST_EXPECTING_USUAL_BUILDS, &[&endpoint_ids]).await
 }

@@ -18,8 +18,7 @@ pub async fn recent_aggregates(client: &impl Sql, endpoint_ids: &[Uuid]) -> Resu
                                          WHERE lane_id = k.lane_id ORDER BY turn DESC LIMIT 1) AS x
                     WHERE x.last_seq > 0 ORDER BY x.updated_at DESC LIMIT 1) AS l"
     );
-    let rows = client.fetch_all(&FIND_RECENT_AGGREGATES, &[&endpoint_ids]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    client.fetch_pairs(&FIND_RECENT_AGGREGATES, &[&endpoint_ids]).await
 }
 
 /// Whether one of the latest events is an application's, and has one of these types or, for `None`, any type.
@@ -34,7 +33,7 @@ pub async fn has_application_events(client: &impl Sql, event_types: Option<&[Str
                     UNION (SELECT event_type FROM outbox_staged_events LIMIT 1000)) AS e
              WHERE event_type <> 'RepositoryPushed' AND outbox_subscribes_to($1::text[], 'native', event_type))"
     );
-    Ok(client.fetch_one(&HAS_APPLICATION_EVENTS, &[&event_types]).await?.try_get(0)?)
+    client.fetch_value(&HAS_APPLICATION_EVENTS, &[&event_types]).await
 }
 
 /// Whether this endpoint, or another one with the same URL, lists one of these event types or has the default ones.
@@ -50,7 +49,7 @@ pub async fn url_receives_any(
              WHERE own.endpoint_id = $1 AND e.state <> 'removed'
                AND (e.event_types IS NULL OR e.event_types && $2::text[]))"
     );
-    Ok(client.fetch_one(&URL_RECEIVES_ANY, &[&endpoint_id, &event_types]).await?.try_get(0)?)
+    client.fetch_value(&URL_RECEIVES_ANY, &[&endpoint_id, &event_types]).await
 }
 
 /// Those of these endpoints that have a filter. Filters withhold only pushes.
@@ -60,7 +59,7 @@ pub async fn with_filters(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Ve
         SELECT endpoint_id FROM endpoints
          WHERE endpoint_id = ANY ($1) AND routing @? '$.filter.keyvalue().value ? (@.type() == "string" || @ == true)'"#
     );
-    client.fetch_all(&LIST_WITH_FILTERS, &[&endpoint_ids]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    client.fetch_column(&LIST_WITH_FILTERS, &[&endpoint_ids]).await
 }
 
 /// Those of these endpoints that have a stored delivery of this aggregate.
@@ -79,8 +78,7 @@ pub async fn with_deliveries_of(
                               WHERE lane_id = d.lane_id ORDER BY turn DESC LIMIT 1) AS l
          WHERE l.endpoint_id = ANY ($1)"#
     );
-    let rows = client.fetch_all(&LIST_WITH_DELIVERIES, &[&endpoint_ids, &aggregate_id]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    client.fetch_column(&LIST_WITH_DELIVERIES, &[&endpoint_ids, &aggregate_id]).await
 }
 
 /// The name and the `retained_settings`, as JSON, of each endpoint that has any.
@@ -89,8 +87,7 @@ pub async fn retained_settings(client: &impl Sql) -> Result<Vec<(String, String)
         LIST_RETAINED_SETTINGS = "
         SELECT name, retained_settings::text FROM endpoints WHERE retained_settings <> '{}' AND state <> 'removed'"
     );
-    let rows = client.fetch_all(&LIST_RETAINED_SETTINGS, &[]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    client.fetch_pairs(&LIST_RETAINED_SETTINGS, &[]).await
 }
 
 /// Empties the `retained_settings` of an endpoint. The settings themselves stay.
@@ -114,6 +111,5 @@ pub async fn named_event_types(
         SELECT DISTINCT named FROM endpoints, unnest(event_types) AS named
          WHERE format = $1 AND state <> 'removed' AND named = ANY ($2) ORDER BY named"
     );
-    let rows = client.fetch_all(&LIST_NAMED_EVENT_TYPES, &[&format, &candidates]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    client.fetch_column(&LIST_NAMED_EVENT_TYPES, &[&format, &candidates]).await
 }

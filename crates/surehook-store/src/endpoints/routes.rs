@@ -14,14 +14,13 @@ pub async fn is_repository_scope(client: &impl Sql, aggregate_id: Option<&str>) 
         CHECK_REPOSITORY_SCOPE = "
         SELECT $1::text IS NULL OR EXISTS (SELECT FROM repositories WHERE repository_id::text = $1)"
     );
-    Ok(client.fetch_one(&CHECK_REPOSITORY_SCOPE, &[&aggregate_id]).await?.try_get(0)?)
+    client.fetch_value(&CHECK_REPOSITORY_SCOPE, &[&aggregate_id]).await
 }
 
 /// The endpoints whose scopes include a repository, whatever their event types. Ordered by name.
 pub async fn endpoints_of(client: &impl Sql, repository_id: Uuid) -> Result<Vec<Uuid>, DatabaseError> {
     statement!(READ_REPOSITORY_NAME = "SELECT name FROM repositories WHERE repository_id = $1");
-    let row = client.fetch_one(&READ_REPOSITORY_NAME, &[&repository_id]).await?;
-    let name: String = row.try_get(0)?;
+    let name: String = client.fetch_value(&READ_REPOSITORY_NAME, &[&repository_id]).await?;
     Ok(in_scope(client, &repository_id.to_string(), &name).await?.into_iter().map(|(id, _)| id).collect())
 }
 
@@ -30,7 +29,7 @@ pub async fn has_repositories(client: &impl Sql) -> Result<bool, DatabaseError> 
     statement!(
         HAS_REPOSITORIES = "SELECT EXISTS (SELECT FROM repositories WHERE state NOT IN ('deleted', 'detached'))"
     );
-    Ok(client.fetch_one(&HAS_REPOSITORIES, &[]).await?.try_get(0)?)
+    client.fetch_value(&HAS_REPOSITORIES, &[]).await
 }
 
 /// For each of these endpoints that subscribes to a repository with refs of reviews, one such ref of each namespace.

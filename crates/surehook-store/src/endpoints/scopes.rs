@@ -141,7 +141,7 @@ pub async fn unmatched(session: &impl Sql, endpoints: &[Endpoint]) -> Result<Vec
 /// Whether the installation has or plans repositories, and no application has published an event recently.
 pub async fn is_git_only(session: &impl Sql, plans_repositories: bool) -> Result<bool, DatabaseError> {
     statement!(CHECK_ANY_REPOSITORY = "SELECT EXISTS (SELECT FROM repositories)");
-    let has_repositories: bool = session.fetch_one(&CHECK_ANY_REPOSITORY, &[]).await?.try_get(0)?;
+    let has_repositories: bool = session.fetch_value(&CHECK_ANY_REPOSITORY, &[]).await?;
     Ok((has_repositories || plans_repositories) && !endpoint_checks::has_application_events(session, None).await?)
 }
 
@@ -243,8 +243,7 @@ pub async fn unmatched_globs(
                                    OR (outbox_scope_matches_any_case(s.scope, name)
                                        AND (name = ANY ($2::text[]) OR outbox_ignores_case(name)))))"
     );
-    let rows = session.fetch_all(&LIST_UNMATCHED_GLOBS, &[&scopes.to_string(), &Vec::from_iter(planned)]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    session.fetch_column(&LIST_UNMATCHED_GLOBS, &[&scopes.to_string(), &Vec::from_iter(planned)]).await
 }
 
 /// The name of each repository that these endpoints include or exclude by id, and whether it still exists. The key is the id.
@@ -285,11 +284,7 @@ pub async fn last_event_was_push(session: &impl Sql, ids: &[Uuid]) -> Result<Has
           FROM unnest($1::uuid[], $2::text[]) AS d (endpoint_id, aggregate_id)
           LEFT JOIN repositories ON repository_id::text = aggregate_id"
     );
-    let mut was_push: HashMap<Uuid, bool> = HashMap::new();
-    for row in session.fetch_all(&CLASSIFY_AGGREGATES, &[&served, &aggregates]).await? {
-        was_push.insert(row.try_get(0)?, row.try_get(1)?);
-    }
-    Ok(was_push)
+    session.fetch_pairs(&CLASSIFY_AGGREGATES, &[&served, &aggregates]).await
 }
 
 /// Of these endpoints with the full names of the branches that they select, those whose repositories have none of them,
@@ -304,8 +299,7 @@ pub async fn without_branches(
         json!({ "id": endpoint.endpoint_id, "scope_ids": scope_ids, "branches": branches, "changed_at": endpoint.updated_at.to_string() })
     }));
     statement!(LIST_WITHOUT_BRANCHES = include_str!("sql/scopes_without_branches.sql"), MATCHES);
-    let rows = session.fetch_all(&LIST_WITHOUT_BRANCHES, &[&scopes, &wanted.to_string()]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    session.fetch_column(&LIST_WITHOUT_BRANCHES, &[&scopes, &wanted.to_string()]).await
 }
 
 /// Lists the grants of a token that match no repository. `*` cannot be mistyped and is never reported.
@@ -321,8 +315,7 @@ pub async fn unmatched_grants(database: &Database, token_id: Uuid) -> Result<Vec
          ORDER BY 1",
         ALL_GRANTS
     );
-    let rows = session.fetch_all(&LIST_UNMATCHED_GRANTS, &[&token_id]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    session.fetch_column(&LIST_UNMATCHED_GRANTS, &[&token_id]).await
 }
 
 /// Names the endpoints and tokens that cover a repository under the name `old` but not under `new`. It has one of them.
@@ -334,14 +327,13 @@ pub async fn lost_by_rename(database: &Database, old: &str, new: &str) -> Result
                           WHERE name IN ($1, $2) AND state NOT IN ('deleted', 'detached')
                           ORDER BY name = $1 LIMIT 1), '')"
     );
-    let id: String = session.fetch_one(&FIND_RENAMED_REPOSITORY, &[&old, &new]).await?.try_get(0)?;
+    let id: String = session.fetch_value(&FIND_RENAMED_REPOSITORY, &[&old, &new]).await?;
     let kept = BTreeSet::from_iter(endpoint_rows::in_scope(&session, &id, new).await?);
     let mut lost = endpoint_rows::in_scope(&session, &id, old).await?;
     lost.retain(|endpoint| !kept.contains(endpoint));
     statement!(LIST_LOST_GRANTS = include_str!("sql/scopes_lost_grants.sql"), ALL_GRANTS);
-    let rows = session.fetch_all(&LIST_LOST_GRANTS, &[&old, &new]).await?;
-    let endpoints = lost.iter().map(|(_, name)| Ok(format!("endpoint {name}")));
-    endpoints.chain(rows.iter().map(|row| Ok(row.try_get(0)?))).collect()
+    let grants: Vec<String> = session.fetch_column(&LIST_LOST_GRANTS, &[&old, &new]).await?;
+    Ok(lost.iter().map(|(_, name)| format!("endpoint {name}")).chain(grants).collect())
 }
 
 /// Whether an endpoint with these event types receives any ref updates.

@@ -20,7 +20,7 @@ pub struct InvisibleRepository {
 
 pub async fn token_expiry(client: &impl Sql, connection_id: Uuid) -> Result<Option<Timestamp>, DatabaseError> {
     statement!(READ_TOKEN_EXPIRY = "SELECT (SELECT token_expires_at FROM forge_access WHERE connection_id = $1)");
-    Ok(client.fetch_one(&READ_TOKEN_EXPIRY, &[&connection_id]).await?.try_get(0)?)
+    client.fetch_value(&READ_TOKEN_EXPIRY, &[&connection_id]).await
 }
 
 pub async fn set_token_expiry(
@@ -44,7 +44,7 @@ pub async fn expects_organization_hook(client: &impl Sql, connection_id: Uuid) -
         EXPECTS_ORGANIZATION_HOOK = "
         SELECT NOT EXISTS (SELECT FROM forge_access WHERE connection_id = $1 AND NOT has_organization_hook)"
     );
-    Ok(client.fetch_one(&EXPECTS_ORGANIZATION_HOOK, &[&connection_id]).await?.try_get(0)?)
+    client.fetch_value(&EXPECTS_ORGANIZATION_HOOK, &[&connection_id]).await
 }
 
 /// Records where a webhook of GitHub came from. That of a repository says nothing against one of the organization.
@@ -105,8 +105,7 @@ pub async fn pushed_refs(client: &impl Sql, connection_id: Uuid) -> Result<BTree
         SELECT upstream_id, pushed_refs FROM forge_unlisted_repositories
          WHERE connection_id = $1 AND state <> 'removed' AND pushed_refs <> '{}'"
     );
-    let rows = client.fetch_all(&LIST_PUSHED_REFS, &[&connection_id]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    client.fetch_pairs(&LIST_PUSHED_REFS, &[&connection_id]).await
 }
 
 /// Records that a webhook has reported the deletion or transfer of a repository, which explains its absence.
@@ -146,7 +145,7 @@ pub async fn to_look_up(client: &impl Sql, connection_id: Uuid, limit: i64) -> R
         SELECT upstream_id FROM forge_unlisted_repositories WHERE connection_id = $1 AND state = 'reported'
          ORDER BY reported_at LIMIT $2"
     );
-    client.fetch_all(&LIST_REPORTED, &[&connection_id, &limit]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    client.fetch_column(&LIST_REPORTED, &[&connection_id, &limit]).await
 }
 
 pub async fn mark_invisible(client: &impl Sql, connection_id: Uuid, upstream_id: i64) -> Result<(), DatabaseError> {

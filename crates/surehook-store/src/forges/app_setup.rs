@@ -11,7 +11,7 @@ pub async fn find(client: &impl Sql, connection_id: Uuid, app_id: i64) -> Result
         SELECT (SELECT app_setup::text FROM forge_access
                  WHERE connection_id = $1 AND app_setup -> 'app_id' = to_jsonb($2::bigint))"
     );
-    let json: Option<String> = client.fetch_one(&FIND_APP_SETUP, &[&connection_id, &app_id]).await?.try_get(0)?;
+    let json: Option<String> = client.fetch_value(&FIND_APP_SETUP, &[&connection_id, &app_id]).await?;
     Ok(json.and_then(|json| serde_json::from_str(&json).ok()))
 }
 
@@ -44,5 +44,5 @@ pub async fn has_subscriber(
              CROSS JOIN outbox_matching_endpoints(given.event_type, r.repository_id::text, r.name) AS e
              WHERE m.connection_id = $1 AND m.stopped IS NULL AND ($3::uuid[] IS NULL OR e.endpoint_id = ANY ($3)))"
     );
-    Ok(client.fetch_one(&HAS_SUBSCRIBER, &[&connection_id, &event_types, &among]).await?.try_get(0)?)
+    client.fetch_value(&HAS_SUBSCRIBER, &[&connection_id, &event_types, &among]).await
 }

@@ -97,7 +97,7 @@ pub async fn is_interval_chosen(client: &impl Sql, id: Uuid) -> Result<bool, Dat
         SELECT EXISTS (SELECT FROM forges AS f LEFT JOIN forge_budgets AS b USING (connection_id)
                         WHERE connection_id = $1 AND (b.is_interval_chosen OR f.interval_s <> $2))"
     );
-    Ok(client.fetch_one(&IS_INTERVAL_CHOSEN, &[&id, &AUTOMATIC_INTERVAL_S]).await?.try_get(0)?)
+    client.fetch_value(&IS_INTERVAL_CHOSEN, &[&id, &AUTOMATIC_INTERVAL_S]).await
 }
 
 /// Applies saved settings, and ends any hold. `is_interval_chosen` is `None` if the request did not mention the interval.

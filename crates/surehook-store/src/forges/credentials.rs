@@ -39,5 +39,5 @@ pub async fn app_id(client: &impl Sql, id: Uuid) -> Result<Option<i64>, Database
 
 async fn stored_app_id(client: &impl Sql, id: Uuid) -> Result<Option<i64>, DatabaseError> {
     statement!(READ_APP_ID = "SELECT (SELECT app_id FROM forges WHERE connection_id = $1)");
-    Ok(client.fetch_one(&READ_APP_ID, &[&id]).await?.try_get(0)?)
+    client.fetch_value(&READ_APP_ID, &[&id]).await
 }

@@ -125,8 +125,7 @@ pub async fn take_over_endpoints(transaction: &Transaction<'_>, id: Uuid) -> Res
            AND (r.name = (SELECT name FROM repositories WHERE repository_id = $1)
                 OR m.connection_id = (SELECT connection_id FROM remotes WHERE repository_id = $1))"#
     );
-    let rows = transaction.fetch_all(&LIST_REPLACED_MIRRORS, &[&id]).await?;
-    let replaced = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<String>, _>>()?;
+    let replaced: Vec<String> = transaction.fetch_column(&LIST_REPLACED_MIRRORS, &[&id]).await?;
     if replaced.is_empty() {
         return Ok(Vec::new());
     }
@@ -173,7 +172,7 @@ pub async fn bytes_ahead(client: &impl Sql, id: Uuid, spare_bytes: u64) -> Resul
     statement!(SUM_BYTES_AHEAD = include_str!("sql/members_bytes_ahead.sql"));
     let spare_bytes = i64::try_from(spare_bytes).unwrap_or(i64::MAX);
     let cause = Cause::NoSpace.to_string();
-    let sum: i64 = client.fetch_one(&SUM_BYTES_AHEAD, &[&id, &spare_bytes, &cause]).await?.try_get(0)?;
+    let sum: i64 = client.fetch_value(&SUM_BYTES_AHEAD, &[&id, &spare_bytes, &cause]).await?;
     Ok(sum.unsigned_abs())
 }
 

@@ -259,8 +259,7 @@ pub async fn retained_settings(client: &impl Sql) -> Result<Vec<(String, String)
     statement!(
         LIST_RETAINED_SETTINGS = "SELECT name, retained_settings::text FROM forges WHERE retained_settings <> '{}'"
     );
-    let rows = client.fetch_all(&LIST_RETAINED_SETTINGS, &[]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    client.fetch_pairs(&LIST_RETAINED_SETTINGS, &[]).await
 }
 
 /// Empties the `retained_settings` of a connection. The settings themselves stay.
@@ -305,7 +304,7 @@ pub async fn signal_repository(client: &impl Sql, id: Uuid, upstream_id: i64) ->
             SELECT FROM forges
              WHERE connection_id = $1 AND unfollowed -> $2::bigint::text IN ('"excluded"', '"elsewhere"'))"#
     );
-    Ok(client.fetch_one(&SIGNAL_REPOSITORY, &[&id, &upstream_id]).await?.try_get(0)?)
+    client.fetch_value(&SIGNAL_REPOSITORY, &[&id, &upstream_id]).await
 }
 
 /// The id and name of the mirror of a forge's repository. It may no longer be polled.

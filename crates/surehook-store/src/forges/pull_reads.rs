@@ -138,7 +138,7 @@ pub async fn has_waiting_pull(client: &impl Sql, connection_id: Uuid) -> Result<
         HAS_WAITING_PULL = "
         SELECT EXISTS (SELECT FROM forge_pull_reads WHERE connection_id = $1 AND number > 0 AND failures = 0)"
     );
-    Ok(client.fetch_one(&HAS_WAITING_PULL, &[&connection_id]).await?.try_get(0)?)
+    client.fetch_value(&HAS_WAITING_PULL, &[&connection_id]).await
 }
 
 /// The error of the read that has failed most often.

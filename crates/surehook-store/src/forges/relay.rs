@@ -89,7 +89,7 @@ pub async fn store_arrival(
                changed_at = now()
         RETURNING NOT EXISTS (SELECT FROM jsonb_each(h.arrivals - $3) AS other WHERE other.value >= h.arrivals -> $3)"
     );
-    Ok(client.fetch_one(&STORE_ARRIVAL, &[&connection_id, &event_hash, &level]).await?.try_get(0)?)
+    client.fetch_value(&STORE_ARRIVAL, &[&connection_id, &event_hash, &level]).await
 }
 
 /// Marks a stored id whose event was not kept, so that a redelivery is judged again.
@@ -196,7 +196,7 @@ pub async fn give_up(
          WHERE connection_id = $1 AND state = 'missing' AND sent_at < $2 AND requested_at < now() - interval '1 minute'
         RETURNING delivery_id"
     );
-    client.fetch_all(&MARK_LOST, &[&connection_id, &sent_before]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    client.fetch_column(&MARK_LOST, &[&connection_id, &sent_before]).await
 }
 
 /// The delivery and attempt ids of the missing webhooks to request now, oldest first. Each has its own backoff.
@@ -221,8 +221,7 @@ pub async fn due_requests(
             BACKOFF_MAX_S = Work::Redelivery.rules().backoff_max.as_secs();
         shapes = [list_due_requests()];
     }
-    let rows = client.fetch_all(&list_due_requests(), &[&connection_id, &requests_max]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    client.fetch_pairs(&list_due_requests(), &[&connection_id, &requests_max]).await
 }
 
 pub async fn count_request(client: &impl Sql, connection_id: Uuid, delivery_id: &str) -> Result<(), DatabaseError> {
@@ -292,12 +291,12 @@ pub async fn is_any_selected(
              WHERE r.state IN ('active', 'unavailable', 'held') AND m.connection_id = $1 AND m.stopped IS NULL)"
     );
     let event_types = Vec::from_iter(event_types);
-    Ok(client.fetch_one(&IS_ANY_SELECTED, &[&connection_id, &event_types]).await?.try_get(0)?)
+    client.fetch_value(&IS_ANY_SELECTED, &[&connection_id, &event_types]).await
 }
 
 pub async fn has_connection(client: &impl Sql, kind: &str) -> Result<bool, DatabaseError> {
     statement!(HAS_CONNECTION = "SELECT EXISTS (SELECT FROM forges WHERE kind = $1)");
-    Ok(client.fetch_one(&HAS_CONNECTION, &[&kind]).await?.try_get(0)?)
+    client.fetch_value(&HAS_CONNECTION, &[&kind]).await
 }
 
 /// Whether this endpoint, or another one with the same URL, selects ref updates.
@@ -319,5 +318,5 @@ pub async fn has_only_other_repositories(
           LEFT JOIN remotes AS m USING (repository_id) LEFT JOIN forges AS f USING (connection_id)
          WHERE e.endpoint_id = $1 AND r.state NOT IN ('deleted', 'detached')"
     );
-    Ok(client.fetch_one(&HAS_ONLY_OTHER_REPOSITORIES, &[&endpoint_id, &kind, &event_type]).await?.try_get(0)?)
+    client.fetch_value(&HAS_ONLY_OTHER_REPOSITORIES, &[&endpoint_id, &kind, &event_type]).await
 }

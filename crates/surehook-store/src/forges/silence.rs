@@ -110,8 +110,7 @@ pub async fn record_compared(
 /// The names of the repositories for which the webhook is silent.
 pub async fn repositories(client: &impl Sql, connection_id: Uuid) -> Result<Vec<String>, DatabaseError> {
     statement!(LIST_SILENT_REPOSITORIES = include_str!("sql/silence_repositories.sql"));
-    let rows = client.fetch_all(&LIST_SILENT_REPOSITORIES, &[&connection_id, &UNREPORTED_MIN]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    client.fetch_column(&LIST_SILENT_REPOSITORIES, &[&connection_id, &UNREPORTED_MIN]).await
 }
 
 fn names(topics: &[HookTopic]) -> Vec<&'static str> {

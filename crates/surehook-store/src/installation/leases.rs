@@ -200,12 +200,7 @@ impl Lease {
             SELECT EXISTS (SELECT FROM storage_standbys
                             WHERE storage_id = $1 AND server_id <> $2 AND seen_at > now() - interval '15 seconds')"
         );
-        Ok(database
-            .session()
-            .await?
-            .fetch_one(&CHECK_STANDBY, &[&self.storage_id, &self.server_id])
-            .await?
-            .try_get(0)?)
+        database.session().await?.fetch_value(&CHECK_STANDBY, &[&self.storage_id, &self.server_id]).await
     }
 
     /// Ends the lease or the wait for it. Idempotent.

@@ -37,13 +37,13 @@ pub fn empty_if_undefined<T: Default>(read: Result<T, DatabaseError>) -> Result<
 
 pub async fn id(database: &Database) -> Result<Uuid, DatabaseError> {
     statement!(READ_ID = "SELECT installation_id FROM surehook_installation");
-    Ok(database.session().await?.fetch_one(&READ_ID, &[]).await?.try_get(0)?)
+    database.session().await?.fetch_value(&READ_ID, &[]).await
 }
 
 /// Whether the installation must contact nobody, because it is paused, or is a copy that has not been resumed.
 pub async fn is_paused(database: &Database) -> Result<bool, DatabaseError> {
     statement!(CHECK_PAUSED = "SELECT is_paused OR outbox_is_copy() FROM surehook_installation");
-    Ok(database.session().await?.fetch_one(&CHECK_PAUSED, &[]).await?.try_get(0)?)
+    database.session().await?.fetch_value(&CHECK_PAUSED, &[]).await
 }
 
 /// Pauses the installation, and marks it as a copy of its own.
@@ -94,7 +94,7 @@ pub async fn unserved_storages(database: &Database) -> Result<Vec<UnservedStorag
 /// Whether the server flushes to disk. No session can override this setting.
 pub async fn has_fsync(database: &Database) -> Result<bool, DatabaseError> {
     statement!(CHECK_FSYNC = "SELECT current_setting('fsync')::boolean");
-    Ok(database.session().await?.fetch_one(&CHECK_FSYNC, &[]).await?.try_get(0)?)
+    database.session().await?.fetch_value(&CHECK_FSYNC, &[]).await
 }
 
 /// Makes earlier asynchronous commits durable, by committing a write that changes no value.

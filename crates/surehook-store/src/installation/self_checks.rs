@@ -33,7 +33,7 @@ pub async fn touch(database: &Database, process_id: Uuid) -> Result<Timestamp, D
         IS_CURRENT
     );
     let node = surehook_core::config::process_name();
-    Ok(database.session().await?.fetch_one(&TOUCH_CHECK, &[&process_id, &node]).await?.try_get(0)?)
+    database.session().await?.fetch_value(&TOUCH_CHECK, &[&process_id, &node]).await
 }
 
 /// Stores the result of a round.

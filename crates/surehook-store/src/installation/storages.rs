@@ -99,8 +99,7 @@ pub async fn adopt_mirrors(
     limit: i64,
 ) -> Result<Vec<String>, DatabaseError> {
     statement!(ADOPT_MIRRORS = include_str!("sql/storages_adopt_mirrors.sql"), IS_UNAVAILABLE, IS_LEASED);
-    let rows = database.session().await?.fetch_all(&ADOPT_MIRRORS, &[&storage_id, &running, &limit]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    database.session().await?.fetch_column(&ADOPT_MIRRORS, &[&storage_id, &running, &limit]).await
 }
 
 /// Picks a followed repository of a server that polls at least two more than that of `storage_id` does, or that cannot
@@ -151,8 +150,7 @@ pub async fn foreign_mirrors(database: &Database, storage_id: Uuid) -> Result<Ve
          WHERE EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)
            AND (storage_id <> $1 OR state = 'deleted')"
     );
-    let rows = database.session().await?.fetch_all(&LIST_FOREIGN_MIRRORS, &[&storage_id]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    database.session().await?.fetch_pairs(&LIST_FOREIGN_MIRRORS, &[&storage_id]).await
 }
 
 /// Gives up a storage: ends its watches and imports, empties its trash and resolves its alerts. Its hosted repositories
@@ -238,6 +236,5 @@ pub async fn lost_repositories(database: &Database) -> Result<Vec<String>, Datab
            AND NOT EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)
          ORDER BY r.name"
     );
-    let rows = database.session().await?.fetch_all(&LIST_LOST_REPOSITORIES, &[]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    database.session().await?.fetch_column(&LIST_LOST_REPOSITORIES, &[]).await
 }

@@ -7,7 +7,7 @@ use surehook_runtime::{DatabaseError, RunStatement as _, Session, Sql, statement
 /// Whether the table of workers exists. It does not before the outbox is installed.
 pub async fn has_worker_records(session: &Session) -> Result<bool, DatabaseError> {
     statement!(HAS_WORKER_TABLE = "SELECT to_regclass('outbox_workers') IS NOT NULL");
-    Ok(session.fetch_one(&HAS_WORKER_TABLE, &[]).await?.try_get(0)?)
+    session.fetch_value(&HAS_WORKER_TABLE, &[]).await
 }
 
 /// The processes with a recent heartbeat that run an earlier release than `release`: the node, and its release if known.
@@ -27,8 +27,7 @@ pub async fn workers_before(
                         < regexp_match($1, '(\d+)\.(\d+)\.(\d+)')::integer[], true)
          ORDER BY w.node"
     );
-    let rows = session.fetch_all(&LIST_OLDER_WORKERS, &[&release, &blocked_for.as_secs_f64()]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    session.fetch_pairs(&LIST_OLDER_WORKERS, &[&release, &blocked_for.as_secs_f64()]).await
 }
 
 /// Whether a worker is running on this very database. A fresh copy has the recent heartbeats of the original, but
@@ -39,5 +38,5 @@ pub async fn has_own_workers(session: &Session) -> Result<bool, DatabaseError> {
         SELECT EXISTS (SELECT FROM outbox_workers WHERE heartbeat_at > now() - interval '15 s')
            AND EXISTS (SELECT FROM outbox_identity WHERE identity = outbox_database_identity())"
     );
-    Ok(session.fetch_one(&HAS_OWN_WORKERS, &[]).await?.try_get(0)?)
+    session.fetch_value(&HAS_OWN_WORKERS, &[]).await
 }

@@ -103,8 +103,7 @@ pub async fn held_values(client: &impl Sql, id: Uuid) -> Result<Vec<(Vec<u8>, St
         LIST_HELD_VALUES = "
         SELECT ref, encode(value, 'hex') FROM repository_refs WHERE repository_id = $1 AND hold = 'held' ORDER BY ref"
     );
-    let rows = client.fetch_all(&LIST_HELD_VALUES, &[&id]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    client.fetch_pairs(&LIST_HELD_VALUES, &[&id]).await
 }
 
 /// The repositories that have held refs, by name.

@@ -19,7 +19,7 @@ pub async fn all(client: &impl Sql) -> Result<FormerNames, DatabaseError> {
          WHERE r.state NOT IN ('deleted', 'detached') AND f.name <> r.name
          GROUP BY r.name"
     );
-    client.fetch_all(&LIST_FORMER_NAMES, &[]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    client.fetch_pairs(&LIST_FORMER_NAMES, &[]).await
 }
 
 /// The current names of those of these repositories that exist.
@@ -29,8 +29,7 @@ pub async fn current(client: &impl Sql, ids: &[Uuid]) -> Result<HashMap<Uuid, St
         SELECT repository_id, name FROM repositories
          WHERE repository_id = ANY ($1) AND state NOT IN ('deleted', 'detached')"
     );
-    let rows = client.fetch_all(&LIST_CURRENT_NAMES, &[&ids]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    client.fetch_pairs(&LIST_CURRENT_NAMES, &[&ids]).await
 }
 
 /// Records the name that a repository is losing.

@@ -108,8 +108,7 @@ pub async fn home_pages(
           FROM repositories AS r LEFT JOIN watches AS w USING (watch_id) LEFT JOIN remotes AS m USING (repository_id)
          WHERE r.repository_id = ANY ($1)"
     );
-    let rows = client.fetch_all(&LIST_HOME_PAGES, &[&repository_ids]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    client.fetch_pairs(&LIST_HOME_PAGES, &[&repository_ids]).await
 }
 
 pub fn from_row(row: &Row) -> Result<RepositoryIdentity, DatabaseError> {

@@ -25,8 +25,7 @@ pub async fn repository_names(database: &Database) -> Result<Vec<(Uuid, String)>
         SELECT repository_id, name FROM repositories WHERE state NOT IN ('deleted', 'detached')
          ORDER BY name LIMIT 10000"
     );
-    let rows = session.fetch_all(&LIST_REPOSITORY_NAMES, &[]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    session.fetch_pairs(&LIST_REPOSITORY_NAMES, &[]).await
 }
 
 /// The conditions that are set must all hold.

@@ -24,8 +24,7 @@ pub async fn begin(database: &Database) -> Result<(), DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     transaction.run(&MARK_STORAGES, &[]).await?;
-    let rows = transaction.fetch_all(&MARK_REPOSITORIES, &[]).await?;
-    let ids = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<String>, _>>()?;
+    let ids: Vec<String> = transaction.fetch_column(&MARK_REPOSITORIES, &[]).await?;
     transaction.run(&MARK_REMOTES, &[]).await?;
     parking::park_restored(&transaction, &ids).await?;
     transaction.commit().await?;

@@ -100,7 +100,7 @@ pub async fn sizes(client: &impl Sql) -> Result<HashMap<Uuid, i64>, DatabaseErro
         COUNT_MEMBERS = "
         SELECT watch_id, count(*) FROM repositories WHERE watch_id IS NOT NULL AND state <> 'detached' GROUP BY 1"
     );
-    client.fetch_all(&COUNT_MEMBERS, &[]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    client.fetch_pairs(&COUNT_MEMBERS, &[]).await
 }
 
 /// The totals for the metrics page.
@@ -196,8 +196,7 @@ pub async fn member_names(database: &Database, watch_id: Uuid) -> Result<Vec<(Uu
         SELECT repository_id, name FROM repositories
          WHERE watch_id = $1 AND state NOT IN ('creating', 'deleted', 'detached') ORDER BY name"
     );
-    let rows = database.session().await?.fetch_all(&LIST_MEMBER_NAMES, &[&watch_id]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    database.session().await?.fetch_pairs(&LIST_MEMBER_NAMES, &[&watch_id]).await
 }
 
 /// Deletes a watch and resolves its alert.
@@ -237,7 +236,7 @@ pub async fn members_digest(database: &Database, storage_id: Uuid) -> Result<Str
                             # coalesce(hash_array(directory_ids), 0) # hash_array(ARRAY[path])), 0)::text
           FROM repositories WHERE storage_id = $1 AND origin = 'imported'"
     );
-    Ok(database.session().await?.fetch_one(&READ_MEMBERS_DIGEST, &[&storage_id]).await?.try_get(0)?)
+    database.session().await?.fetch_value(&READ_MEMBERS_DIGEST, &[&storage_id]).await
 }
 
 /// The repositories that were removed from a watch's directory, and those that are still in it.
@@ -359,10 +358,9 @@ pub async fn take_over_endpoints(
                  WHERE state = 'detached' AND name = $4 AND watch_id = $5) AS former
          WHERE storage_id = $1 AND origin = 'imported' AND repository_id <> $2"
     );
-    let rows = transaction
-        .fetch_all(&LIST_REPLACED, &[&new.storage_id, &new.repository_id, &new.path, &new.name, &watch_id])
+    let former: HashSet<Uuid> = transaction
+        .fetch_column(&LIST_REPLACED, &[&new.storage_id, &new.repository_id, &new.path, &new.name, &watch_id])
         .await?;
-    let former = rows.iter().map(|row| row.try_get(0)).collect::<Result<HashSet<Uuid>, _>>()?;
     let replaced = Vec::from_iter(former.difference(renamed).map(Uuid::to_string));
     if replaced.is_empty() {
         return Ok(Vec::new());

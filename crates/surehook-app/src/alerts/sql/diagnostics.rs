@@ -45,8 +45,7 @@ pub async fn unsafe_public_grants(database: &Database) -> Result<Vec<String>, Da
           FROM home JOIN pg_proc AS p ON pronamespace = schema
          WHERE prosecdef AND starts_with(proname, 'outbox_') AND has_function_privilege('public', p.oid, 'EXECUTE')"
     );
-    let rows = database.session().await?.fetch_all(&LIST_UNSAFE_GRANTS, &[]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    database.session().await?.fetch_column(&LIST_UNSAFE_GRANTS, &[]).await
 }
 
 /// The id and name of each endpoint that got the refs of reviews by default before an upgrade. Ordered by name.
@@ -56,6 +55,5 @@ pub async fn with_former_review_refs(client: &impl Sql) -> Result<Vec<(Uuid, Str
         SELECT endpoint_id, name FROM endpoints
          WHERE had_review_refs AND format = 'native' AND send <> 'never' AND state <> 'removed' ORDER BY name"
     );
-    let rows = client.fetch_all(&LIST_WITH_FORMER_REVIEW_REFS, &[]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    client.fetch_pairs(&LIST_WITH_FORMER_REVIEW_REFS, &[]).await
 }

@@ -19,7 +19,7 @@ pub async fn find(database: &Database) -> Result<DuplicateIds, DatabaseError> {
                       ORDER BY 1)"
     );
     let session = database.session().await?;
-    let repositories = session.fetch_one(&LIST_DUPLICATE_REPOSITORIES, &[]).await?.try_get(0)?;
+    let repositories = session.fetch_value(&LIST_DUPLICATE_REPOSITORIES, &[]).await?;
     Ok(DuplicateIds { endpoints: endpoints_with_shared_lanes(&session).await?, repositories })
 }
 
@@ -32,5 +32,5 @@ pub async fn endpoints_with_shared_lanes(client: &impl Sql) -> Result<Vec<String
                       WHERE k.lane_id = ANY (ARRAY(SELECT lane_id FROM outbox_lane_keys WHERE duplicate_rank > 0))
                       ORDER BY 1)"
     );
-    Ok(client.fetch_one(&LIST_AFFECTED_ENDPOINTS, &[]).await?.try_get(0)?)
+    client.fetch_value(&LIST_AFFECTED_ENDPOINTS, &[]).await
 }

@@ -152,5 +152,5 @@ pub async fn with_owner(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<
     statement!(
         LIST_WITH_OWNER = "SELECT endpoint_id FROM endpoints WHERE endpoint_id = ANY ($1) AND owner IS NOT NULL"
     );
-    client.fetch_all(&LIST_WITH_OWNER, &[&endpoint_ids]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    client.fetch_column(&LIST_WITH_OWNER, &[&endpoint_ids]).await
 }

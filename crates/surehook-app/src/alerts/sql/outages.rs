@@ -69,7 +69,7 @@ pub(crate) async fn is_server_catching_up(client: &impl Sql) -> Result<bool, Dat
         return Ok(false);
     }
     statement!(CHECK_RUNNING_SERVER = "SELECT EXISTS (SELECT FROM storage_leases WHERE expires_at > now())");
-    Ok(client.fetch_one(&CHECK_RUNNING_SERVER, &[]).await?.try_get(0)?)
+    client.fetch_value(&CHECK_RUNNING_SERVER, &[]).await
 }
 
 pub(crate) async fn continuity(client: &impl Sql) -> Result<Continuity, DatabaseError> {
@@ -114,5 +114,5 @@ pub async fn is_earlier_release_deciding(client: &impl Sql) -> Result<bool, Data
              WHERE string_to_array(release, '.')::integer[] < string_to_array($1, '.')::integer[]
                AND clock_timestamp() BETWEEN checked_at AND due_at + make_interval(secs => $2))"
     );
-    Ok(client.fetch_one(&CHECK_EARLIER_RELEASE, &[&RELEASE, &LATE_MAX_S]).await?.try_get(0)?)
+    client.fetch_value(&CHECK_EARLIER_RELEASE, &[&RELEASE, &LATE_MAX_S]).await
 }

@@ -81,7 +81,7 @@ pub async fn alert_endpoint_ids(transaction: &Transaction<'_>) -> Result<Vec<Uui
          WHERE state <> 'removed' AND 'surehook.alert' = ANY (event_types)
            AND aggregate_id IS NULL AND aggregate_group IS NULL"
     );
-    transaction.fetch_all(&LIST_ALERT_ENDPOINT_IDS, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    transaction.fetch_column(&LIST_ALERT_ENDPOINT_IDS, &[]).await
 }
 
 /// Whether endpoints receive alerts, and each of them is paused or failed its latest requests.
@@ -91,19 +91,12 @@ pub async fn are_all_alert_endpoints_failing(session: &Session) -> Result<bool, 
         SELECT endpoint_id, state = 'paused' FROM endpoints
          WHERE state <> 'removed' AND 'surehook.alert' = ANY (event_types)"
     );
-    let rows = session.fetch_all(&LIST_PAUSE_STATES, &[]).await?;
-    if rows.is_empty() {
+    let endpoints: Vec<(Uuid, bool)> = session.fetch_pairs(&LIST_PAUSE_STATES, &[]).await?;
+    if endpoints.is_empty() {
         return Ok(false);
     }
     let failing = super::failures::failing(session).await?;
-    for row in rows {
-        let endpoint_id: Uuid = row.try_get(0)?;
-        let is_paused: bool = row.try_get(1)?;
-        if !is_paused && failing.iter().all(|endpoint| endpoint.endpoint_id != endpoint_id) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
+    Ok(endpoints.iter().all(|(id, is_paused)| *is_paused || failing.iter().any(|other| other.endpoint_id == *id)))
 }
 
 /// Whether any endpoint receives alerts.
@@ -112,5 +105,5 @@ pub async fn has_alert_endpoint(client: &impl Sql) -> Result<bool, DatabaseError
         HAS_ALERT_ENDPOINT =
             "SELECT EXISTS (SELECT FROM endpoints WHERE state <> 'removed' AND 'surehook.alert' = ANY (event_types))"
     );
-    Ok(client.fetch_one(&HAS_ALERT_ENDPOINT, &[]).await?.try_get(0)?)
+    client.fetch_value(&HAS_ALERT_ENDPOINT, &[]).await
 }

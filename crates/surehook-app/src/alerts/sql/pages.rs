@@ -109,7 +109,7 @@ pub(crate) async fn address_unreceived(transaction: &Transaction<'_>) -> Result<
         RETURNING page_id"
     );
     let present = alert_endpoint_ids(transaction).await?;
-    transaction.fetch_all(&ADDRESS_PAGES, &[&present]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    transaction.fetch_column(&ADDRESS_PAGES, &[&present]).await
 }
 
 /// The recipients of each open page.
@@ -118,7 +118,7 @@ pub(crate) async fn open_recipients(client: &impl Sql) -> Result<Vec<Vec<Uuid>>,
         LIST_OPEN_RECIPIENTS = "
         SELECT recipients FROM alert_pages WHERE coalesce(resolved_at, 'infinity') = 'infinity' AND recipients IS NOT NULL"
     );
-    client.fetch_all(&LIST_OPEN_RECIPIENTS, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    client.fetch_column(&LIST_OPEN_RECIPIENTS, &[]).await
 }
 
 /// Stores the builds that a page and its follow-ups have named.

@@ -35,6 +35,5 @@ pub(crate) async fn of_precedents(
          WHERE r.name = ANY ($1) AND r.state NOT IN ('deleted', 'detached') LIMIT {PRECEDENTS_MAX}",
         PRECEDENTS_MAX
     );
-    let rows = client.fetch_all(&LIST_PRECEDENT_CONTEXTS, &[&repositories]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    client.fetch_pairs(&LIST_PRECEDENT_CONTEXTS, &[&repositories]).await
 }

@@ -57,7 +57,7 @@ pub(crate) async fn save(database: &Database, storage_id: Uuid, check: &BuildChe
 /// The time before which the deliveries of all pushes have been read.
 pub(crate) async fn checked_at(database: &Database) -> Result<Option<Timestamp>, DatabaseError> {
     statement!(READ_CHECKED_AT = "SELECT max(checked_at) FROM build_checks");
-    Ok(database.session().await?.fetch_one(&READ_CHECKED_AT, &[]).await?.try_get(0)?)
+    database.session().await?.fetch_value(&READ_CHECKED_AT, &[]).await
 }
 
 /// The storages and hosts of running servers that have completed no check for two minutes, although one was due since
@@ -69,8 +69,7 @@ pub(crate) async fn stalled(database: &Database, enabled_at: Timestamp) -> Resul
           FROM storages AS s JOIN storage_leases AS l USING (storage_id) LEFT JOIN build_checks AS c USING (storage_id)
          WHERE l.expires_at > now() AND coalesce(c.checked_at, $1) < now() - interval '2 minutes'"
     );
-    let rows = database.session().await?.fetch_all(&LIST_STALLED_CHECKS, &[&enabled_at]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    database.session().await?.fetch_pairs(&LIST_STALLED_CHECKS, &[&enabled_at]).await
 }
 
 /// Deletes this server's open builds whose repository is gone or whose endpoint is not listed, and likewise any unbuilt

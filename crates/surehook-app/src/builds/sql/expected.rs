@@ -264,8 +264,8 @@ pub(crate) async fn missing_in(
          ORDER BY delivered_at DESC LIMIT {MISSING_LISTED_MAX}",
         MISSING_LISTED_MAX
     );
-    let rows = database.session().await?.fetch_all(&LIST_MISSING_EVENTS, &[&endpoint_id, &repository_id]).await?;
-    let event_ids = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<Uuid>, _>>()?;
+    let event_ids: Vec<Uuid> =
+        database.session().await?.fetch_column(&LIST_MISSING_EVENTS, &[&endpoint_id, &repository_id]).await?;
 
     let mut builds = of_events(database, &event_ids).await?;
     builds.retain(|build| build.endpoint_id == endpoint_id);
@@ -288,7 +288,7 @@ pub(crate) async fn contexts(database: &Database, push: &BuildTarget) -> Result<
         SELECT DISTINCT context FROM commit_statuses WHERE repository_id = $1 AND sha = $2 ORDER BY 1 LIMIT $3"
     );
     let params: Params<'_> = &[&push.repository_id, &push.commit_sha, &OTHER_CONTEXTS_MAX];
-    database.session().await?.fetch_all(&LIST_CONTEXTS, params).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    database.session().await?.fetch_column(&LIST_CONTEXTS, params).await
 }
 
 /// Dismisses an endpoint's missing builds, or that of one push. Returns how many were dismissed, and how many remain.

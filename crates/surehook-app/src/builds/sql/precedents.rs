@@ -128,7 +128,7 @@ pub(crate) async fn is_survey_pending(database: &Database, build: &ExpectedBuild
         IS_POLLED_SINCE
     );
     let session = database.session().await?;
-    Ok(session.fetch_one(&CHECK_PENDING_SURVEY, &[&build.push.repository_id, &build.endpoint_id]).await?.try_get(0)?)
+    session.fetch_value(&CHECK_PENDING_SURVEY, &[&build.push.repository_id, &build.endpoint_id]).await
 }
 
 /// The pushes and pull requests that name these commits.

@@ -297,8 +297,7 @@ pub(crate) async fn later_heads(
          ORDER BY created_at DESC LIMIT $4"
     );
     let params: Params<'_> = &[&push.repository_id, &push.ref_name, &push.pushed_at, &limit];
-    let rows = database.session().await?.fetch_all(&LIST_LATER_HEADS, params).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    database.session().await?.fetch_column(&LIST_LATER_HEADS, params).await
 }
 
 /// The columns of `pull_request_changes` that [`target`] needs.

@@ -97,7 +97,7 @@ pub(crate) async fn change(
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     let lock_name = format!("record of {repository_id} at {endpoint_id}");
-    let now = transaction.fetch_one(&LOCK_RECORD, &[&lock_name]).await?.try_get(0)?;
+    let now = transaction.fetch_value(&LOCK_RECORD, &[&lock_name]).await?;
 
     let before = find(&transaction, endpoint_id, repository_id).await?;
     let mut after = before.clone().for_glob(glob);

@@ -179,6 +179,5 @@ pub(crate) async fn unsent(database: &Database, storage_id: Uuid) -> Result<Vec<
          WHERE b.rescued_at IS NOT NULL AND NOT b.is_sent AND NOT b.was_missed AND {IS_CHECKED_HERE}",
         IS_CHECKED_HERE
     );
-    let rows = database.session().await?.fetch_all(&LIST_UNSENT_RESCUES, &[&storage_id]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    database.session().await?.fetch_pairs(&LIST_UNSENT_RESCUES, &[&storage_id]).await
 }

@@ -95,8 +95,7 @@ pub(crate) async fn requested(database: &Database, storage_id: Uuid) -> Result<V
             RETRY_AFTER_S = Work::StatusRead.rules().backoff_max.as_secs();
         shapes = [list_requested_reads()];
     }
-    let rows = database.session().await?.fetch_all(&list_requested_reads(), &[&storage_id]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    database.session().await?.fetch_pairs(&list_requested_reads(), &[&storage_id]).await
 }
 
 /// `None` unless a connection follows the repository.

@@ -162,7 +162,7 @@ pub(crate) async fn may_exist_elsewhere(
         SELECT EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1 AND sha = $2)
             OR EXISTS (SELECT FROM remotes WHERE repository_id = $1 AND connection_id IS NOT NULL)"
     );
-    Ok(database.session().await?.fetch_one(&CHECK_COMMIT_ELSEWHERE, &[&repository_id, &sha]).await?.try_get(0)?)
+    database.session().await?.fetch_value(&CHECK_COMMIT_ELSEWHERE, &[&repository_id, &sha]).await
 }
 
 /// The columns of `commit_statuses` that [`from_row`] needs. `facts::REPORT_COLUMNS` must include them.

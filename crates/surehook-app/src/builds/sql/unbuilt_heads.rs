@@ -112,7 +112,7 @@ pub(crate) async fn count_expected(database: &Database, endpoint_id: Uuid) -> Re
     statement!(
         COUNT_EXPECTED_HEADS = "SELECT count(*) FROM unbuilt_heads WHERE endpoint_id = $1 AND state = 'expected'"
     );
-    Ok(database.session().await?.fetch_one(&COUNT_EXPECTED_HEADS, &[&endpoint_id]).await?.try_get(0)?)
+    database.session().await?.fetch_value(&COUNT_EXPECTED_HEADS, &[&endpoint_id]).await
 }
 
 /// The heads of these endpoints that are expected or missing: first those that can alert, and then the newest.

@@ -329,7 +329,7 @@ pub(crate) async fn awaits_read(database: &Database) -> Result<bool, DatabaseErr
                         WHERE d.due_at IS NOT NULL AND q.sha = ANY (d.commits)
                           AND q.requested_at > greatest(q.started_at, now() - interval '10 seconds'))"
     );
-    Ok(database.session().await?.fetch_one(&AWAITS_READ, &[]).await?.try_get(0)?)
+    database.session().await?.fetch_value(&AWAITS_READ, &[]).await
 }
 
 /// Those of these endpoints that send `latest` or `if-passed`.
@@ -338,8 +338,7 @@ pub(crate) async fn deploying(database: &Database, endpoint_ids: &[Uuid]) -> Res
         LIST_DEPLOYING =
             "SELECT endpoint_id FROM endpoints WHERE endpoint_id = ANY ($1) AND send IN ('latest', 'if-passed')"
     );
-    let rows = database.session().await?.fetch_all(&LIST_DEPLOYING, &[&endpoint_ids]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    database.session().await?.fetch_column(&LIST_DEPLOYING, &[&endpoint_ids]).await
 }
 
 /// The pending deliveries of an event at an endpoint. A rollback can add one beside a retry.

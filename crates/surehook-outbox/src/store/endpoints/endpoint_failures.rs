@@ -38,8 +38,8 @@ pub(crate) async fn track(
 ) -> Result<bool, DatabaseError> {
     let (ids, results): (Vec<Uuid>, Vec<&LatestResults>) = results.iter().map(|(id, latest)| (*id, latest)).unzip();
     statement!(TRACK_FAILURES = "SELECT outbox_track_failures($1, $2, $3, $4, $5, $6)");
-    let row = client
-        .fetch_one(
+    client
+        .fetch_value(
             &TRACK_FAILURES,
             &[
                 &ids,
@@ -50,8 +50,7 @@ pub(crate) async fn track(
                 &is_widespread,
             ],
         )
-        .await?;
-    Ok(row.try_get(0)?)
+        .await
 }
 
 /// Finds a failure that many owners share, and whose cause is therefore probably on surehook's side.
@@ -77,7 +76,7 @@ pub async fn shared_failure(client: &impl Sql) -> Result<Option<SharedFailure>, 
                        FROM endpoint_successes AS s JOIN endpoints AS e USING (endpoint_id)
                       WHERE e.owner IS NOT NULL GROUP BY e.owner ORDER BY 1)"
     );
-    let success_times: Vec<Timestamp> = client.fetch_one(&LIST_SUCCESS_TIMES, &[]).await?.try_get(0)?;
+    let success_times: Vec<Timestamp> = client.fetch_value(&LIST_SUCCESS_TIMES, &[]).await?;
     Ok(shared_failure::find(&failures, &success_times))
 }
 
@@ -93,7 +92,7 @@ pub(crate) async fn newest_untried_lane(
                  WHERE endpoint_id = $1 AND ready_at <= now() ORDER BY ready_at DESC LIMIT 1000) AS l
          WHERE attempts = 0 AND crashes = 0 AND owner IS NULL"
     );
-    Ok(client.fetch_one(&FIND_NEWEST_UNTRIED_LANE, &[&endpoint_id]).await?.try_get(0)?)
+    client.fetch_value(&FIND_NEWEST_UNTRIED_LANE, &[&endpoint_id]).await
 }
 
 /// Whether a delivery to the endpoint's current URL has ever succeeded.

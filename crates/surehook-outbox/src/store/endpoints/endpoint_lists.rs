@@ -66,8 +66,7 @@ pub(crate) async fn subscriber_urls(database: &Database) -> Result<Vec<String>, 
     statement!(
         LIST_SUBSCRIBER_URLS = "SELECT url FROM endpoints WHERE state <> 'removed' AND starts_with(url, 'subscriber:')"
     );
-    let rows = database.session().await?.fetch_all(&LIST_SUBSCRIBER_URLS, &[]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    database.session().await?.fetch_column(&LIST_SUBSCRIBER_URLS, &[]).await
 }
 
 /// Divides all endpoints into batches, in the order of [`names`].
@@ -160,5 +159,5 @@ pub async fn ca_subjects(database: &Database, ids: &[Uuid]) -> Result<HashMap<Uu
 
 async fn certificates(client: &impl Sql, endpoint_id: Uuid) -> Result<Option<String>, DatabaseError> {
     statement!(READ_CERTIFICATES = "SELECT ca_certificates FROM endpoints WHERE endpoint_id = $1");
-    Ok(client.fetch_one(&READ_CERTIFICATES, &[&endpoint_id]).await?.try_get(0)?)
+    client.fetch_value(&READ_CERTIFICATES, &[&endpoint_id]).await
 }

@@ -100,8 +100,7 @@ pub async fn resubscribe(client: &impl Sql, from: &[String], to: &str) -> Result
     );
     client.run(&REPLACE_EXCLUSIONS, &[&from, &to]).await?;
     statement!(REPLACE_SCOPES = include_str!("sql/endpoint_rows_replace_scopes.sql"));
-    let rows = client.fetch_all(&REPLACE_SCOPES, &[&from, &to, &scope::MULTIPLE]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    client.fetch_column(&REPLACE_SCOPES, &[&from, &to, &scope::MULTIPLE]).await
 }
 
 /// The id and name of each endpoint whose scopes include a repository, whatever its event types. Ordered by name.
@@ -115,8 +114,7 @@ pub async fn in_scope(
         SELECT s.endpoint_id, (SELECT name FROM endpoints WHERE endpoint_id = s.endpoint_id)
           FROM outbox_scoped_endpoints($1, $2) AS s WHERE NOT outbox_scope_omits_pushes(s.endpoint_id) ORDER BY 2"
     );
-    let rows = client.fetch_all(&LIST_IN_SCOPE, &[&aggregate_id, &aggregate_name]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    client.fetch_pairs(&LIST_IN_SCOPE, &[&aggregate_id, &aggregate_name]).await
 }
 
 /// One endpoint by its name or id. A removed one is found by its id only.

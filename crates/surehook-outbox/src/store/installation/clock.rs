@@ -168,7 +168,7 @@ statement! {
 /// The database's current time, which decides what is due.
 pub async fn now(client: &impl Sql) -> Result<Timestamp, DatabaseError> {
     statement!(READ_CLOCK = "SELECT clock_timestamp()");
-    Ok(client.fetch_one(&READ_CLOCK, &[]).await?.try_get(0)?)
+    client.fetch_value(&READ_CLOCK, &[]).await
 }
 
 /// Applies [`OUTBOX_TIMES`], as [`correct_times`] does.

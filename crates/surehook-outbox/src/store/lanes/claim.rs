@@ -147,8 +147,7 @@ pub(crate) async fn active_versions(
         SELECT id, (SELECT updated_at FROM endpoints WHERE endpoint_id = id AND state = 'active')
           FROM unnest($1::uuid[]) AS id"
     );
-    let rows = session.fetch_all(&READ_VERSIONS, &[&endpoint_ids]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    session.fetch_pairs(&READ_VERSIONS, &[&endpoint_ids]).await
 }
 
 /// How many lanes to take from an endpoint.

@@ -49,7 +49,7 @@ pub(crate) async fn is_due(transaction: &Transaction<'_>, lane_id: i64) -> Resul
          -- The order by `turn` finds the live version of the row first.
          WHERE lane_id = $1 ORDER BY turn DESC LIMIT 1"
     );
-    Ok(transaction.fetch_one(&IS_DUE, &[&lane_id]).await?.try_get(0)?)
+    transaction.fetch_value(&IS_DUE, &[&lane_id]).await
 }
 
 /// Does for a locked lane what [`declare_dead`](super::workers::declare_dead) had to skip.

@@ -53,5 +53,5 @@ pub(crate) async fn count_pending(client: &impl Sql) -> Result<i64, DatabaseErro
           FROM outbox_lanes WHERE ready_at IS NOT NULL",
         IS_BLOCKED
     );
-    Ok(client.fetch_one(&COUNT_PENDING, &[]).await?.try_get(0)?)
+    client.fetch_value(&COUNT_PENDING, &[]).await
 }

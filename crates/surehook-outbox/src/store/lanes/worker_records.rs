@@ -12,6 +12,5 @@ pub async fn forget_lost_workers(session: &Session, key: &str) -> Result<Vec<(Uu
            AND NOT EXISTS (SELECT FROM outbox_workers AS w WHERE w.worker_id = l.worker_id AND w.heartbeat > 0)
         RETURNING worker_id, node"
     );
-    let rows = session.fetch_all(&FORGET_LOST_WORKERS, &[&key]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    session.fetch_pairs(&FORGET_LOST_WORKERS, &[&key]).await
 }

@@ -254,6 +254,6 @@ async fn lock(
         HAS_ENDED =
             "SELECT EXISTS (SELECT 1 FROM outbox_attempts WHERE lane_id = $1 AND seq = $2 AND ends IS NOT NULL)"
     );
-    let head_ended = transaction.fetch_one(&HAS_ENDED, &[&lane_id, &seq]).await?.try_get(0)?;
+    let head_ended = transaction.fetch_value(&HAS_ENDED, &[&lane_id, &seq]).await?;
     Ok(Ok(Lane { lane_id, blocked: lane.try_get("blocked")?, is_parked: lane.try_get("is_parked")?, head_ended }))
 }

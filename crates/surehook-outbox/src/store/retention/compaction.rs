@@ -144,8 +144,8 @@ async fn is_due(
 
     let partition = &group.members[0];
     let name = &partition.name;
-    let kept: i64 = transaction.fetch_one(&count_needed(partition), params).await?.try_get(0)?;
-    Ok(transaction.fetch_one(&has_expired_rows(name), &[&kept, name]).await?.try_get(0)?)
+    let kept: i64 = transaction.fetch_value(&count_needed(partition), params).await?;
+    transaction.fetch_value(&has_expired_rows(name), &[&kept, name]).await
 }
 
 statement! {
@@ -218,7 +218,7 @@ async fn is_current(transaction: &Transaction<'_>, group: &PartitionGroup) -> Re
     );
     let PartitionRange { starts_at, ends_at } = &group.range;
     let names = member_names(group);
-    Ok(transaction.fetch_one(&HAS_ONLY_MEMBERS, &[&group.parent, starts_at, ends_at, &names]).await?.try_get(0)?)
+    transaction.fetch_value(&HAS_ONLY_MEMBERS, &[&group.parent, starts_at, ends_at, &names]).await
 }
 
 fn member_names(group: &PartitionGroup) -> Vec<&str> {

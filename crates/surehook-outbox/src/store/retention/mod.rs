@@ -155,7 +155,7 @@ pub(crate) async fn sizes(session: &Session, partitions: &[Partition]) -> Result
                        FROM unnest($1::text[]) WITH ORDINALITY AS p (name, position) ORDER BY p.position)"
     );
     let names = column(partitions, |partition| partition.name.as_str());
-    Ok(session.fetch_one(&READ_SIZES, &[&names]).await?.try_get(0)?)
+    session.fetch_value(&READ_SIZES, &[&names]).await
 }
 
 /// The status of retention, for operators and metrics.

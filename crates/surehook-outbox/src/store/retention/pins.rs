@@ -87,8 +87,7 @@ pub async fn lanes_page(session: &Session, after: i64, size: i64) -> Result<Opti
         SELECT max(lane_id)
           FROM (SELECT lane_id FROM outbox_lanes WHERE lane_id > $1 ORDER BY lane_id LIMIT $2) AS page"
     );
-    let row = session.fetch_one(&FIND_LAST_LANE, &[&after, &size]).await?;
-    Ok(row.try_get(0)?)
+    session.fetch_value(&FIND_LAST_LANE, &[&after, &size]).await
 }
 
 /// Finds the pins of lanes with `after` < id ≤ `until`. A delivery that ended at or after `ended_since` pins its week.

@@ -101,8 +101,7 @@ pub async fn unfinished(session: &Session) -> Result<Vec<(String, Option<String>
           FROM outbox_partition_notes AS n LEFT JOIN outbox_partitions AS p ON p.partition = n.partition
          WHERE n.leaving_since IS NOT NULL AND coalesce(p.detach_pending, true) ORDER BY n.ends_at, n.partition"
     );
-    let rows = session.fetch_all(&LIST_UNFINISHED, &[]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    session.fetch_pairs(&LIST_UNFINISHED, &[]).await
 }
 
 /// Runs the next removal step for a partition that [`decide`] marked. May be repeated, also after an error.

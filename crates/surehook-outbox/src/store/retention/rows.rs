@@ -82,7 +82,7 @@ pub async fn lanes_are_due(session: &Session) -> Result<(), DatabaseError> {
 /// The cursor of the scan for empty lanes, or `None` if no scan is scheduled.
 pub async fn lanes_after(session: &Session) -> Result<Option<i64>, DatabaseError> {
     statement!(READ_LANE_CURSOR = "SELECT lanes_after FROM outbox_retention");
-    Ok(session.fetch_one(&READ_LANE_CURSOR, &[]).await?.try_get(0)?)
+    session.fetch_value(&READ_LANE_CURSOR, &[]).await
 }
 
 /// Deletes the lanes of a page that have been idle since `before` and have no stored deliveries. Skips lanes that are

@@ -34,7 +34,7 @@ pub async fn stored_state(database: &Database) -> Result<PauseState, DatabaseErr
 /// Whether the data was copied from another database, and has not been accepted since. It may also be paused.
 pub async fn is_copy(database: &Database) -> Result<bool, DatabaseError> {
     statement!(CHECK_COPY = "SELECT outbox_is_copy()");
-    Ok(database.session().await?.fetch_one(&CHECK_COPY, &[]).await?.try_get(0)?)
+    database.session().await?.fetch_value(&CHECK_COPY, &[]).await
 }
 
 /// Makes restored data a copy even if it does not show that, like a backup of 0.1.0, which has no identity.
@@ -91,7 +91,7 @@ async fn read(session: &Session) -> Result<PauseReading, DatabaseError> {
         // The dump of an earlier release has replaced the tables.
         Err(error) if error.code() == Some(&SqlState::UNDEFINED_COLUMN) => {
             statement!(READ_CLOCK = "SELECT clock_timestamp()");
-            let read_at: Timestamp = session.fetch_one(&READ_CLOCK, &[]).await?.try_get(0)?;
+            let read_at: Timestamp = session.fetch_value(&READ_CLOCK, &[]).await?;
             return Ok(PauseReading { is_copy: true, read_at, ..PauseReading::default() });
         }
         row => row?,

@@ -111,8 +111,7 @@ pub async fn is_mirror(client: &impl Sql, id: Uuid) -> Result<bool, DatabaseErro
 
 pub async fn mirrors_among(client: &impl Sql, ids: &[Uuid]) -> Result<HashSet<Uuid>, DatabaseError> {
     statement!(LIST_MIRRORS_AMONG = "SELECT repository_id FROM remotes WHERE repository_id = ANY ($1)");
-    let rows = client.fetch_all(&LIST_MIRRORS_AMONG, &[&ids]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    client.fetch_column(&LIST_MIRRORS_AMONG, &[&ids]).await
 }
 
 /// Inserts or updates a remote, makes a poll due and forgets rejected webhooks. Pausing resolves its alerts.

@@ -95,7 +95,7 @@ pub async fn until_due(client: &impl Sql, storage_id: Uuid, limit: Duration) -> 
         DUE_AT,
         IS_POLLED
     );
-    let seconds = client.fetch_one(&READ_TIME_UNTIL_DUE, &[&storage_id, &limit.as_secs_f64()]).await?.try_get(0)?;
+    let seconds = client.fetch_value(&READ_TIME_UNTIL_DUE, &[&storage_id, &limit.as_secs_f64()]).await?;
     Ok(Duration::try_from_secs_f64(seconds).unwrap_or_default())
 }
 

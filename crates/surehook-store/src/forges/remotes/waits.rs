@@ -44,7 +44,7 @@ pub async fn for_listing(client: &impl Sql, connection_id: Uuid) -> Result<Optio
            AND (EXISTS (SELECT FROM forge_budgets AS b WHERE b.connection_id = $1 AND b.is_token_rejected)
                 OR NOT EXISTS (SELECT FROM remotes AS m WHERE m.connection_id = $1 AND m.upstream_id = p.upstream_id))"
     );
-    let waited_s: Option<f64> = client.fetch_one(&READ_WAIT_FOR_LISTING, &[&connection_id]).await?.try_get(0)?;
+    let waited_s: Option<f64> = client.fetch_value(&READ_WAIT_FOR_LISTING, &[&connection_id]).await?;
     Ok(waited_s.map(duration))
 }
 

@@ -129,7 +129,7 @@ pub async fn has_fork_commits(client: &impl Sql, repository_id: Uuid) -> Result<
     statement!(
         HAS_FORK_COMMITS = "SELECT EXISTS (SELECT FROM pull_request_changes WHERE repository_id = $1 AND is_from_fork)"
     );
-    Ok(client.fetch_one(&HAS_FORK_COMMITS, &[&repository_id]).await?.try_get(0)?)
+    client.fetch_value(&HAS_FORK_COMMITS, &[&repository_id]).await
 }
 
 /// Whether a report that is known to be about the mirror's repository has arrived within the last minute.
@@ -139,7 +139,7 @@ pub async fn has_identified_report(client: &impl Sql, repository_id: Uuid) -> Re
         SELECT EXISTS (SELECT FROM {PENDING} WHERE p.is_identified AND p.received_at > now() - interval '1 minute')",
         PENDING
     );
-    Ok(client.fetch_one(&HAS_IDENTIFIED_REPORT, &[&repository_id]).await?.try_get(0)?)
+    client.fetch_value(&HAS_IDENTIFIED_REPORT, &[&repository_id]).await
 }
 
 /// Whether webhooks of the mirror's repository have reported each of these updates, from the ref's captured value.
@@ -161,7 +161,7 @@ pub async fn are_identified(
     );
     let names = Vec::from_iter(updates.keys());
     let values = Vec::from_iter(updates.values().map(ObjectId::as_slice));
-    Ok(client.fetch_one(&ARE_IDENTIFIED, &[&repository_id, &names, &values]).await?.try_get(0)?)
+    client.fetch_value(&ARE_IDENTIFIED, &[&repository_id, &names, &values]).await
 }
 
 /// The refs that a poll was about to delete from the mirror because of a report.
@@ -170,7 +170,7 @@ pub async fn assigned_deletions(client: &impl Sql, repository_id: Uuid) -> Resul
         LIST_ASSIGNED_DELETIONS = "SELECT p.ref FROM {PENDING} WHERE p.event_id IS NOT NULL AND p.new_value = ''",
         PENDING
     );
-    client.fetch_all(&LIST_ASSIGNED_DELETIONS, &[&repository_id]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    client.fetch_column(&LIST_ASSIGNED_DELETIONS, &[&repository_id]).await
 }
 
 /// The held refs whose creation has been reported since.
@@ -182,7 +182,7 @@ pub async fn reported_held_refs(client: &impl Sql, repository_id: Uuid) -> Resul
          WHERE r.hold = 'held' AND p.old_value = ''",
         PENDING
     );
-    client.fetch_all(&LIST_REPORTED_HELD_REFS, &[&repository_id]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    client.fetch_column(&LIST_REPORTED_HELD_REFS, &[&repository_id]).await
 }
 
 /// Resets the cursors of held refs, as if no fetch had found them.

@@ -28,7 +28,7 @@ use crate::model::random::generate_secret;
 /// The id of the key that encrypts the database's secrets, or `None` if they are not encrypted.
 pub async fn key_id(client: &impl Sql) -> Result<Option<String>, DatabaseError> {
     statement!(READ_KEY_ID = "SELECT nullif(key_id, 'none') FROM outbox_master_key");
-    Ok(client.fetch_one(&READ_KEY_ID, &[]).await?.try_get(0)?)
+    client.fetch_value(&READ_KEY_ID, &[]).await
 }
 
 /// Fails if the database's secrets are encrypted with a key that this connection does not have.

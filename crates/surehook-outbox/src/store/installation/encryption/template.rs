@@ -93,7 +93,7 @@ pub async fn has_plain_templates(client: &impl Sql) -> Result<bool, DatabaseErro
         SELECT EXISTS (SELECT FROM endpoints WHERE format = $1 AND key_id <> 'none'
                           AND routing IS NOT NULL AND template_secrets IS NULL)"
     );
-    Ok(client.fetch_one(&HAS_PLAIN_TEMPLATES, &[&TEMPLATE]).await?.try_get(0)?)
+    client.fetch_value(&HAS_PLAIN_TEMPLATES, &[&TEMPLATE]).await
 }
 
 /// The URL template in routing settings.

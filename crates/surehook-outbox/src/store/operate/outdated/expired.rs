@@ -83,7 +83,7 @@ pub(super) async fn find_in_lane(
 /// See [`IS_PRESUMED`].
 pub(super) async fn is_presumed_outdated(client: &impl Sql, delivery_id: Uuid) -> Result<bool, DatabaseError> {
     statement!(IS_PRESUMED_OUTDATED = "SELECT {IS_PRESUMED} FROM (SELECT $1::uuid AS delivery_id) AS own", IS_PRESUMED);
-    Ok(client.fetch_one(&IS_PRESUMED_OUTDATED, &[&delivery_id]).await?.try_get(0)?)
+    client.fetch_value(&IS_PRESUMED_OUTDATED, &[&delivery_id]).await
 }
 
 /// Whether a repository's event must count as outdated at an endpoint, because retention has removed later ones without

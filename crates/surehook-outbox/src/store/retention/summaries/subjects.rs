@@ -64,7 +64,7 @@ pub(super) async fn list_letters(
 /// Whether any event is listed.
 pub(super) async fn are_needed(client: &impl Sql) -> Result<bool, DatabaseError> {
     statement!(HAS_KEPT_EVENTS = "SELECT EXISTS (SELECT FROM outbox_kept_events)");
-    Ok(client.fetch_one(&HAS_KEPT_EVENTS, &[]).await?.try_get(0)?)
+    client.fetch_value(&HAS_KEPT_EVENTS, &[]).await
 }
 
 /// Stores those events of the page that outdate a listed one.

@@ -26,8 +26,7 @@ pub(super) async fn failing_sources(
                  WHERE delivery_id > $1 AND delivery_id <= $2 OFFSET 0) AS q
          WHERE event_created_at < $3"
     );
-    let rows = client.fetch_all(&LIST_FAILING_SOURCES, &[&after, &until, &before]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    client.fetch_pairs(&LIST_FAILING_SOURCES, &[&after, &until, &before]).await
 }
 
 /// Stores the last success of each of these sources in a page of attempts. Idempotent.
