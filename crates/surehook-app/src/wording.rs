@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::ffi::OsStr;
 
 use jiff::Timestamp;
-pub use surehook_core::model::wording::{count, list, short_id, span_words, split_lead};
+pub use surehook_core::model::wording::{abridged, count, list, short_id, span_words, split_lead};
 
 /// A relative time within a day of `now`, otherwise the date.
 pub fn when(time: Timestamp, now: Timestamp) -> String {

@@ -9,6 +9,7 @@ use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
 use surehook_store::forges::{Forge, comparisons};
 
+use crate::wording::abridged;
 use crate::{App, AppError};
 
 /// Further endpoints are only counted.
@@ -23,14 +24,11 @@ pub(super) async fn stopped_builds_warning(app: &App, forge: &Forge) -> Result<O
     }
 
     names.sort();
-    let unnamed = names.split_off(names.len().min(NAMED_MAX));
-    if !unnamed.is_empty() {
-        names.push(format!("and {} more", unnamed.len()));
-    }
+
     let text = format!(
         "These endpoints got every webhook from this connection: {}. If one is a CI server, turn its own webhook back \
          on in the forge, or its builds stop.",
-        names.join(", ")
+        abridged(names, NAMED_MAX).join(", ")
     );
     Ok(Some(text.into()))
 }

@@ -10,6 +10,7 @@ use surehook_store::endpoints::build_policies;
 use uuid::Uuid;
 
 use crate::builds::sql::contexts;
+use crate::wording::list;
 
 /// The builds whose contexts an endpoint's details list, and the most contexts there.
 const LISTED_MAX: usize = 20;
@@ -76,7 +77,5 @@ async fn explain(
 }
 
 fn names<'a>(all: impl Iterator<Item = &'a String>) -> String {
-    let all = BTreeSet::from_iter(all.map(String::as_str));
-    let named = Vec::from_iter(all.iter().copied().take(NAMED_MAX)).join(", ");
-    if all.len() > NAMED_MAX { format!("{named} and {} more", all.len() - NAMED_MAX) } else { named }
+    list(&Vec::from_iter(BTreeSet::from_iter(all)), NAMED_MAX)
 }

@@ -36,6 +36,17 @@ pub fn list(names: &[impl AsRef<str>], listed_max: usize) -> String {
     }
 }
 
+/// The first items, and "and N more" as a last one if that leaves any out.
+pub fn abridged(items: impl IntoIterator<Item = impl Into<String>>, listed_max: usize) -> Vec<String> {
+    let mut items = items.into_iter();
+    let mut listed = Vec::from_iter(items.by_ref().take(listed_max).map(Into::into));
+    match items.count() {
+        0 => {}
+        others => listed.push(format!("and {others} more")),
+    }
+    listed
+}
+
 /// At most `chars_max` characters, of which the last is an ellipsis if the text is longer.
 pub fn truncate(text: &str, chars_max: usize) -> String {
     if text.chars().count() <= chars_max {

@@ -7,6 +7,7 @@ use surehook_runtime::Database;
 use super::Finding;
 use crate::AppError;
 use crate::alerts::sql::duplicate_ids::{self, DuplicateIds};
+use crate::wording::abridged;
 
 /// An alert names only this many. The advice of `doctor` names all.
 const NAMED_MAX: usize = 20;
@@ -39,10 +40,7 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
 }
 
 fn finding(subject: &str, effect: &str, names: &[String]) -> Finding {
-    let mut named = Vec::from_iter(names.iter().take(NAMED_MAX).cloned());
-    if names.len() > NAMED_MAX {
-        named.push(format!("and {} more", names.len() - NAMED_MAX));
-    }
+    let named = abridged(names, NAMED_MAX);
     let details = format!("a sequence of the database went back; {effect}: {}", named.join(", "));
     Finding::problem(Problem::new(Kind::DatabaseRewound, subject, "", details))
 }

@@ -10,7 +10,7 @@ use super::overdue::{self, allow_catching_up};
 use super::parts::{about, combine};
 use crate::builds::sql::forge_statuses::{self, Undecided};
 use crate::forges::{ForgeHealth, ForgeView, SkippedRepository, expiry_notice, lost_events};
-use crate::wording::{count, when};
+use crate::wording::{abridged, count, list, when};
 use crate::{App, AppError};
 
 const NAMED_MAX: usize = 3;
@@ -104,11 +104,8 @@ fn listing(forge: &ForgeView, failure_persists: bool) -> Option<Problem> {
 
 /// Late pushes share the alert of a failing listing, and open it at once.
 fn with_late_pushes(listing: Problem, late: &[&WaitingPush]) -> Problem {
-    let place = match late {
-        [] => String::new(),
-        [only] => format!(" from {}", only.name),
-        [first, others @ ..] => format!(" from {} and {} more", first.name, others.len()),
-    };
+    let names = Vec::from_iter(late.iter().map(|push| &push.name));
+    let place = if late.is_empty() { String::new() } else { format!(" from {}", list(&names, 1)) };
     Problem { is_tentative: false, details: format!("{}; {PUSH_WAITS}{place}", listing.details), ..listing }
 }
 
@@ -164,8 +161,7 @@ fn skipped(forge: &ForgeView) -> Option<Problem> {
         parts.push(format!("the forge no longer lists {} of the followed repositories", forge.missing));
         members.push(Member { cause: Cause::NotVisible, ..Member::new(forge.connection_id, &forge.name) });
     }
-    parts.extend(skipped.iter().take(NAMED_MAX).map(|skipped| format!("{} ({})", skipped.name, skipped.reason)));
-    parts.extend((skipped.len() > NAMED_MAX).then(|| format!("and {} more", skipped.len() - NAMED_MAX)));
+    parts.extend(abridged(skipped.iter().map(|skipped| format!("{} ({})", skipped.name, skipped.reason)), NAMED_MAX));
     let is_tentative = forge.missing == 0 && !skipped.iter().any(|skipped| skipped.is_persistent);
     let incomplete = problem(Kind::ForgeIncomplete, forge, &parts.join("; ")).with_members(members);
     (!parts.is_empty()).then_some(Problem { is_tentative, ..incomplete })
@@ -183,9 +179,7 @@ fn hooks(forge: &ForgeView) -> Option<Problem> {
         Some(error) => format!("inbound webhooks are rejected: {error}"),
         None if forge.silent.is_empty() => return None,
         None => {
-            let mut names = Vec::from_iter(forge.silent.iter().take(SILENT_NAMED_MAX).cloned());
-            let others = forge.silent.len() - names.len();
-            names.extend((others > 0).then(|| format!("and {others} more")));
+            let names = abridged(&forge.silent, SILENT_NAMED_MAX);
             format!("the forge's webhook is silent: it has not reported the latest changes in {}", names.join(", "))
         }
     };

@@ -18,7 +18,7 @@ use super::Finding;
 use super::overdue::allow_catching_up;
 use super::parts::{about, combine};
 use crate::AppError;
-use crate::wording::{count, span_words};
+use crate::wording::{abridged, count, span_words};
 
 const NAMED_MAX: usize = 5;
 
@@ -115,8 +115,7 @@ fn unsent_pull_requests(connection: &RelayHealth, all: &[UnsentPull]) -> Option<
     let RelayHealth { connection_id, name, .. } = connection;
     let unsent = Vec::from_iter(all.iter().filter(|pull| pull.connection_id == *connection_id));
     let describe = |pull: &&UnsentPull| format!("{}#{} ({})", pull.repository, pull.number, pull.error);
-    let mut parts = Vec::from_iter(unsent.iter().take(NAMED_MAX).map(describe));
-    parts.extend((unsent.len() > NAMED_MAX).then(|| format!("and {} more", unsent.len() - NAMED_MAX)));
+    let parts = abridged(unsent.iter().map(describe), NAMED_MAX);
     let details = format!("forge {name}: a missed webhook cannot be reconstructed for {}", parts.join("; "));
     let member = |pull: &&UnsentPull| {
         let label = format!("{}#{}", pull.repository, pull.number);

@@ -12,7 +12,7 @@ use surehook_store::repositories::watches::{self, Watch};
 
 use super::{Finding, Purpose};
 use crate::AppError;
-use crate::wording::{count, shell_quote};
+use crate::wording::{abridged, count, shell_quote};
 
 const SKIPPED_NAMED_MAX: usize = 10;
 const MISSING_NAMED_MAX: usize = 20;
@@ -41,13 +41,11 @@ async fn notes(database: &Database) -> Result<Vec<Finding>, AppError> {
 
 fn rewound(missing: &[RecordedRepository]) -> Problem {
     let mut details = "the database went back in time, and lacks the changes that were made since".to_owned();
-    let mut named = Vec::from_iter(missing.iter().take(MISSING_NAMED_MAX).map(|repository| match &repository.path {
+    let describe = |repository: &RecordedRepository| match &repository.path {
         Some(path) => format!("{} (watched at {path})", repository.name),
         None => repository.name.clone(),
-    }));
-    if missing.len() > named.len() {
-        named.push(format!("and {} more", missing.len() - named.len()));
-    }
+    };
+    let named = abridged(missing.iter().map(describe), MISSING_NAMED_MAX);
     if !named.is_empty() {
         details += &format!("; it no longer knows these repositories, which send no webhooks: {}", named.join(", "));
     }
@@ -90,10 +88,7 @@ fn skipped(watch: &Watch) -> Option<Problem> {
         details: Some(format!("{path} sends no webhooks: {reason}")),
         ..Member::new(path, path)
     }));
-    let mut lines = Vec::from_iter(members.iter().take(SKIPPED_NAMED_MAX).filter_map(|member| member.details.clone()));
-    if skipped.len() > lines.len() {
-        lines.push(format!("and {} more", skipped.len() - lines.len()));
-    }
+    let lines = abridged(members.iter().flat_map(|member| &member.details), SKIPPED_NAMED_MAX);
     let name = shell_quote(&watch.path);
     (!lines.is_empty())
         .then(|| Problem::new(Kind::WatchSkipped, watch.watch_id, name, lines.join("; ")).with_members(members))

@@ -11,6 +11,7 @@ use surehook_runtime::{Database, DatabaseError, admission};
 
 use super::Finding;
 use crate::installation::encryption;
+use crate::wording::list;
 use crate::{App, AppError};
 
 /// Checks the master key and the encrypted secrets.
@@ -65,10 +66,7 @@ pub(super) async fn check_shared(database: &Database) -> Result<Vec<Finding>, Ap
 }
 
 fn finding(Signers { endpoints, .. }: &Signers) -> Finding {
-    let mut names = Vec::from_iter(endpoints.iter().take(ENDPOINTS_NAMED_MAX).map(String::as_str)).join(", ");
-    if endpoints.len() > ENDPOINTS_NAMED_MAX {
-        names += &format!(" and {} more", endpoints.len() - ENDPOINTS_NAMED_MAX);
-    }
+    let names = list(&Vec::from_iter(endpoints), ENDPOINTS_NAMED_MAX);
     Finding::fail(
         "shared secret",
         format!("the endpoints {names} share a secret but not an owner, so an owner can forge the others' webhooks"),

@@ -10,6 +10,7 @@ use super::Finding;
 use crate::AppError;
 use crate::alerts::sql::diagnostics;
 use crate::endpoints::kinds;
+use crate::wording::list;
 
 /// The most endpoints that one finding names.
 const NAMES_MAX: usize = 50;
@@ -71,9 +72,5 @@ async fn lost_review_refs(database: &Database) -> Result<Option<Finding>, AppErr
 
 fn endpoints_text(names: &[String]) -> String {
     let noun = if names.len() == 1 { "endpoint" } else { "endpoints" };
-    let (shown, others) = names.split_at(names.len().min(NAMES_MAX));
-    match others.len() {
-        0 => format!("{noun} {}", shown.join(", ")),
-        more => format!("{noun} {} and {more} more", shown.join(", ")),
-    }
+    format!("{noun} {}", list(names, NAMES_MAX))
 }

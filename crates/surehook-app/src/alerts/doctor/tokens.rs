@@ -6,6 +6,7 @@ use surehook_store::access::tokens::{self, ExpiringToken};
 
 use super::{Finding, Level};
 use crate::AppError;
+use crate::wording::list;
 
 const NOTE_CHARACTERS_MAX: usize = 100;
 const GRANTS_NAMED_MAX: usize = 5;
@@ -24,10 +25,7 @@ fn evaluate(token: ExpiringToken) -> Finding {
         None => format!("token {token_id}"),
     };
 
-    let mut grants = push[..push.len().min(GRANTS_NAMED_MAX)].join(", ");
-    if push.len() > GRANTS_NAMED_MAX {
-        grants += &format!(" and {} more", push.len() - GRANTS_NAMED_MAX);
-    }
+    let grants = list(&push, GRANTS_NAMED_MAX);
 
     let time = expires_at.strftime("%Y-%m-%d %H:%M UTC").to_string();
     let (cause, state) = if is_refused {

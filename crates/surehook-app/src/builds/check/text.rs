@@ -10,7 +10,7 @@ use surehook_outbox::model::send_mode::SendMode;
 
 use super::sampler::Gap;
 use super::{BuildCheck, CheckExtent};
-use crate::wording::{count, span_words};
+use crate::wording::{abridged, count, span_words};
 
 const NAMES_MAX: usize = 6;
 
@@ -264,11 +264,7 @@ fn change(policy: &BuildPolicy, setting: Setting, value: &str) -> Message {
 }
 
 fn names(all: &[String]) -> String {
-    let mut shown = Vec::from_iter(all.iter().take(NAMES_MAX).cloned());
-    if all.len() > NAMES_MAX {
-        shown.push(format!("and {} more", all.len() - NAMES_MAX));
-    }
-    shown.join(", ")
+    abridged(all, NAMES_MAX).join(", ")
 }
 
 #[cfg(test)]
