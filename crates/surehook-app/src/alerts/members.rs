@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::delivery_text::{NAME_CHARS_MAX, describe};
 use super::sql::failures::{self, FailureGroup, Undelivered};
+use crate::wording::count;
 
 /// A delivery gets a fresh attempt after a minute. This leaves time for its result.
 pub(super) const FAILING_MAX_S: f64 = 65.0;
@@ -120,10 +121,7 @@ fn circuit_cause(groups: &[FailureGroup], earlier: Option<&Problem>) -> Cause {
 
 fn dead_letters(problem: &Problem, groups: &[FailureGroup]) -> Vec<Member> {
     let of_group = |group: &FailureGroup| {
-        let letters = match group.deliveries {
-            1 => "1 dead letter".to_owned(),
-            count => format!("{count} dead letters"),
-        };
+        let letters = count(group.deliveries, "dead letter", "dead letters");
         let reason = group.reason.as_deref().unwrap_or_default();
         let cause = cause(group).describe().map(|cause| format!(" with the cause {cause}")).unwrap_or_default();
         let state = format!("endpoint {} has {letters} ({reason}){cause}; the latest is", problem.name);
@@ -140,7 +138,7 @@ fn failing(problem: &Problem, groups: &[FailureGroup]) -> Vec<Member> {
         };
         let state = match group.deliveries {
             1 => format!("endpoint {} {failure}; the failing delivery is", problem.name),
-            count => format!("endpoint {} {failure}; the latest of {count} failing deliveries is", problem.name),
+            many => format!("endpoint {} {failure}; the latest of {many} failing deliveries is", problem.name),
         };
         Member { is_tentative: group.failing_s < FAILING_MAX_S, ..member(group, &state) }
     };

@@ -24,24 +24,18 @@ use super::sql::outages::{self, Continuity};
 use super::{members, stale_pages};
 use crate::health::sql::delivery;
 
-/// The result of a check.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Watched {
-    /// The number of events enqueued.
-    pub told: usize,
-}
-
 /// Runs one check. Does nothing while another process is checking, or while an earlier release is running. Idempotent.
+/// Returns the number of events that it has enqueued or replayed.
 pub async fn check(
     database: &Database,
     settings: &AlertsConfig,
     origin: &Origin,
     render: impl Fn(&PageMessage) -> RenderedAlert,
-) -> Result<Watched, DatabaseError> {
+) -> Result<usize, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     if outages::is_earlier_release_deciding(&transaction).await? || !alerts::try_lock(&transaction).await? {
-        return Ok(Watched::default());
+        return Ok(0);
     }
     surehook_outbox::store::operate::outdated::marking::mark_outdated_letters(&transaction, subject_of).await?;
     let mut problems = assess(&delivery::sample(&transaction).await?, settings.into());
@@ -71,7 +65,7 @@ pub async fn check(
     let transaction = session.transaction().await?;
     let replayed = pages::replay_lost(&transaction).await?;
     transaction.commit().await?;
-    Ok(Watched { told: enqueued + replayed })
+    Ok(enqueued + replayed)
 }
 
 /// Only chats get the number of missed pages, unless a pager has missed them.

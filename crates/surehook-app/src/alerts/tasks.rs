@@ -5,6 +5,7 @@ use std::time::Duration;
 use surehook_core::config::file::{AlertsConfig, Config};
 use surehook_core::model::alerts::message::{Origin, render};
 use surehook_outbox::Wake;
+use surehook_outbox::maintenance::retention::RetentionSettings;
 use surehook_runtime::supervision::liveness::LoopLiveness;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnStall, OnStop, PeriodicTask, TaskSpec};
@@ -43,8 +44,8 @@ impl PeriodicTask for AlertingTask {
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
         outages::record_check(&self.database.session().await?, self.interval()).await?;
         let origin = &self.origin;
-        let watched = monitor::check(&self.database, &self.config, origin, |page| render(page, origin)).await?;
-        if watched.told > 0 {
+        let queued = monitor::check(&self.database, &self.config, origin, |page| render(page, origin)).await?;
+        if queued > 0 {
             self.wake.wake();
         }
         Ok(NextRun::AfterInterval)
@@ -57,20 +58,13 @@ const FIRST_DELAY_MAX: Duration = Duration::from_secs(60);
 /// Deletes the alerts and pages that resolved before the retention period.
 pub struct AlertRetention {
     database: Database,
-    every: Duration,
+    retention: RetentionSettings,
     retry_after: Duration,
-    retention_days: i32,
 }
 
 impl AlertRetention {
     pub fn new(database: &Database, config: &Config, retry_after: Duration) -> Self {
-        let retention = config.retention();
-        Self {
-            database: database.clone(),
-            every: retention.every,
-            retry_after,
-            retention_days: retention.published_days.into(),
-        }
+        Self { database: database.clone(), retention: config.retention(), retry_after }
     }
 }
 
@@ -80,14 +74,14 @@ impl PeriodicTask for AlertRetention {
     fn spec(&self) -> TaskSpec {
         TaskSpec {
             loop_name: "retention",
-            first_delay: Some(self.every.min(FIRST_DELAY_MAX)),
+            first_delay: Some(self.retention.every.min(FIRST_DELAY_MAX)),
             retry_after: self.retry_after,
-            ..TaskSpec::new("alert_retention", self.every, "cannot delete expired alerts")
+            ..TaskSpec::new("alert_retention", self.retention.every, "cannot delete expired alerts")
         }
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
-        let has_more = pages::prune(&self.database.session().await?, self.retention_days).await?;
+        let has_more = pages::prune(&self.database.session().await?, self.retention.published_days.into()).await?;
         Ok(if has_more { NextRun::Now } else { NextRun::AfterInterval })
     }
 }

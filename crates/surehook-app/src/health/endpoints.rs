@@ -17,6 +17,7 @@ use super::{Assessment, HealthState, alert_problem, builds_problem, contexts, mi
 use crate::{App, AppError, time};
 
 /// What is read once for the health of any number of endpoints.
+#[derive(Default)]
 pub(crate) struct EndpointProblems {
     pub(crate) now: Timestamp,
     alerts: HashMap<Uuid, Vec<Alert>>,
@@ -30,14 +31,7 @@ impl EndpointProblems {
     pub(crate) async fn read(app: &App, endpoints: &[Endpoint]) -> Result<Self, AppError> {
         let ids = Vec::from_iter(endpoints.iter().map(|endpoint| endpoint.endpoint_id));
         let now = time::now(app).await?;
-        let mut found = Self {
-            now,
-            alerts: HashMap::new(),
-            missing_builds: HashMap::new(),
-            repeated_rescues: HashMap::new(),
-            unmatched_statuses: HashMap::new(),
-            unmatched: HashMap::new(),
-        };
+        let mut found = Self { now, ..Self::default() };
         for (missing, _) in missing_builds(&app.database, &ids).await? {
             *found.missing_builds.entry(missing.endpoint_id).or_default() += missing.builds;
         }

@@ -14,7 +14,7 @@ async fn alerts_sent(database: &Database, mute: &[&str]) -> usize {
     let mute = mute.iter().map(|kind| (*kind).to_owned()).collect();
     let settings = AlertsConfig { drift_quiet_s: 60, mute, ..AlertsConfig::default() };
     let nothing = |_: &_| RenderedAlert { native: b"{}".to_vec(), pagerduty: b"{}".to_vec() };
-    check(database, &settings, &Origin::default(), nothing).await.unwrap().told
+    check(database, &settings, &Origin::default(), nothing).await.unwrap()
 }
 
 #[tokio::test]

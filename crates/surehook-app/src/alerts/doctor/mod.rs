@@ -14,7 +14,6 @@ mod finding;
 mod forges;
 mod held_deployments;
 mod imported;
-mod jobs;
 #[cfg(test)]
 mod kinds_table;
 mod locks;
@@ -56,6 +55,7 @@ use tokio::time::{Instant, timeout_at};
 
 pub use self::finding::{DoctorReport, Finding, Level};
 use super::sql::diagnostics::{self, Health};
+use super::sql::jobs::job_problems;
 use crate::deployments::sql::HAS_STUCK_DEPLOYMENTS;
 use crate::{App, AppError};
 
@@ -100,41 +100,43 @@ enum Check {
 
 impl Check {
     async fn run(self, app: &App, health: &Health, purpose: Purpose) -> Result<Vec<Finding>, AppError> {
+        let database = &app.database;
         match self {
             Self::Disks => disks::check(app).await,
             Self::Files => files::check(app, purpose).await,
-            Self::Database => database::check(&app.database, health, purpose).await,
-            Self::WatchTests => watch_tests::check(&app.database).await,
-            Self::PublicUrls => public_urls::check(&app.database).await,
-            Self::Tokens => tokens::check(&app.database).await,
+            Self::Database => database::check(database, health, purpose).await,
+            Self::WatchTests => watch_tests::check(database).await,
+            Self::PublicUrls => public_urls::check(database).await,
+            Self::Tokens => tokens::check(database).await,
             Self::Secrets => {
                 let mut findings = secrets::check(app).await?;
                 if purpose == Purpose::Report {
-                    findings.extend(secrets::check_shared(&app.database).await?);
+                    findings.extend(secrets::check_shared(database).await?);
                 }
                 Ok(findings)
             }
             Self::Deliveries => deliveries::check(app, health, purpose).await,
             Self::Endpoints => {
-                let mut findings = endpoints::check(&app.database, health).await?;
+                let mut findings = endpoints::check(database, health).await?;
                 if purpose == Purpose::Report {
-                    findings.extend(owners::overlaps(&app.database).await?);
-                    findings.extend(selections::check(&app.database).await?);
+                    findings.extend(owners::overlaps(database).await?);
+                    findings.extend(selections::check(database).await?);
                 }
-                owners::demote(&app.database, findings).await
+                owners::demote(database, findings).await
             }
-            Self::Builds => owners::demote(&app.database, builds::check(&app.database).await?).await,
-            Self::MissingBuilds => owners::demote(&app.database, builds::check_missing(&app.database).await?).await,
-            Self::StoppedWorkflows => {
-                owners::demote(&app.database, builds::check_workflows(&app.database).await?).await
+            Self::Builds => owners::demote(database, builds::check(database).await?).await,
+            Self::MissingBuilds => owners::demote(database, builds::check_missing(database).await?).await,
+            Self::StoppedWorkflows => owners::demote(database, builds::check_workflows(database).await?).await,
+            Self::HeldDeployments => owners::demote(database, held_deployments::check(database).await?).await,
+            Self::Jobs => {
+                let problems = job_problems(&database.session().await?).await?;
+                Ok(problems.into_iter().map(Finding::problem).collect())
             }
-            Self::HeldDeployments => owners::demote(&app.database, held_deployments::check(&app.database).await?).await,
-            Self::Jobs => jobs::check(&app.database).await,
-            Self::Retention => retention::check(&app.database, purpose).await,
-            Self::Repositories => repositories::check(&app.database, purpose).await,
+            Self::Retention => retention::check(database, purpose).await,
+            Self::Repositories => repositories::check(database, purpose).await,
             Self::Storage => storage::check(app, purpose).await,
             Self::Forges => forges::check(app).await,
-            Self::Relay => relay::check(&app.database).await,
+            Self::Relay => relay::check(database).await,
             Self::Remotes => remotes::check(app).await,
         }
     }

@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::Finding;
 use crate::AppError;
+use crate::alerts::members::in_parentheses;
 use crate::alerts::sql::failures;
 
 /// The subject of a failure that many owners share.
@@ -58,7 +59,7 @@ fn problem(SharedFailure { owners, began_at, endpoint, cause }: SharedFailure) -
         "the endpoints of {owners} owners have begun to fail since {}, so the cause is probably on surehook's side, \
          such as its network or proxy; the first is {endpoint}{}",
         began_at.strftime("%Y-%m-%d %H:%M UTC"),
-        example.describe().map(|cause| format!(" ({cause})")).unwrap_or_default(),
+        in_parentheses(example),
     );
     // A broken network shows as several causes, and each change of the cause would be another page.
     let cause = if matches!(example, Cause::Http(_)) { example } else { Cause::Unreachable };
