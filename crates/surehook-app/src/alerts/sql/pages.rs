@@ -5,7 +5,7 @@ use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::problem::page::{Page, PageMessage, PageNumbers};
 use surehook_core::model::alerts::problem::{Cause, Kind};
 use surehook_runtime::postgres::session::Params;
-use surehook_runtime::{DatabaseError, RunStatement as _, Sql, Transaction, statement};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, Transaction, read_row, statement};
 use surehook_store::alerts::read_alert;
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -180,18 +180,12 @@ fn read_page(row: &Row) -> Result<Option<Page>, DatabaseError> {
     let alert = read_alert(row)?;
     let named = serde_json::from_str(row.try_get("named")?).ok();
     let (Some(kind), Some(named)) = (Kind::parse(&alert.kind), named) else { return Ok(None) };
-    let message = PageMessage {
+    let message = read_row!(row => PageMessage {
+        dedup_key, delivery_id, members, subjects;
         alert,
-        dedup_key: row.try_get("dedup_key")?,
         cause: Cause::parse(row.try_get("cause")?),
-        delivery_id: row.try_get("delivery_id")?,
-        members: row.try_get("members")?,
-        subjects: row.try_get("subjects")?,
         builds: serde_json::from_str(row.try_get("builds")?).unwrap_or_default(),
-    };
-    let alert_id: Uuid = row.try_get("source_id")?;
-    let number = row.try_get("number")?;
-    let scope = row.try_get("scope")?;
-    let failed_at = row.try_get("failed_at")?;
-    Ok(Some(Page { message, kind, alert_id, number, scope, failed_at, named }))
+    });
+    let alert_id = row.try_get("source_id")?;
+    Ok(Some(read_row!(row => Page { number, scope, failed_at; message, kind, alert_id, named })))
 }

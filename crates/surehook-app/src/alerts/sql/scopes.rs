@@ -2,7 +2,7 @@
 
 use surehook_core::model::alerts::problem::scopes::{Dependencies, Scopes};
 use surehook_core::model::alerts::problem::{Kind, Problem, subject_id};
-use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use surehook_store::alerts::receivers;
 use uuid::Uuid;
 
@@ -15,12 +15,7 @@ pub(crate) async fn read(client: &impl Sql, subjects: &[&str]) -> Result<Scopes,
         return Ok(scopes);
     }
     for row in client.fetch_all(&READ_DEPENDENCIES, &[&ids]).await? {
-        let dependencies = Dependencies {
-            storage_id: row.try_get("storage_id")?,
-            watch_id: row.try_get("watch_id")?,
-            host: row.try_get("host")?,
-        };
-        scopes.0.insert(row.try_get("id")?, dependencies);
+        scopes.0.insert(row.try_get("id")?, read_row!(row => Dependencies { storage_id, watch_id, host }));
     }
     for receiver in receivers::states(client, &ids).await? {
         scopes.0.insert(receiver.endpoint_id, Dependencies { host: receiver.host, ..Dependencies::default() });

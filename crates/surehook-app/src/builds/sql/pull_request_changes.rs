@@ -209,20 +209,14 @@ pub(crate) async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<V
     );
     let read = |row: &Row| -> Result<Update, DatabaseError> {
         let kind = if row.try_get("is_resumed")? { UpdateKind::Reset } else { UpdateKind::Advance };
-        Ok(Update {
+        Ok(read_row!(row => Update {
+            branch, is_from_fork, earliest_at, is_retargeted, stack_base, listed_paths, excluded_workflows;
             kind,
             skip: if row.try_get("has_skip_marker")? { SkipRequest::Whole } else { SkipRequest::None },
-            branch: row.try_get("branch")?,
-            is_from_fork: row.try_get("is_from_fork")?,
-            earliest_at: row.try_get("earliest_at")?,
             is_documentation: is_only_documentation(row.try_get::<_, Option<Vec<String>>>("paths")?.iter().flatten()),
-            is_retargeted: row.try_get("is_retargeted")?,
             target_branch: row.try_get("base_branch")?,
-            stack_base: row.try_get("stack_base")?,
-            listed_paths: row.try_get("listed_paths")?,
-            excluded_workflows: row.try_get("excluded_workflows")?,
             ..Update::of_target(target(row)?)
-        })
+        }))
     };
     fetch_planned(Plan::Indexed, database, &LIST_UPDATES, &[&event_ids]).await?.iter().map(read).collect()
 }

@@ -5,7 +5,7 @@
 use jiff::Timestamp;
 use surehook_core::model::builds::record::BuildRecord;
 use surehook_runtime::postgres::session::Params;
-use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, statement};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -132,10 +132,5 @@ fn read_record(row: &Row) -> Result<BuildRecord, DatabaseError> {
 }
 
 fn read_summary(row: &Row) -> Result<RecordSummary, DatabaseError> {
-    Ok(RecordSummary {
-        endpoint_id: row.try_get("endpoint_id")?,
-        repository_id: row.try_get("repository_id")?,
-        repository: row.try_get("repository")?,
-        record: read_record(row)?,
-    })
+    Ok(read_row!(row => RecordSummary { endpoint_id, repository_id, repository; record: read_record(row)? }))
 }

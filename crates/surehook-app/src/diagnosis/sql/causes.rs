@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 use surehook_outbox::model::redirect;
 use surehook_runtime::postgres::reader_plans::fetch_planned;
-use surehook_runtime::{Database, DatabaseError, Plan, statement};
+use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -32,7 +32,8 @@ pub async fn count_by_cause(database: &Database) -> Result<Vec<CauseCount>, Data
     // With equalities, the planner could scan all dead letters by time to find the newest of a group.
     statement!(
         COUNT_BY_CAUSE = "
-        SELECT g.endpoint_id, g.cause, g.letters, newest.delivery_id, newest.failed_at, newest.endpoint_name
+        SELECT g.endpoint_id, g.cause, g.letters, newest.delivery_id AS newest_id, newest.failed_at AS newest_at,
+               newest.endpoint_name
           FROM (SELECT endpoint_id, cause, count(*) AS letters FROM outbox_dlq WHERE state = 'dead'
                  GROUP BY 1, 2) AS g,
                LATERAL (SELECT delivery_id, failed_at, endpoint_name FROM outbox_dlq
@@ -42,14 +43,7 @@ pub async fn count_by_cause(database: &Database) -> Result<Vec<CauseCount>, Data
          ORDER BY letters DESC, endpoint_name, g.endpoint_id, g.cause"
     );
     let group = |row: &Row| {
-        Ok(CauseCount {
-            endpoint_id: row.try_get("endpoint_id")?,
-            endpoint_name: row.try_get("endpoint_name")?,
-            cause: row.try_get("cause")?,
-            letters: row.try_get("letters")?,
-            newest_id: row.try_get("delivery_id")?,
-            newest_at: row.try_get("failed_at")?,
-        })
+        Ok(read_row!(row => CauseCount { endpoint_id, endpoint_name, cause, letters, newest_id, newest_at }))
     };
     fetch_planned(Plan::Indexed, database, &COUNT_BY_CAUSE, &[]).await?.iter().map(group).collect()
 }

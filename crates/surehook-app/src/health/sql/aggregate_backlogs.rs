@@ -2,7 +2,7 @@
 
 use surehook_core::model::alerts::delivery::EndpointFacts;
 use surehook_runtime::postgres::reader_plans::fetch_planned;
-use surehook_runtime::{Database, DatabaseError, Plan, statement};
+use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
 
 /// The work of each aggregate at each endpoint that has some, read in one statement. An ordering key must be the
 /// aggregate's id, or contain a slash as that of a relayed event does.
@@ -11,15 +11,10 @@ pub async fn aggregate_backlogs(
     aggregate_ids: &[String],
 ) -> Result<Vec<(String, EndpointFacts)>, DatabaseError> {
     let read = |row: &tokio_postgres::Row| {
-        let facts = EndpointFacts {
-            name: row.try_get("endpoint")?,
-            oldest_pending_at: row.try_get("oldest_pending_at")?,
-            lanes_failing: row.try_get("lanes_failing")?,
-            lanes_blocked: row.try_get("lanes_blocked")?,
-            current_letters: row.try_get("dead_letters")?,
-            ends_in_dead_letter: row.try_get("ends_in_dead_letter")?,
-            ..EndpointFacts::default()
-        };
+        let facts = read_row!(row => EndpointFacts {
+            oldest_pending_at, lanes_failing, lanes_blocked, ends_in_dead_letter;
+            name: row.try_get("endpoint")?, current_letters: row.try_get("dead_letters")?, ..EndpointFacts::default()
+        });
         Ok((row.try_get("aggregate_id")?, facts))
     };
     statement!(READ_BACKLOGS = include_str!("aggregate_backlogs.sql"));

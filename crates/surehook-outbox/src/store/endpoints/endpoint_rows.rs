@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use secrecy::{ExposeSecret, SecretString};
-use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, Statement, statement};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, Statement, read_row, statement};
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::ToSql;
@@ -319,13 +319,8 @@ pub(crate) fn from_row(client: &impl Sql, row: &Row) -> Result<Endpoint, Databas
         row.try_get("scopes")?,
         row.try_get("excluded_scopes")?,
     );
-    Ok(Endpoint {
-        scopes,
-        has_default_scope: row.try_get("has_default_scope")?,
-        state_reason: row.try_get("state_reason")?,
-        last_success_at: row.try_get("last_success_at")?,
-        ..read_settings(EndpointSecrets::from_row(client, row)?, row)?
-    })
+    let settings = read_settings(EndpointSecrets::from_row(client, row)?, row)?;
+    Ok(read_row!(row => Endpoint { has_default_scope, state_reason, last_success_at; scopes, ..settings }))
 }
 
 /// The values that are stored in another form than an [`Endpoint`] has them.
@@ -389,35 +384,25 @@ macro_rules! define_columns {
             let ranges: Vec<&str> = row.try_get("allowed_ranges").unwrap_or_default();
             let identity = row.try_get::<_, Option<String>>("client_certificate")?.zip(secrets.client_key);
             let mut unknown_options = UnknownOptions::default();
-            let stored = Endpoint {
-                endpoint_id: row.try_get("endpoint_id")?,
-                name: row.try_get("name")?,
+            let stored = read_row!(row => Endpoint {
+                endpoint_id, name, aggregate_id, aggregate_group, event_types, format, ca_certificates, state,
+                disabled_at, timeout_fixed, created_at, updated_at;
                 url: secrets.url,
                 url_credentials: secrets.url_credentials.map(Into::into),
-                aggregate_id: row.try_get("aggregate_id")?,
-                aggregate_group: row.try_get("aggregate_group")?,
-                event_types: row.try_get("event_types")?,
-                format: row.try_get("format")?,
                 headers: parse_headers(&secrets.headers).into_iter().collect(),
                 secret: secrets.secret.unwrap_or_default().into(),
                 secret_next: secrets.secret_next.map(Into::into),
-                ca_certificates: row.try_get("ca_certificates")?,
                 client_identity: identity.map(|(certificate, key)| ClientIdentity { certificate, key: key.into() }),
                 allowed_ranges: AddressRanges::parse(&ranges).unwrap_or_default(),
-                state: row.try_get("state")?,
-                disabled_at: row.try_get("disabled_at")?,
                 send: OptionValue::read(row, "send", &mut unknown_options)?,
                 $($name: OptionValue::read(row, stringify!($name), &mut unknown_options)?,)*
-                timeout_fixed: row.try_get("timeout_fixed")?,
                 unknown_options,
-                created_at: row.try_get("created_at")?,
-                updated_at: row.try_get("updated_at")?,
                 // These are in `OTHER_COLUMNS`.
                 scopes: Vec::new(),
                 has_default_scope: false,
                 state_reason: None,
                 last_success_at: None,
-            };
+            });
             Ok(Endpoint { timeout_ms: row.try_get("timeout_in_force_ms")?, ..stored })
         }
     };

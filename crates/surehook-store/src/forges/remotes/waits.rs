@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::forges::remote::{PollError, RemoteProblem};
-use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
+use surehook_runtime::{DatabaseError, RunStatement as _, Sql, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -94,15 +94,11 @@ fn from_row(row: &Row) -> Result<WaitingPush, DatabaseError> {
         }
         None => PollError::unreachable("the fetch has not finished").because(Cause::Timeout),
     };
-    Ok(WaitingPush {
-        repository_id: row.try_get("repository_id")?,
-        name: row.try_get("name")?,
-        connection_id: row.try_get("connection_id")?,
-        waited: duration(row.try_get("waited_s")?),
-        failed_after: if problem.is_some() { duration(row.try_get("polled_after_s")?) } else { Duration::ZERO },
-        is_first_fetch: row.try_get("is_first_fetch")?,
-        error,
-    })
+    let waited = duration(row.try_get("waited_s")?);
+    let failed_after = if problem.is_some() { duration(row.try_get("polled_after_s")?) } else { Duration::ZERO };
+    Ok(
+        read_row!(row => WaitingPush { repository_id, name, connection_id, is_first_fetch; waited, failed_after, error }),
+    )
 }
 
 /// Zero for a negative number.
