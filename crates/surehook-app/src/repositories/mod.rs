@@ -31,7 +31,7 @@ use surehook_store::repositories::{self, Repository, RepositoryState, lookup};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-pub use self::views::{RepositoryDetails, RepositoryStatus, RepositorySummary, TrashedRepository};
+pub use self::views::{RepositoryDetails, RepositorySummary, TrashedRepository};
 use super::{App, AppError, Page, PageRequest, WithWarnings};
 use crate::error::similar_name;
 use crate::health;

@@ -13,34 +13,6 @@ use super::ListedOrigin;
 use crate::OpenEnum;
 use crate::health::{Assessment, HealthProblem, HealthState};
 
-/// A [`RepositoryState`] in a view.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
-#[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
-pub enum RepositoryStatus {
-    Creating,
-    Active,
-    Unavailable,
-    Held,
-    Deleting,
-    Deleted,
-    Detached,
-}
-
-impl From<RepositoryState> for RepositoryStatus {
-    fn from(state: RepositoryState) -> Self {
-        match state {
-            RepositoryState::Creating => Self::Creating,
-            RepositoryState::Active => Self::Active,
-            RepositoryState::Unavailable => Self::Unavailable,
-            RepositoryState::Held => Self::Held,
-            RepositoryState::Deleting => Self::Deleting,
-            RepositoryState::Deleted => Self::Deleted,
-            RepositoryState::Detached => Self::Detached,
-        }
-    }
-}
-
 row_view! {
     /// A repository in a list.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -51,7 +23,7 @@ row_view! {
         pub name: String,
         /// `creating`, `active`, `unavailable`, `held` or `deleting`.
         #[schema(value_type = String)]
-        pub state: OpenEnum<RepositoryStatus> = RepositoryStatus::from(repository.state).into(),
+        pub state: OpenEnum<RepositoryState> = repository.state.into(),
         /// Why it is unavailable or held.
         pub state_reason: Option<String>,
         /// Whether its pushes are captured, and their webhooks arrive and are built.

@@ -52,7 +52,7 @@ pub async fn begin(
     Ok(PushTarget {
         has_lost_lease: row.try_get("has_lost_lease")?,
         name: row.try_get("name")?,
-        is_followed: RepositoryState::parse(row.try_get("state")?).is_some_and(RepositoryState::is_followed),
+        is_followed: row.try_get::<_, &str>("state")?.parse().is_ok_and(RepositoryState::is_followed),
         pending_deletions: row.try_get::<_, Vec<Vec<u8>>>("deletions")?.into_iter().collect(),
     })
 }

@@ -23,6 +23,8 @@ mod storages;
 pub mod watches;
 
 use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use strum::{Display, EnumString, IntoStaticStr};
 use surehook_core::model::alerts::kind_names;
 use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
 use surehook_core::model::message::ReasonCode;
@@ -55,7 +57,9 @@ impl Origin {
 }
 
 /// The lifecycle state of a repository.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Display, EnumString, IntoStaticStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum RepositoryState {
     /// Registered, but its directory is not in place yet.
     Creating,
@@ -73,25 +77,10 @@ pub enum RepositoryState {
     Detached,
 }
 
-const STATES: [(RepositoryState, &str); 7] = [
-    (RepositoryState::Creating, "creating"),
-    (RepositoryState::Active, "active"),
-    (RepositoryState::Unavailable, "unavailable"),
-    (RepositoryState::Held, "held"),
-    (RepositoryState::Deleting, "deleting"),
-    (RepositoryState::Deleted, "deleted"),
-    (RepositoryState::Detached, "detached"),
-];
-
 impl RepositoryState {
     /// The value stored in the database.
     pub fn as_str(self) -> &'static str {
-        STATES.iter().find(|(state, _)| *state == self).map_or("", |(_, text)| text)
-    }
-
-    /// Parses a value stored in the database.
-    pub fn parse(text: &str) -> Option<Self> {
-        STATES.iter().find(|(_, known)| *known == text).map(|(state, _)| *state)
+        self.into()
     }
 
     /// Whether captures are attempted in this state.
@@ -429,7 +418,7 @@ pub(super) fn from_row(row: &Row) -> Result<Repository, DatabaseError> {
         repository_id, name, storage_id, path, state_reason, object_format, last_sequence, sequence_epoch,
         last_commit_sha, last_pushed_at, created_at, updated_at;
         origin: if origin == "imported" { Origin::Imported } else { Origin::Hosted },
-        state: RepositoryState::parse(state)
+        state: state.parse().ok()
             .ok_or_else(|| DatabaseError::Unsuitable(format!("unknown repository state: {state}")))?,
     }))
 }

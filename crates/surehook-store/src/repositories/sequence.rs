@@ -26,7 +26,7 @@ pub async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<LockedRepos
     let row = transaction.fetch_one(&LOCK_REPOSITORY, &[&id, &DEFAULT_PUBLIC_URL]).await?;
     Ok(LockedRepository {
         id,
-        state: RepositoryState::parse(row.try_get("state")?),
+        state: row.try_get::<_, &str>("state")?.parse().ok(),
         is_mirror: row.try_get("is_mirror")?,
         awaits_recapture: row.try_get("awaits_recapture")?,
         identity: identity::from_row(&row)?,
