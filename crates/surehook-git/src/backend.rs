@@ -102,13 +102,23 @@ pub struct RepositoryOnDisk {
     pub origin: Origin,
 }
 
-/// How a repository was added, which determines whether it may contain surehook's lock file.
+/// How a repository was added, which determines what surehook may change in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Surehook created it: its git processes run under the shared lock.
+    /// surehook created it. Its stored path is relative to the storage, and git runs in it under the shared lock.
     Hosted,
-    /// It already existed, and only Git writes to it during a push.
+    /// It already existed. Its stored path is absolute, and only Git writes to it during a push.
     Imported,
+}
+
+impl Origin {
+    /// The value stored in the database.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Hosted => "hosted",
+            Self::Imported => "imported",
+        }
+    }
 }
 
 /// The hash of object ids.

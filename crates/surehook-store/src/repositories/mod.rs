@@ -32,29 +32,12 @@ use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, read_row
 use tokio_postgres::{Row, error::SqlState};
 use uuid::Uuid;
 
+pub use surehook_git::backend::Origin;
+
 pub use self::storages::{
     knows_storage, mark_storage_available, mark_storage_unavailable, register_storage, storage_at,
 };
 use super::alerts;
-
-/// How a repository was added, which determines what surehook may change in it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
-    /// surehook created it; its path is relative to the root of the storage.
-    Hosted,
-    /// It already existed; its path is absolute.
-    Imported,
-}
-
-impl Origin {
-    /// The value stored in the database.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Hosted => "hosted",
-            Self::Imported => "imported",
-        }
-    }
-}
 
 /// The lifecycle state of a repository.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Display, EnumString, IntoStaticStr)]

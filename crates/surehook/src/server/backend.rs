@@ -140,7 +140,7 @@ impl Backend {
 
         // The original installation still uses that directory.
         if access == Access::Push
-            && found.origin == repositories::Origin::Imported
+            && found.origin == Origin::Imported
             && installation::is_paused(&self.database).await.map_err(refuse)?
         {
             return Err(Refusal::Unavailable(
@@ -191,10 +191,7 @@ impl Backend {
         }
         check_state(&found, access)?;
 
-        let origin = match found.origin {
-            repositories::Origin::Hosted => Origin::Hosted,
-            repositories::Origin::Imported => Origin::Imported,
-        };
+        let origin = found.origin;
         let object_format = if found.object_format == "sha256" { ObjectFormat::Sha256 } else { ObjectFormat::Sha1 };
         let path = found.git_dir(&self.storage_root);
         if origin == Origin::Imported {
