@@ -5,9 +5,7 @@ use std::str::FromStr;
 
 use clap::Args;
 use clap::builder::PossibleValue;
-use jiff::Timestamp;
 use secrecy::SecretString;
-use surehook_app::time::TimeSpec;
 use surehook_core::config::input;
 use surehook_core::model::state::{DEAD_LETTER, StateWord};
 use uuid::Uuid;
@@ -29,31 +27,6 @@ pub(crate) fn parse_ms(text: &str) -> Result<i32, String> {
 /// Parses a duration into seconds that fit an integer column.
 pub(crate) fn parse_s(text: &str) -> Result<i32, String> {
     i32::try_from(parse_duration_ms(text)? / 1_000).map_err(|_| format!("{text} is too long"))
-}
-
-/// A relative or absolute time.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Since {
-    /// This many milliseconds ago.
-    AgoMs(i64),
-    /// An absolute time.
-    At(Timestamp),
-}
-
-pub(crate) fn parse_since(text: &str) -> Result<Since, String> {
-    Ok(match TimeSpec::parse(text)? {
-        TimeSpec::AgoMs(ago_ms) => Since::AgoMs(ago_ms),
-        TimeSpec::At(at) => Since::At(at),
-    })
-}
-
-impl From<Since> for TimeSpec {
-    fn from(since: Since) -> Self {
-        match since {
-            Since::AgoMs(ago_ms) => Self::AgoMs(ago_ms),
-            Since::At(at) => Self::At(at),
-        }
-    }
 }
 
 /// The choices of a `--state` option: the word of each state, with its JSON value as an alias. Serde parses all of them.
@@ -143,6 +116,8 @@ pub(crate) fn parse_id(text: &str) -> Result<Uuid, String> {
 
 #[cfg(test)]
 mod tests {
+    use surehook_app::time::TimeSpec;
+
     use super::*;
 
     #[test]
@@ -191,7 +166,7 @@ mod tests {
     #[test]
     fn times_parse_as_ages_or_timestamps() {
         for (text, minutes) in [("2h", 120), ("1 h 5 min ago", 65), ("3 days", 4320), ("now", 0), ("in 5 min", -5)] {
-            assert!(matches!(parse_since(text), Ok(Since::AgoMs(ms)) if ms == minutes * 60_000), "{text}");
+            assert!(matches!(TimeSpec::parse(text), Ok(TimeSpec::AgoMs(ms)) if ms == minutes * 60_000), "{text}");
         }
         for midnight in [
             "2020-12-24",
@@ -202,12 +177,12 @@ mod tests {
             " 2020-12-23 20:30:00 -0330 ",
         ] {
             assert!(
-                matches!(parse_since(midnight), Ok(Since::At(at)) if at.as_second() == 1_608_768_000),
+                matches!(TimeSpec::parse(midnight), Ok(TimeSpec::At(at)) if at.as_second() == 1_608_768_000),
                 "{midnight}"
             );
         }
         for wrong in ["yesterday", "01/02/2020", "2020-02-30", "2020-12-24 08:00 CST"] {
-            assert!(parse_since(wrong).is_err(), "{wrong}");
+            assert!(TimeSpec::parse(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use surehook_app::deliveries::replay::ReplayOptions;
 use surehook_app::deliveries::{DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView};
 use surehook_app::pushes::progress::CommitQuery;
+use surehook_app::time::TimeSpec;
 use surehook_app::views::mask::Mask;
 use surehook_core::model::state::StateWord as _;
 use surehook_outbox::store::operate::DeliveryStatus;
@@ -14,7 +15,7 @@ use uuid::Uuid;
 
 use super::dlq::replay::queued_text;
 use crate::cli::arguments::revisions::resolve_commit_option;
-use crate::cli::arguments::values::{Since, parse_id, parse_since, state_choices};
+use crate::cli::arguments::values::{parse_id, state_choices};
 use crate::cli::client::{Client, all_pages, with_client};
 use crate::cli::commands::history::event::OfArgs;
 use crate::cli::globals::Globals;
@@ -60,11 +61,11 @@ pub(crate) enum DeliveryCommand {
         #[arg(long, value_name = "COMMIT")]
         commit: Option<String>,
         /// Only since this time: a date, a timestamp, or an age such as 2h or 3d
-        #[arg(long, value_name = "TIME", value_parser = parse_since)]
-        since: Option<Since>,
+        #[arg(long, value_name = "TIME", value_parser = TimeSpec::parse)]
+        since: Option<TimeSpec>,
         /// Only before this time
-        #[arg(long, value_name = "TIME", value_parser = parse_since)]
-        until: Option<Since>,
+        #[arg(long, value_name = "TIME", value_parser = TimeSpec::parse)]
+        until: Option<TimeSpec>,
         /// Maximum number of rows
         #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(i64).range(1..=10_000))]
         limit: i64,
@@ -157,8 +158,8 @@ pub(crate) async fn run(globals: &Globals, mut command: DeliveryCommand, out: Ou
                 aggregate_id: of.aggregate,
                 event_id: event,
                 commit,
-                since: since.map(Into::into),
-                until: until.map(Into::into),
+                since,
+                until,
             };
             let page = client.list_deliveries(query, page_request(limit, cursor)).await?;
             let now = client.now().await?;

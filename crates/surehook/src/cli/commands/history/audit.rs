@@ -3,8 +3,8 @@
 use clap::Subcommand;
 use jiff::Timestamp;
 use surehook_app::access::audit::{AuditEntry, AuditQuery};
+use surehook_app::time::TimeSpec;
 
-use crate::cli::arguments::values::{Since, parse_since};
 use crate::cli::client::with_client;
 use crate::cli::globals::Globals;
 use crate::cli::output::{CliError, Out, Row, cell, page_request, when};
@@ -24,11 +24,11 @@ pub(crate) enum AuditCommand {
         #[arg(long, value_name = "NAME")]
         target: Option<String>,
         /// Only since this time: a date, a timestamp, or an age such as 2h or 3d
-        #[arg(long, value_name = "TIME", value_parser = parse_since)]
-        since: Option<Since>,
+        #[arg(long, value_name = "TIME", value_parser = TimeSpec::parse)]
+        since: Option<TimeSpec>,
         /// Only before this time
-        #[arg(long, value_name = "TIME", value_parser = parse_since)]
-        until: Option<Since>,
+        #[arg(long, value_name = "TIME", value_parser = TimeSpec::parse)]
+        until: Option<TimeSpec>,
         /// Maximum number of rows
         #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(i64).range(1..=10_000))]
         limit: i64,
@@ -40,7 +40,7 @@ pub(crate) enum AuditCommand {
 
 pub(crate) async fn run(globals: &Globals, command: AuditCommand, out: Out) -> Result<(), CliError> {
     let AuditCommand::List { action, target, since, until, limit, cursor } = command;
-    let query = AuditQuery { action, target, since: since.map(Into::into), until: until.map(Into::into) };
+    let query = AuditQuery { action, target, since, until };
     with_client(globals, async |client| {
         let page = client.list_audit(query, page_request(limit, cursor)).await?;
         let now = client.now().await?;

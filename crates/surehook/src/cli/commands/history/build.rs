@@ -8,10 +8,11 @@ use surehook_app::builds::{DismissBuilds, ExpectationState, ForgetExcuses};
 use surehook_app::lookup::ids::DIGITS_MIN;
 use surehook_app::pushes::build_list::{BuildFilter, BuildQuery, ExpectedBuildView};
 use surehook_app::pushes::progress::PushResult;
+use surehook_app::time::TimeSpec;
 use surehook_app::wording::{count, short_id};
 use uuid::Uuid;
 
-use crate::cli::arguments::values::{Since, parse_id, parse_since};
+use crate::cli::arguments::values::parse_id;
 use crate::cli::client::{Client, all_pages, with_client};
 use crate::cli::globals::Globals;
 use crate::cli::output::explain::LINE_CHARS_MAX;
@@ -40,11 +41,11 @@ pub(crate) enum BuildCommand {
         #[arg(long, value_name = "REPO")]
         repo: Option<String>,
         /// Only since this time: a date, a timestamp, or an age such as 2h or 3d
-        #[arg(long, value_name = "TIME", value_parser = parse_since)]
-        since: Option<Since>,
+        #[arg(long, value_name = "TIME", value_parser = TimeSpec::parse)]
+        since: Option<TimeSpec>,
         /// Only before this time
-        #[arg(long, value_name = "TIME", value_parser = parse_since)]
-        until: Option<Since>,
+        #[arg(long, value_name = "TIME", value_parser = TimeSpec::parse)]
+        until: Option<TimeSpec>,
         /// Maximum number of rows
         #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(i64).range(1..=10_000))]
         limit: i64,
@@ -96,8 +97,6 @@ pub(crate) enum BuildCommand {
 pub(crate) async fn run(globals: &Globals, command: BuildCommand, out: Out) -> Result<(), CliError> {
     with_client(globals, async |client| match command {
         BuildCommand::List { state, endpoint, repo, since, until, limit, cursor } => {
-            let since = since.map(Into::into);
-            let until = until.map(Into::into);
             let query = BuildQuery {
                 since,
                 until,

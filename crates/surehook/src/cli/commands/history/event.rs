@@ -3,11 +3,12 @@
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use surehook_app::pushes::events::{EventDetail, EventOutcome, EventQuery, EventView};
+use surehook_app::time::TimeSpec;
 use surehook_core::model::state::delivery_word;
 use uuid::Uuid;
 
 use crate::cli::arguments::revisions::resolve_commit_option;
-use crate::cli::arguments::values::{Since, parse_id, parse_since};
+use crate::cli::arguments::values::parse_id;
 use crate::cli::client::with_client;
 use crate::cli::globals::Globals;
 use crate::cli::output::explain::{LINE_CHARS_MAX, commit_cell, ref_cell, source_text};
@@ -32,11 +33,11 @@ pub(crate) enum EventCommand {
         #[arg(long = "ref", value_name = "NAME")]
         ref_name: Option<String>,
         /// Only since this time: a date, a timestamp, or an age such as 2h or 3d
-        #[arg(long, value_name = "TIME", value_parser = parse_since)]
-        since: Option<Since>,
+        #[arg(long, value_name = "TIME", value_parser = TimeSpec::parse)]
+        since: Option<TimeSpec>,
         /// Only before this time
-        #[arg(long, value_name = "TIME", value_parser = parse_since)]
-        until: Option<Since>,
+        #[arg(long, value_name = "TIME", value_parser = TimeSpec::parse)]
+        until: Option<TimeSpec>,
         /// Maximum number of rows
         #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(i64).range(1..=10_000))]
         limit: i64,
@@ -70,14 +71,13 @@ pub(crate) struct OfArgs {
 pub(crate) async fn run(globals: &Globals, command: EventCommand, out: Out) -> Result<(), CliError> {
     match command {
         EventCommand::List { of, commit, ref_name, since, until, limit, cursor } => {
-            let since = since.map(Into::into);
             let query = EventQuery {
                 repository: of.repo,
                 aggregate_id: of.aggregate,
                 commit: resolve_commit_option(commit).await,
                 ref_name,
                 since,
-                until: until.map(Into::into),
+                until,
                 outcomes: true,
                 ..EventQuery::default()
             };

@@ -6,9 +6,10 @@ use clap::Subcommand;
 use indicatif::{ProgressBar, ProgressStyle};
 use jiff::{SignedDuration, Timestamp};
 use surehook_app::jobs::{JobKind, JobQuery, JobState, JobView, StartedJob};
+use surehook_app::time::TimeSpec;
 use uuid::Uuid;
 
-use crate::cli::arguments::values::{Since, parse_id, parse_since};
+use crate::cli::arguments::values::parse_id;
 use crate::cli::client::{Client, with_client};
 use crate::cli::globals::Globals;
 use crate::cli::output::{CliError, Out, Row, cell, count, page_request, properties, suggestions, warn, when, when_or};
@@ -26,11 +27,11 @@ pub(crate) enum JobCommand {
         #[arg(long, value_name = "STATE", value_parser = JobState::WORDS.to_vec())]
         state: Option<String>,
         /// Only since this time: a date, a timestamp, or an age such as 2h or 3d
-        #[arg(long, value_name = "TIME", value_parser = parse_since)]
-        since: Option<Since>,
+        #[arg(long, value_name = "TIME", value_parser = TimeSpec::parse)]
+        since: Option<TimeSpec>,
         /// Only before this time
-        #[arg(long, value_name = "TIME", value_parser = parse_since)]
-        until: Option<Since>,
+        #[arg(long, value_name = "TIME", value_parser = TimeSpec::parse)]
+        until: Option<TimeSpec>,
         /// List purges instead of replays and backfills
         #[arg(long)]
         purges: bool,
@@ -68,8 +69,6 @@ pub(crate) async fn run(globals: &Globals, command: JobCommand, out: Out) -> Res
     with_client(globals, async |client| {
         let job = match command {
             JobCommand::List { state, since, until, purges, limit, cursor } => {
-                let since = since.map(Into::into);
-                let until = until.map(Into::into);
                 let query = JobQuery { state: state.as_deref().and_then(JobState::from_word), since, until, purges };
                 let page = client.list_jobs(query, page_request(limit, cursor)).await?;
                 let now = client.now().await?;

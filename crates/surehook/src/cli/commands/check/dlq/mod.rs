@@ -7,13 +7,14 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use surehook_app::deliveries::dead_letters::{DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
+use surehook_app::time::TimeSpec;
 use surehook_app::views::mask::Mask;
 use surehook_core::model::state::StateWord as _;
 use surehook_outbox::store::operate::{DeadLetterReason, DeadLetterState};
 use uuid::Uuid;
 
 use self::replay::ReplayArgs;
-use crate::cli::arguments::values::{Since, parse_id, parse_since, state_choices};
+use crate::cli::arguments::values::{parse_id, state_choices};
 use crate::cli::client::with_client;
 use crate::cli::commands::history::event::OfArgs;
 use crate::cli::globals::Globals;
@@ -98,11 +99,11 @@ pub(crate) struct WhichArgs {
     #[arg(long, value_name = "CAUSE")]
     cause: Option<String>,
     /// Only those given up since this time: a date, a timestamp, or an age such as 2h or 3d
-    #[arg(long, value_name = "TIME", value_parser = parse_since)]
-    since: Option<Since>,
+    #[arg(long, value_name = "TIME", value_parser = TimeSpec::parse)]
+    since: Option<TimeSpec>,
     /// Only those given up before this time
-    #[arg(long, value_name = "TIME", value_parser = parse_since)]
-    until: Option<Since>,
+    #[arg(long, value_name = "TIME", value_parser = TimeSpec::parse)]
+    until: Option<TimeSpec>,
 }
 
 impl ChosenArgs {
@@ -120,8 +121,8 @@ impl WhichArgs {
             aggregate_id: self.of.aggregate,
             reason: self.reason.as_deref().and_then(DeadLetterReason::from_word),
             cause: self.cause,
-            since: self.since.map(Into::into),
-            until: self.until.map(Into::into),
+            since: self.since,
+            until: self.until,
             all: false,
         }
     }

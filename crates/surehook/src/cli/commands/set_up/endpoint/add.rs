@@ -2,10 +2,11 @@
 
 use clap::Args;
 use surehook_app::endpoints::{CreateEndpoint, EndpointPatch};
+use surehook_app::time::TimeSpec;
 use surehook_capture::payload::formats::Format;
 
 use super::{OptionArgs, SecretSource, read_secret};
-use crate::cli::arguments::values::{SecretArgs, Since, parse_since};
+use crate::cli::arguments::values::SecretArgs;
 use crate::cli::globals::Globals;
 use crate::cli::output::CliError;
 
@@ -47,8 +48,8 @@ pub(crate) struct AddArgs {
     #[arg(long, help_heading = "Retries and order")]
     count_all_failures: bool,
     /// First deliver past events since this time: an age such as 7d, or a timestamp
-    #[arg(long, value_name = "TIME", value_parser = parse_since, conflicts_with = "alerts")]
-    backfill: Option<Since>,
+    #[arg(long, value_name = "TIME", value_parser = TimeSpec::parse, conflicts_with = "alerts")]
+    backfill: Option<TimeSpec>,
     #[command(flatten)]
     options: OptionArgs,
 }
@@ -68,7 +69,7 @@ impl AddArgs {
             count_every_silence: Some(self.count_all_failures),
             ..self.options.into_patch()?.with_repositories(self.repo)
         };
-        let backfill_since = self.backfill.map(Into::into);
+        let backfill_since = self.backfill;
         Ok(CreateEndpoint { name: self.name, format: self.format, alerts: self.alerts, backfill_since, settings })
     }
 }

@@ -3,8 +3,8 @@
 use clap::Args;
 use surehook_app::endpoints::backfill::{BackfillPreview, BackfillRequest};
 use surehook_app::jobs::DEFAULT_RATE;
+use surehook_app::time::TimeSpec;
 
-use crate::cli::arguments::values::{Since, parse_since};
 use crate::cli::client::Client;
 use crate::cli::commands::history::job::{detached_text, follow};
 use crate::cli::output::{CliError, Out, count, table, trimmed, warn, when};
@@ -15,8 +15,8 @@ pub(crate) struct BackfillArgs {
     /// The endpoint's name or id
     name: String,
     /// Include events since this time: an age such as 7d, or a timestamp such as 2026-01-31T08:00:00Z
-    #[arg(long, value_name = "TIME", value_parser = parse_since)]
-    since: Since,
+    #[arg(long, value_name = "TIME", value_parser = TimeSpec::parse)]
+    since: TimeSpec,
     /// Count the deliveries without creating them
     #[arg(long)]
     dry_run: bool,
@@ -33,7 +33,7 @@ pub(crate) struct BackfillArgs {
 
 pub(super) async fn run(client: Client<'_>, args: BackfillArgs, out: Out) -> Result<(), CliError> {
     let name = &args.name;
-    let request = BackfillRequest { since: args.since.into(), rate: Some(args.rate), force: args.force };
+    let request = BackfillRequest { since: args.since, rate: Some(args.rate), force: args.force };
     if args.dry_run {
         let preview = client.preview_backfill(name, request).await?;
         preview.warning.as_deref().into_iter().for_each(warn);

@@ -27,7 +27,7 @@ pub(super) async fn run(client: Client<'_>, mut args: SetArgs, mask: Mask, out: 
     super::ineffective::warn_about_options(&patch, &saved.detail.endpoint.record);
     print_warnings(&saved.detail);
     if let Some(since) = backfill_since {
-        let request = BackfillRequest { since: since.into(), rate: None, force: false };
+        let request = BackfillRequest { since, rate: None, force: false };
         let backfill = client.start_backfill(&name, request).await.inspect_err(|_| warn("The settings were saved."))?;
         backfill.warning.as_deref().into_iter().chain(backfill.order_warning.as_deref()).for_each(warn);
         saved.backfill = Some(backfill.started);

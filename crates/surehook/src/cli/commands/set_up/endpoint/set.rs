@@ -5,10 +5,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use surehook_app::endpoints::EndpointPatch;
+use surehook_app::time::TimeSpec;
 use surehook_capture::payload::formats::Format;
 
 use super::{OptionArgs, read_secret};
-use crate::cli::arguments::values::{SecretArgs, Since, parse_since};
+use crate::cli::arguments::values::SecretArgs;
 use crate::cli::client::Client;
 use crate::cli::output::CliError;
 
@@ -48,8 +49,8 @@ pub(crate) struct SetArgs {
     #[arg(long, conflicts_with_all = ["repo", "aggregate", "event_types"])]
     alerts: bool,
     /// Then deliver the events since this time that it has not received: an age such as 7d, or a timestamp
-    #[arg(long, value_name = "TIME", value_parser = parse_since, conflicts_with = "alerts")]
-    pub(super) backfill: Option<Since>,
+    #[arg(long, value_name = "TIME", value_parser = TimeSpec::parse, conflicts_with = "alerts")]
+    pub(super) backfill: Option<TimeSpec>,
     /// The same as --ordered false
     #[arg(long, conflicts_with = "ordered", help_heading = "Retries and order")]
     unordered: bool,
