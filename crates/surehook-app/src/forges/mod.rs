@@ -62,7 +62,7 @@ use self::remotes::hook::generate_secret;
 pub(crate) use self::removal::always_sending_endpoints;
 pub use self::requests::{AddForge, RemoveForge, SyncForge, UpdateForge};
 pub(crate) use self::views::SkippedRepository;
-pub use self::views::{ForgeHealth, ForgeView, RemovedForge, ReplacedBody, SavedForge};
+pub use self::views::{ForgeHealth, ForgeView, RemovedForge, SavedForge};
 use super::repositories::lifecycle::{self, DeleteRepository};
 use super::{App, AppError, WithWarnings};
 use crate::builds::sql::forge_statuses;

@@ -10,7 +10,7 @@ use surehook_runtime::{DatabaseError, Sql};
 use surehook_store::forges::access::{self, InvisibleRepository};
 use surehook_store::forges::members::{self, Member};
 use surehook_store::forges::remotes::Stopped;
-use surehook_store::forges::reports::bodies::{self, BodyReplacement};
+use surehook_store::forges::reports::bodies::{self, ReplacedBody};
 use surehook_store::forges::{Forge, Unfollowed, credentials, silence};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -137,15 +137,6 @@ pub struct SkippedRepository {
     pub(crate) cause: Cause,
 }
 
-/// The latest webhook of a repository whose body surehook has replaced with its own.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct ReplacedBody {
-    pub repository: String,
-    /// When the webhook arrived.
-    pub received_at: Timestamp,
-    pub reason: String,
-}
-
 /// A new or changed connection.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 pub struct SavedForge {
@@ -176,11 +167,7 @@ impl ForgeView {
         let mut view = Self::new(forge, app_id, &members, silent, invisible);
         view.budget = ForgeBudget::read(client, view.connection_id, view.pending).await?;
         view.token_expires_at = access::token_expiry(client, view.connection_id).await?;
-        for BodyReplacement { repository, received_at, reason } in
-            bodies::replacements(client, view.connection_id).await?
-        {
-            view.replaced_bodies.push(ReplacedBody { repository, received_at, reason });
-        }
+        view.replaced_bodies = bodies::replacements(client, view.connection_id).await?;
         view.app_problems = app_setup::problems(client, &view).await?;
         if view.status == ForgeHealth::Healthy && !view.app_problems.is_empty() {
             view.status = ForgeHealth::Misconfigured.into();

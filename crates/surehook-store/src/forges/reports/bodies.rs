@@ -39,9 +39,11 @@ pub struct RefusedBody {
     reason: String,
 }
 
-/// A forge's webhook whose body an endpoint did not get.
-pub struct BodyReplacement {
+/// The latest webhook of a repository whose body surehook has replaced with its own.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+pub struct ReplacedBody {
     pub repository: String,
+    /// When the webhook arrived.
     pub received_at: Timestamp,
     pub reason: String,
 }
@@ -118,7 +120,7 @@ pub async fn record_replacement(client: &impl Sql, body: &RefusedBody) -> Result
 }
 
 /// The last replacement in each repository, among the latest of a connection.
-pub async fn replacements(client: &impl Sql, connection_id: Uuid) -> Result<Vec<BodyReplacement>, DatabaseError> {
+pub async fn replacements(client: &impl Sql, connection_id: Uuid) -> Result<Vec<ReplacedBody>, DatabaseError> {
     statement!(
         LIST_REPLACEMENTS = "
         SELECT DISTINCT ON (r.name) r.name AS repository, p.received_at, p.replaced_because AS reason
@@ -131,7 +133,7 @@ pub async fn replacements(client: &impl Sql, connection_id: Uuid) -> Result<Vec<
         REPLACEMENTS_READ_MAX
     );
     let rows = client.fetch_all(&LIST_REPLACEMENTS, &[&connection_id]).await?;
-    rows.iter().map(|row| Ok(read_row!(row => BodyReplacement { repository, received_at, reason }))).collect()
+    rows.iter().map(|row| Ok(read_row!(row => ReplacedBody { repository, received_at, reason }))).collect()
 }
 
 /// The commits that the forge's push lists, by event and by each endpoint that gets that body.
