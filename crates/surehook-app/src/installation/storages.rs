@@ -24,23 +24,30 @@ pub enum StorageState {
     Forgotten,
 }
 
-/// A data directory that holds repositories.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct StorageView {
-    pub storage_id: Uuid,
-    /// The host that last opened it.
-    pub node: String,
-    /// Its path on that host.
-    pub root: String,
-    /// `served`, `unserved`, `unavailable` or `forgotten`.
-    #[schema(value_type = String)]
-    pub status: OpenEnum<StorageState>,
-    /// The number of hosted repositories.
-    pub hosted: i64,
-    /// The number of followed repositories.
-    pub followed: i64,
-    /// The number of watched repositories.
-    pub imported: i64,
+row_view! {
+    /// A data directory that holds repositories.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub struct StorageView from (storage: &StorageStatus) {
+        pub storage_id: Uuid,
+        /// The host that last opened it.
+        pub node: String = storage.node.clone(),
+        /// Its path on that host.
+        pub root: String = String::from_utf8_lossy(&storage.root).into_owned(),
+        /// `served`, `unserved`, `unavailable` or `forgotten`.
+        #[schema(value_type = String)]
+        pub status: OpenEnum<StorageState> = OpenEnum::Known(match storage {
+            _ if storage.is_served() => StorageState::Served,
+            StorageStatus { forgotten_at: Some(_), .. } => StorageState::Forgotten,
+            StorageStatus { is_unavailable: true, .. } => StorageState::Unavailable,
+            _ => StorageState::Unserved,
+        }),
+        /// The number of hosted repositories.
+        pub hosted: i64,
+        /// The number of followed repositories.
+        pub followed: i64,
+        /// The number of watched repositories.
+        pub imported: i64,
+    }
 }
 
 /// The result of forgetting lost workers.
@@ -48,26 +55,6 @@ pub struct StorageView {
 pub struct ForgottenWorkers {
     /// The host and process id of each.
     pub workers: Vec<String>,
-}
-
-impl From<&StorageStatus> for StorageView {
-    fn from(storage: &StorageStatus) -> Self {
-        let status = match storage {
-            _ if storage.is_served() => StorageState::Served,
-            StorageStatus { forgotten_at: Some(_), .. } => StorageState::Forgotten,
-            StorageStatus { is_unavailable: true, .. } => StorageState::Unavailable,
-            _ => StorageState::Unserved,
-        };
-        Self {
-            storage_id: storage.storage_id,
-            node: storage.node.clone(),
-            root: String::from_utf8_lossy(&storage.root).into_owned(),
-            status: status.into(),
-            hosted: storage.hosted,
-            followed: storage.followed,
-            imported: storage.imported,
-        }
-    }
 }
 
 /// Lists the storages by host, except forgotten ones that are empty.

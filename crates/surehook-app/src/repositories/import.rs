@@ -43,26 +43,35 @@ pub struct DetachRepository {
     pub force: bool,
 }
 
-/// The result of an import.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct ImportReport {
-    pub repository_id: Uuid,
-    pub name: String,
-    /// The canonical path.
-    pub path: String,
-    /// The user who owns the files.
-    pub owner: String,
-    /// The number of refs found.
-    pub refs: u64,
-    /// The number of events recorded.
-    pub events: usize,
-    /// Whether it was imported before, and keeps its id and endpoints.
-    pub resumed: bool,
-    pub hook: HookStatus,
-    /// The existing hook that needs `hook_line`.
-    pub hook_path: Option<String>,
-    /// The shell command to add to that hook.
-    pub hook_line: Option<String>,
+row_view! {
+    /// The result of an import.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub struct ImportReport from (imported: Imported, resumed: bool) {
+        pub repository_id: Uuid,
+        pub name: String,
+        /// The canonical path.
+        pub path: String = imported.path.to_string_lossy().into_owned(),
+        /// The user who owns the files.
+        pub owner: String = imported.owner.name(),
+        /// The number of refs found.
+        pub refs: u64,
+        /// The number of events recorded.
+        pub events: usize,
+        /// Whether it was imported before, and keeps its id and endpoints.
+        pub resumed: bool = resumed,
+        pub hook: HookStatus = match imported.hook {
+            Hook::Installed => HookStatus::Installed,
+            Hook::Mute { .. } => HookStatus::NotExecutable,
+            Hook::Line { .. } => HookStatus::Foreign,
+        },
+        /// The existing hook that needs `hook_line`.
+        pub hook_path: Option<String> = match &imported.hook {
+            Hook::Line { hook, .. } => Some(hook.to_string_lossy().into_owned()),
+            _ => None,
+        },
+        /// The shell command to add to that hook.
+        pub hook_line: Option<String> = if let Hook::Line { line, .. } = imported.hook { Some(line) } else { None },
+    }
 }
 
 /// The state of the post-receive hook. Without a working hook, pushes wait for the periodic scan.
@@ -165,26 +174,4 @@ pub(crate) async fn release(
 ) -> Result<(), AppError> {
     let _drained = drain(storage, repository, force, warnings).await?;
     Ok(Importer { storage, database: &app.database }.detach(repository).await?)
-}
-
-impl ImportReport {
-    fn new(imported: Imported, resumed: bool) -> Self {
-        let (hook, hook_path, hook_line) = match imported.hook {
-            Hook::Installed => (HookStatus::Installed, None, None),
-            Hook::Mute { .. } => (HookStatus::NotExecutable, None, None),
-            Hook::Line { hook, line } => (HookStatus::Foreign, Some(hook.to_string_lossy().into_owned()), Some(line)),
-        };
-        Self {
-            repository_id: imported.repository_id,
-            name: imported.name,
-            path: imported.path.to_string_lossy().into_owned(),
-            owner: imported.owner.name(),
-            refs: imported.refs,
-            events: imported.events,
-            resumed,
-            hook,
-            hook_path,
-            hook_line,
-        }
-    }
 }

@@ -8,12 +8,12 @@ macro_rules! row_view {
     (
         $(#[$meta:meta])*
         pub struct $name:ident from ($row:ident: $($parameters:tt)+) {
-            $($(#[$field_meta:meta])* pub $field:ident: $type:ty $(= $value:expr)?,)+
+            $($(#[$field_meta:meta])* $visibility:vis $field:ident: $type:ty $(= $value:expr)?,)+
         }
     ) => {
         $(#[$meta])*
         pub struct $name {
-            $($(#[$field_meta])* pub $field: $type,)+
+            $($(#[$field_meta])* $visibility $field: $type,)+
         }
         row_view!(@convert $name ($row: $($parameters)+) {
             $name { $($field: row_view!(@value $row.$field $(= $value)?),)+ }

@@ -72,45 +72,48 @@ impl RemoteHealth {
     }
 }
 
-/// A followed repository and the state of its polls.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct RemoteView {
-    pub repository_id: Uuid,
-    pub name: String,
-    /// The upstream.
-    pub remote_url: String,
-    /// `healthy`, `paused`, `unpolled`, `overdue`, `unreachable`, `rejected`, `refs_missing`, `refs_set_aside` or
-    /// `hooks_rejected`; `gone`, `hidden` or `excluded` if its forge connection no longer polls it; or the mirror's state if that is
-    /// `unavailable` or `held`.
-    #[schema(value_type = String)]
-    pub status: OpenEnum<RemoteHealth>,
-    /// The forge connection that provides its settings and credential.
-    #[serde(default)]
-    pub forge: Option<String>,
-    /// The time between polls.
-    pub interval_s: i32,
-    pub paused: bool,
-    /// Whether the host may resolve to a loopback or private address.
-    pub allow_private: bool,
-    /// The URL to which the forge can send its webhooks.
-    pub hook_url: String,
-    /// When the last valid inbound webhook arrived.
-    pub last_hook_at: Option<Timestamp>,
-    /// Why the latest inbound webhooks were rejected. Null unless three in a row were.
-    pub hook_error: Option<String>,
-    /// Describes the upstream refs that cannot be stored, and send no webhooks.
-    pub set_aside: Option<String>,
-    pub(crate) last_poll_at: Timestamp,
-    /// When the mirror was last known to match the upstream.
-    pub last_success_at: Timestamp,
-    /// Null while paused.
-    pub next_poll_at: Option<Timestamp>,
-    /// The number of consecutive failed polls.
-    pub failures: i32,
-    /// Null after a successful poll.
-    pub last_error: Option<String>,
-    /// The database's time when this was read.
-    pub as_of: Timestamp,
+row_view! {
+    /// A followed repository and the state of its polls.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub struct RemoteView from (remote: Remote) {
+        pub repository_id: Uuid = remote.repository.repository_id,
+        pub name: String = remote.repository.name.clone(),
+        /// The upstream.
+        pub remote_url: String = remote.settings.url.as_str().to_owned(),
+        /// `healthy`, `paused`, `unpolled`, `overdue`, `unreachable`, `rejected`, `refs_missing`, `refs_set_aside` or
+        /// `hooks_rejected`; `gone`, `hidden` or `excluded` if its forge connection no longer polls it; or the mirror's state if that is
+        /// `unavailable` or `held`.
+        #[schema(value_type = String)]
+        pub status: OpenEnum<RemoteHealth> = RemoteHealth::of(&remote).into(),
+        /// The forge connection that provides its settings and credential.
+        #[serde(default)]
+        pub forge: Option<String>,
+        /// The time between polls.
+        pub interval_s: i32 = remote.settings.interval_s,
+        pub paused: bool = remote.settings.paused,
+        /// Whether the host may resolve to a loopback or private address.
+        pub allow_private: bool = remote.settings.allow_private,
+        /// The URL to which the forge can send its webhooks.
+        pub hook_url: String =
+            format!("{}{HOOK_PATH}/{}", remote.public_url, remote.connection_id.unwrap_or(remote.repository.repository_id)),
+        /// When the last valid inbound webhook arrived.
+        pub last_hook_at: Option<Timestamp>,
+        /// Why the latest inbound webhooks were rejected. Null unless three in a row were.
+        pub hook_error: Option<String>,
+        /// Describes the upstream refs that cannot be stored, and send no webhooks.
+        pub set_aside: Option<String>,
+        pub(crate) last_poll_at: Timestamp,
+        /// When the mirror was last known to match the upstream.
+        pub last_success_at: Timestamp,
+        /// Null while paused.
+        pub next_poll_at: Option<Timestamp> = (!remote.settings.paused).then_some(remote.next_poll_at),
+        /// The number of consecutive failed polls.
+        pub failures: i32,
+        /// Null after a successful poll.
+        pub last_error: Option<String> = remote.last_error.map(|error| error.to_string()),
+        /// The database's time when this was read.
+        pub as_of: Timestamp,
+    }
 }
 
 /// A new or changed remote.
@@ -132,35 +135,4 @@ pub struct FetchedRemote {
     pub deleted: usize,
     /// Describes the upstream refs that cannot be stored, and send no webhooks.
     pub set_aside: Option<String>,
-}
-
-impl From<Remote> for RemoteView {
-    fn from(remote: Remote) -> Self {
-        let status = RemoteHealth::of(&remote);
-        let Remote { repository, settings, next_poll_at, as_of, .. } = remote;
-        Self {
-            repository_id: repository.repository_id,
-            name: repository.name,
-            remote_url: settings.url.as_str().to_owned(),
-            status: status.into(),
-            forge: remote.forge,
-            interval_s: settings.interval_s,
-            paused: settings.paused,
-            allow_private: settings.allow_private,
-            hook_url: format!(
-                "{}{HOOK_PATH}/{}",
-                remote.public_url,
-                remote.connection_id.unwrap_or(repository.repository_id)
-            ),
-            last_hook_at: remote.last_hook_at,
-            hook_error: remote.hook_error,
-            set_aside: remote.set_aside,
-            last_poll_at: remote.last_poll_at,
-            last_success_at: remote.last_success_at,
-            next_poll_at: (!settings.paused).then_some(next_poll_at),
-            failures: remote.failures,
-            last_error: remote.last_error.map(|error| error.to_string()),
-            as_of,
-        }
-    }
 }
