@@ -3,32 +3,27 @@
 //! A large import commits a batch every few seconds, and each commit starts the wait anew.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use surehook_capture::capture::waits::CaptureWaits;
 use surehook_core::config::timings::Timings;
 use surehook_core::model::alerts::problem::{Cause, Kind, LocalProblems, Member, Problem};
+use surehook_runtime::DatabaseError;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnFailure, PeriodicTask, TaskSpec};
-use surehook_runtime::{Database, DatabaseError};
 use surehook_store::repositories::{self, watches};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use super::context::StorageContext;
-use super::disks::{Disks, ObservedTime, POLL_EVERY};
+use super::disks::{ObservedTime, POLL_EVERY};
 
 /// Younger captures are not examined, so that a healthy server makes no query.
 const EXAMINE_AFTER: Duration = Duration::from_secs(5);
 
 /// Examines the slow captures in each iteration.
 pub(super) struct CaptureDelays {
-    database: Database,
-    storage_root: PathBuf,
-    waits: CaptureWaits,
-    disks: Disks,
-    problems: LocalProblems,
+    context: Arc<StorageContext>,
     slow: HashMap<Uuid, SlowCapture>,
 }
 
@@ -54,10 +49,10 @@ impl PeriodicTask for CaptureDelays {
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
-        let running = self.waits.running();
+        let running = self.context.capturer.waits().running();
         for (id, ended) in self.slow.extract_if(|id, slow| running.get(id) != Some(&slow.since)) {
             if ended.is_reported {
-                self.problems.clear(Kind::CaptureFailing, &id.to_string());
+                self.context.problems.clear(Kind::CaptureFailing, &id.to_string());
             }
         }
         for (id, since) in running {
@@ -70,24 +65,17 @@ impl PeriodicTask for CaptureDelays {
 }
 
 impl CaptureDelays {
-    pub(super) fn new(context: &StorageContext) -> Self {
-        Self {
-            database: context.database.clone(),
-            storage_root: context.storage.root.clone(),
-            waits: context.capturer.waits(),
-            disks: context.disks.clone(),
-            problems: context.problems.clone(),
-            slow: HashMap::new(),
-        }
+    pub(super) fn new(context: Arc<StorageContext>) -> Self {
+        Self { context, slow: HashMap::new() }
     }
 
     async fn examine(&mut self, id: Uuid, since: Instant) -> Result<(), DatabaseError> {
-        let Some(repository) = repositories::find_by_id(&self.database, id).await? else { return Ok(()) };
-        let is_watched = watches::path_of(&self.database, id).await?.is_some();
-        let git_dir = repository.git_dir(&self.storage_root);
+        let Some(repository) = repositories::find_by_id(&self.context.database, id).await? else { return Ok(()) };
+        let is_watched = watches::path_of(&self.context.database, id).await?.is_some();
+        let git_dir = repository.git_dir(&self.context.storage.root);
         let start_disk_test = || {
-            let disks = self.disks.clone();
-            let storage_root = self.storage_root.clone();
+            let disks = self.context.disks.clone();
+            let storage_root = self.context.storage.root.clone();
             // Only a test that does not end explains the wait.
             AbortOnDropHandle::new(tokio::spawn(async move { drop(disks.test(&git_dir, &storage_root).await) }))
         };
@@ -111,7 +99,7 @@ impl CaptureDelays {
         let name = &repository.name;
         let details = format!("{name}: its ref updates send no webhooks: {cause}");
         let problem = Problem::new(Kind::CaptureFailing, id, name, details).with_cause(Cause::Stalled);
-        if self.problems.report(problem.with_members([Member::new(id, name)])) {
+        if self.context.problems.report(problem.with_members([Member::new(id, name)])) {
             tracing::error!(repository = name, cause, "ref updates are not captured");
         }
         Ok(())

@@ -1,23 +1,18 @@
 //! The task that corrects stored times after the database's clock was set back.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use surehook_runtime::DatabaseError;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, PeriodicTask, TaskSpec};
-use surehook_runtime::{Database, DatabaseError};
 
 use super::context::{ProcessContext, RETRY_AFTER};
 
 const EVERY: Duration = Duration::from_secs(20);
 
 pub(super) struct ClockCorrection {
-    database: Database,
-}
-
-impl ClockCorrection {
-    pub(super) fn new(context: &ProcessContext) -> Self {
-        Self { database: context.database.clone() }
-    }
+    pub(super) context: Arc<ProcessContext>,
 }
 
 impl PeriodicTask for ClockCorrection {
@@ -32,7 +27,7 @@ impl PeriodicTask for ClockCorrection {
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
-        surehook_store::installation::clock::correct(&self.database).await?;
+        surehook_store::installation::clock::correct(&self.context.database).await?;
         Ok(NextRun::AfterInterval)
     }
 }

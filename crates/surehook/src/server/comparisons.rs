@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use surehook_app::App;
 use surehook_app::forges::comparison;
 use surehook_runtime::DatabaseError;
 use surehook_runtime::memory::listings_max;
@@ -22,8 +21,7 @@ const CLEAN_EVERY: Duration = Duration::from_secs(3600);
 
 /// Starts a subtask for each comparison, so that a hung forge delays no other.
 pub(super) struct PullRequestComparisons {
-    app: App,
-    has_forges: Condition,
+    context: Arc<StorageContext>,
     subtasks: JoinSet<(Uuid, Result<(), DatabaseError>)>,
     /// The connections that have a subtask.
     running: Vec<Uuid>,
@@ -35,10 +33,9 @@ pub(super) struct PullRequestComparisons {
 }
 
 impl PullRequestComparisons {
-    pub(super) fn new(context: &StorageContext) -> Self {
+    pub(super) fn new(context: Arc<StorageContext>) -> Self {
         Self {
-            app: context.app.clone(),
-            has_forges: context.has_forges(),
+            context,
             subtasks: JoinSet::new(),
             running: Vec::new(),
             turns: Arc::new(Semaphore::new(listings_max())),
@@ -64,10 +61,10 @@ impl PullRequestComparisons {
 
     async fn start_due(&mut self) -> Result<(), DatabaseError> {
         if self.is_forced {
-            comparison::request_all(&self.app).await?;
+            comparison::request_all(&self.context.app).await?;
         }
-        for run in comparison::claim_due(&self.app, &self.running).await? {
-            let app = self.app.clone();
+        for run in comparison::claim_due(&self.context.app, &self.running).await? {
+            let app = self.context.app.clone();
             self.running.push(run.connection_id);
             let turns = Arc::clone(&self.turns);
             self.subtasks.spawn(async move {
@@ -76,7 +73,7 @@ impl PullRequestComparisons {
             });
         }
         if self.cleaned_at.is_none_or(|at| at.elapsed() > CLEAN_EVERY) {
-            comparison::remove_expired(&self.app).await?;
+            comparison::remove_expired(&self.context.app).await?;
             self.cleaned_at = Some(Instant::now());
         }
         Ok(())
@@ -102,7 +99,7 @@ impl PeriodicTask for PullRequestComparisons {
     }
 
     fn precondition(&self) -> Option<Condition> {
-        Some(self.has_forges.clone())
+        Some(self.context.has_forges())
     }
 
     async fn finish(&mut self) {

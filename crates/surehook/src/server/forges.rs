@@ -1,8 +1,8 @@
 //! The task that lists the repositories of forge connections when they are due. The schedule is in the database.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use surehook_app::App;
 use surehook_app::forges::listing;
 use surehook_runtime::DatabaseError;
 use surehook_runtime::memory::listings_max;
@@ -20,22 +20,14 @@ const CLEAN_EVERY: Duration = Duration::from_secs(60);
 /// Starts a subtask for each listing that fits in memory, so that a hung forge delays no other.
 /// Interrupted listings remain due.
 pub(super) struct ForgeListings {
-    app: App,
-    has_forges: Condition,
-    alert_after: Duration,
+    context: Arc<StorageContext>,
     running: JoinSet<()>,
     cleaned_at: Instant,
 }
 
 impl ForgeListings {
-    pub(super) fn new(context: &StorageContext) -> Self {
-        Self {
-            app: context.app.clone(),
-            has_forges: context.has_forges(),
-            alert_after: Duration::from_secs(context.config.follow.alert_after_s),
-            running: JoinSet::new(),
-            cleaned_at: Instant::now(),
-        }
+    pub(super) fn new(context: Arc<StorageContext>) -> Self {
+        Self { context, running: JoinSet::new(), cleaned_at: Instant::now() }
     }
 }
 
@@ -56,12 +48,12 @@ impl PeriodicTask for ForgeListings {
             resume_panic(joined);
         }
         while self.running.len() < listings_max()
-            && let Some(claim) = listing::claim_due(&self.app).await?
+            && let Some(claim) = listing::claim_due(&self.context.app).await?
         {
             // With many connections, another one can always be due.
             progress.mark_busy();
-            let app = self.app.clone();
-            let alert_after = self.alert_after;
+            let app = self.context.app.clone();
+            let alert_after = Duration::from_secs(self.context.config.follow.alert_after_s);
             self.running.spawn(async move {
                 if let Err(error) = listing::run(&app, &claim, false, alert_after).await {
                     tracing::warn!(forge = claim.forge.name, %error, "listing failed; will retry");
@@ -70,7 +62,7 @@ impl PeriodicTask for ForgeListings {
         }
         if self.cleaned_at.elapsed() > CLEAN_EVERY {
             self.cleaned_at = Instant::now();
-            listing::drop_unused_clients(&self.app).await?;
+            listing::drop_unused_clients(&self.context.app).await?;
         }
         Ok(NextRun::AfterInterval)
     }
@@ -81,7 +73,7 @@ impl PeriodicTask for ForgeListings {
     }
 
     fn precondition(&self) -> Option<Condition> {
-        Some(self.has_forges.clone())
+        Some(self.context.has_forges())
     }
 
     async fn finish(&mut self) {

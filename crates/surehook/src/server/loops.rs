@@ -39,16 +39,16 @@ const JOBS_OVERDUE_AFTER_TIMEOUTS: u32 = 10;
 
 impl ProcessContext {
     pub(super) fn start_tasks(self: &Arc<Self>, runner: &Runner) {
-        start(runner, self, StatisticsRollup::new);
-        start(runner, self, ClockCorrection::new);
-        start(runner, self, Self::alerting);
+        start(runner, self, |context| StatisticsRollup { context });
+        start(runner, self, |context| ClockCorrection { context });
+        start(runner, self, |context| context.alerting());
         start(runner, self, |context| AlertRetention::new(&context.database, &context.config, RETRY_AFTER));
-        start(runner, self, |context: &Self| RestartCheck::new(context.database.clone()));
+        start(runner, self, |context| RestartCheck::new(context.database.clone()));
         if !self.config.alerts.heartbeat_url.0.is_empty() {
-            start(runner, self, Self::heartbeat);
+            start(runner, self, |context| context.heartbeat());
         }
-        start(runner, self, Self::jobs);
-        start(runner, self, RuntimeBeat::new);
+        start(runner, self, |context| context.jobs());
+        start(runner, self, |context| RuntimeBeat { context });
     }
 
     fn alerting(&self) -> AlertingTask {
@@ -94,8 +94,8 @@ impl StorageContext {
         if self.is_paused {
             return;
         }
-        start(runner, self, |context: &Self| DatabaseComparison { storage: context.storage.clone() });
-        start(runner, self, Follower::new);
+        start(runner, self, |context| DatabaseComparison { storage: context.storage.clone() });
+        start(runner, self, |context| Follower::new(&context));
         start(runner, self, ForgeListings::new);
         start(runner, self, WebhookRecovery::new);
         start(runner, self, RecoveryBeat::new);
@@ -110,18 +110,18 @@ impl StorageContext {
         start(runner, self, |context| Deployments::new(&context.database, context.storage.storage_id, &context.wake));
         let found = SharedTargets::default();
         let monitored = found.clone();
-        start(runner, self, move |context| Discoverer::new(context, found.clone()));
-        start(runner, self, move |context| RefMonitor::new(context, &monitored));
-        start(runner, self, WatchTests::new);
+        start(runner, self, move |context| Discoverer::new(&context, found.clone()));
+        start(runner, self, move |context| RefMonitor::new(&context, &monitored));
+        start(runner, self, |context| WatchTests::new(&context));
         start(runner, self, Scan::new);
-        start(runner, self, Recapture::new);
+        start(runner, self, |context| Recapture { context });
         start(runner, self, CaptureDelays::new);
         if !self.config.public_url.is_empty() {
             start(runner, self, PublicUrlCheck::new);
         }
-        start(runner, self, HookListener::new);
-        start(runner, self, Self::maintenance);
-        start(runner, self, Self::cleanup);
+        start(runner, self, |context| HookListener::new(&context));
+        start(runner, self, |context| context.maintenance());
+        start(runner, self, |context| context.cleanup());
     }
 
     fn maintenance(&self) -> MaintenanceService {
@@ -146,8 +146,8 @@ impl StorageContext {
 fn start<Context: Send + Sync + 'static, Task: PeriodicTask + 'static>(
     runner: &Runner,
     context: &Arc<Context>,
-    new_task: impl Fn(&Context) -> Task + Send + Sync + 'static,
+    new_task: impl Fn(Arc<Context>) -> Task + Send + Sync + 'static,
 ) {
     let context = Arc::clone(context);
-    runner.start(move || new_task(&context));
+    runner.start(move || new_task(Arc::clone(&context)));
 }

@@ -3,51 +3,36 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use surehook_capture::capture::capturer::{CaptureError, Captured, Capturer};
-use surehook_capture::repository::hosted::Storage;
-use surehook_outbox::Wake;
+use surehook_capture::capture::capturer::{CaptureError, Captured};
+use surehook_runtime::DatabaseError;
 use surehook_runtime::error::error_chain;
 use surehook_runtime::postgres::conditions::Condition;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, PeriodicTask, TaskSpec};
-use surehook_runtime::{Database, DatabaseError};
 use surehook_store::conditions::AWAITS_RECAPTURE;
 use surehook_store::repositories::{self, recapture};
 use uuid::Uuid;
 
 use super::context::{RETRY_AFTER, StorageContext};
-use super::disks::Disks;
 
 const EVERY: Duration = Duration::from_secs(1);
 /// After a failed or unsettled capture. The scan reports that, and a delivery that stays parked alerts too.
 const AFTER_FAILURE: Duration = Duration::from_secs(10);
 
 pub(super) struct Recapture {
-    database: Database,
-    storage: Storage,
-    capturer: Arc<Capturer>,
-    disks: Disks,
-    wake: Wake,
+    pub(super) context: Arc<StorageContext>,
 }
 
 impl Recapture {
-    pub(super) fn new(context: &StorageContext) -> Self {
-        Self {
-            database: context.database.clone(),
-            storage: context.storage.clone(),
-            capturer: Arc::clone(&context.capturer),
-            disks: context.disks.clone(),
-            wake: context.wake.clone(),
-        }
-    }
-
     /// Returns whether the capture ends the wait.
     async fn capture(&self, repository_id: Uuid) -> Result<bool, DatabaseError> {
-        let Some(repository) = repositories::find_by_id(&self.database, repository_id).await? else { return Ok(false) };
-        if self.storage.check().is_err() || self.disks.is_hung(&repository.git_dir(&self.storage.root)) {
+        let StorageContext { database, storage, disks, capturer, .. } = &*self.context;
+        let Some(repository) = repositories::find_by_id(database, repository_id).await? else { return Ok(false) };
+        if storage.check().is_err() || disks.is_hung(&repository.git_dir(&storage.root)) {
             return Ok(false);
         }
-        let outcome = self.capturer.capture(repository_id).await;
+
+        let outcome = capturer.capture(repository_id).await;
         if let Err(error) = &outcome {
             let error = error_chain(error);
             tracing::warn!(repository = repository.name, error, "its webhooks wait for a capture after the restore");
@@ -75,15 +60,15 @@ impl PeriodicTask for Recapture {
 
     async fn run_once(&mut self, progress: &LoopProgress) -> Result<NextRun, DatabaseError> {
         let mut next = NextRun::AfterInterval;
-        for awaited in recapture::list(&self.database, self.storage.storage_id).await? {
+        for awaited in recapture::list(&self.context.database, self.context.storage.storage_id).await? {
             let repository_id = awaited.repository_id;
             if awaited.needs_capture && !self.capture(repository_id).await? {
                 next = NextRun::After(AFTER_FAILURE);
                 continue;
             }
 
-            let letters = recapture::finish(&self.database, repository_id).await?;
-            self.wake.wake();
+            let letters = recapture::finish(&self.context.database, repository_id).await?;
+            self.context.wake.wake();
             progress.mark_busy();
             if letters > 0 {
                 tracing::info!(%repository_id, letters, "outdated pushes became dead letters after the restore");
@@ -93,7 +78,7 @@ impl PeriodicTask for Recapture {
     }
 
     fn precondition(&self) -> Option<Condition> {
-        Some(Condition::new(&self.database, &AWAITS_RECAPTURE))
+        Some(Condition::new(&self.context.database, &AWAITS_RECAPTURE))
     }
 }
 

@@ -1,10 +1,11 @@
 //! The tasks that recover missed webhooks from GitHub, and notice outages for the other forges. They are separate,
 //! because a hung GitHub is not an outage of this server.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use surehook_app::AppError;
 use surehook_app::forges::{recovery, relay};
-use surehook_app::{App, AppError};
 use surehook_runtime::postgres::conditions::Condition;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnStall, PeriodicTask, TaskSpec};
@@ -17,31 +18,21 @@ const OVERDUE_AFTER_TIMEOUTS: u32 = 10;
 
 /// Requests missed webhooks, and deletes the expired ids of inbound ones.
 pub(super) struct WebhookRecovery {
-    app: App,
-    has_forges: Condition,
-    retention_days: u16,
-    overdue_after: Duration,
+    context: Arc<StorageContext>,
     /// Webhooks may have been missed before a start, or while the database was unavailable.
     is_forced: bool,
 }
 
 /// Records that this server accepts webhooks, and sends the accepted ones that can wait no longer.
 pub(super) struct RecoveryBeat {
-    app: App,
-    has_forges: Condition,
+    context: Arc<StorageContext>,
     /// The server has just started, or could not reach the database.
     was_interrupted: bool,
 }
 
 impl WebhookRecovery {
-    pub(super) fn new(context: &StorageContext) -> Self {
-        Self {
-            app: context.app.clone(),
-            has_forges: context.has_forges(),
-            retention_days: context.config.retention.published_days,
-            overdue_after: stall_timeouts(&context.config, OVERDUE_AFTER_TIMEOUTS),
-            is_forced: true,
-        }
+    pub(super) fn new(context: Arc<StorageContext>) -> Self {
+        Self { context, is_forced: true }
     }
 }
 
@@ -50,14 +41,14 @@ impl PeriodicTask for WebhookRecovery {
 
     fn spec(&self) -> TaskSpec {
         TaskSpec {
-            on_stall: OnStall::Report(self.overdue_after),
+            on_stall: OnStall::Report(stall_timeouts(&self.context.config, OVERDUE_AFTER_TIMEOUTS)),
             ..TaskSpec::new("recovery", EVERY, "cannot recover webhooks")
         }
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, AppError> {
-        let recovered = recovery::run_due(&self.app, self.is_forced).await;
-        let removed = recovery::remove_expired(&self.app, self.retention_days).await;
+        let recovered = recovery::run_due(&self.context.app, self.is_forced).await;
+        let removed = recovery::remove_expired(&self.context.app, self.context.config.retention.published_days).await;
         // A run that keeps failing must not repeat its requests at every iteration.
         self.is_forced = removed.is_err();
         recovered.and(removed)?;
@@ -65,13 +56,13 @@ impl PeriodicTask for WebhookRecovery {
     }
 
     fn precondition(&self) -> Option<Condition> {
-        Some(self.has_forges.clone())
+        Some(self.context.has_forges())
     }
 }
 
 impl RecoveryBeat {
-    pub(super) fn new(context: &StorageContext) -> Self {
-        Self { app: context.app.clone(), has_forges: context.has_forges(), was_interrupted: true }
+    pub(super) fn new(context: Arc<StorageContext>) -> Self {
+        Self { context, was_interrupted: true }
     }
 }
 
@@ -88,14 +79,14 @@ impl PeriodicTask for RecoveryBeat {
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, AppError> {
         let was_interrupted = std::mem::replace(&mut self.was_interrupted, true);
-        recovery::beat(&self.app).await?;
-        recovery::listen(&self.app, was_interrupted).await?;
+        recovery::beat(&self.context.app).await?;
+        recovery::listen(&self.context.app, was_interrupted).await?;
         self.was_interrupted = false;
-        Box::pin(relay::release_waiting(&self.app)).await?;
+        Box::pin(relay::release_waiting(&self.context.app)).await?;
         Ok(NextRun::AfterInterval)
     }
 
     fn precondition(&self) -> Option<Condition> {
-        Some(self.has_forges.clone())
+        Some(self.context.has_forges())
     }
 }

@@ -5,18 +5,16 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use surehook_capture::capture::capturer::{CaptureError, Captured, Capturer};
+use surehook_capture::capture::capturer::{CaptureError, Captured};
 use surehook_capture::capture::scan;
 use surehook_capture::capture::waits::CaptureWaits;
-use surehook_capture::repository::hosted::Storage;
 use surehook_capture::repository::imported::repair_reflogs;
-use surehook_core::model::alerts::problem::{Cause, Kind, LocalProblems, Problem};
-use surehook_core::model::installation::self_check::SelfCheckStatus;
+use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
+use surehook_core::model::wording::count;
+use surehook_runtime::DatabaseError;
 use surehook_runtime::error::error_chain;
-use surehook_runtime::supervision::liveness::LoopLiveness;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnStall, PeriodicTask, TaskSpec, resume_panic};
-use surehook_runtime::{Database, DatabaseError};
 use surehook_store::alerts::{self, AlertChange};
 use surehook_store::repositories::{self, Origin, Repository};
 use tokio_util::task::AbortOnDropHandle;
@@ -24,8 +22,7 @@ use uuid::Uuid;
 
 use super::capture_delays::is_stalled;
 use super::context::{RETRY_AFTER, StorageContext};
-use super::disks::{Disks, POLL_EVERY};
-use super::drift::Drift;
+use super::disks::POLL_EVERY;
 
 /// The longest wait for the scan that shows whether a new failure persists.
 const CONFIRM_AFTER: Duration = Duration::from_secs(10);
@@ -35,13 +32,7 @@ const SELF_CHECK_POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// The scan of one storage. It is safe to cancel, because the next scan finds any uncommitted updates.
 pub(super) struct Scan {
-    capturer: Arc<Capturer>,
-    storage: Storage,
-    database: Database,
-    drift: Drift,
-    beat: LoopLiveness,
-    problems: LocalProblems,
-    self_check: SelfCheckStatus,
+    context: Arc<StorageContext>,
     was_storage_suspect: bool,
     every: Duration,
     /// The first scan finds updates made while the server was down, which are not drift.
@@ -49,7 +40,6 @@ pub(super) struct Scan {
     /// The repositories whose capture failed in the previous scan.
     failing: HashSet<Uuid>,
     waits: CaptureWaits,
-    disks: Disks,
     /// The captures that earlier scans have stopped waiting for. Cancelling one would not end its thread.
     stalled: HashMap<Uuid, AbortOnDropHandle<Result<Captured, CaptureError>>>,
 }
@@ -62,7 +52,7 @@ impl PeriodicTask for Scan {
     fn spec(&self) -> TaskSpec {
         TaskSpec {
             retry_after: RETRY_AFTER,
-            on_stall: OnStall::ExportAge(self.beat.clone()),
+            on_stall: OnStall::ExportAge(self.context.scan_beat.clone()),
             ..TaskSpec::new("scan", self.every, "cannot start the scan")
         }
     }
@@ -82,7 +72,7 @@ impl PeriodicTask for Scan {
     /// Scans when the storage starts or stops failing the self-check, so that a missing volume gets its own alert first.
     /// Also scans after a failed capture, so that a long interval does not hide it.
     async fn wake_up(&mut self) {
-        while self.self_check.is_storage_suspect() == self.was_storage_suspect {
+        while self.context.self_check.is_storage_suspect() == self.was_storage_suspect {
             if self.waits.failed_at().is_some_and(|at| at.elapsed() >= RETRY_CAPTURE_AFTER) {
                 return;
             }
@@ -93,41 +83,34 @@ impl PeriodicTask for Scan {
 }
 
 impl Scan {
-    pub(super) fn new(context: &StorageContext) -> Self {
+    pub(super) fn new(context: Arc<StorageContext>) -> Self {
         Self {
-            capturer: Arc::clone(&context.capturer),
-            storage: context.storage.clone(),
-            database: context.database.clone(),
-            drift: context.drift.clone(),
-            beat: context.scan_beat.clone(),
-            problems: context.problems.clone(),
-            self_check: context.self_check.clone(),
             was_storage_suspect: false,
             every: Duration::from_secs(context.config.scan.every_s),
             is_first: true,
             failing: HashSet::new(),
             waits: context.capturer.waits(),
-            disks: context.disks.clone(),
             stalled: HashMap::new(),
+            context,
         }
     }
 
     /// An unavailable storage raises one alert, not one per repository.
     async fn scan_once(&mut self) -> Result<ScanResults, CaptureError> {
-        let storage_id = self.storage.storage_id;
-        if let Err(reason) = self.storage.check() {
-            if repositories::mark_storage_unavailable(&self.database, storage_id, &reason).await? == AlertChange::Opened
-            {
+        let StorageContext { database, storage, .. } = &*self.context;
+        let storage_id = storage.storage_id;
+        if let Err(reason) = storage.check() {
+            if repositories::mark_storage_unavailable(database, storage_id, &reason).await? == AlertChange::Opened {
                 tracing::error!(%storage_id, reason, "the storage is unavailable; its repositories are not served or captured");
             }
             return Ok(ScanResults::new());
         }
-        if repositories::mark_storage_available(&self.database, storage_id).await? == AlertChange::Resolved {
+        if repositories::mark_storage_available(database, storage_id).await? == AlertChange::Resolved {
             tracing::info!(%storage_id, "the storage is available again");
         }
         self.stalled.retain(|_, capture| !capture.is_finished());
         let mut outcomes = ScanResults::new();
-        for repository in scan::list(&self.capturer, storage_id).await? {
+        for repository in scan::list(&self.context.capturer, storage_id).await? {
             let id = repository.repository_id;
             outcomes.extend(self.capture(repository).await.map(|outcome| (id, outcome)));
         }
@@ -137,11 +120,11 @@ impl Scan {
     /// Returns `None` if the repository's disk or capture is stalled, so that the other repositories do not wait for it.
     async fn capture(&mut self, repository: Repository) -> Option<Result<Captured, CaptureError>> {
         let id = repository.repository_id;
-        let git_dir = repository.git_dir(&self.storage.root);
-        if self.stalled.contains_key(&id) || self.disks.is_hung(&git_dir) {
+        let git_dir = repository.git_dir(&self.context.storage.root);
+        if self.stalled.contains_key(&id) || self.context.disks.is_hung(&git_dir) {
             return None;
         }
-        let capturer = Arc::clone(&self.capturer);
+        let capturer = Arc::clone(&self.context.capturer);
         let path = git_dir.clone();
         let capture = async move {
             let captured = scan::capture_if_changed(&capturer, &repository).await?;
@@ -158,7 +141,7 @@ impl Scan {
             if let Ok(joined) = tokio::time::timeout(POLL_EVERY, &mut capture).await {
                 return resume_panic(joined);
             }
-            if self.disks.is_hung(&git_dir) || is_stalled(&self.problems, id) {
+            if self.context.disks.is_hung(&git_dir) || is_stalled(&self.context.problems, id) {
                 self.stalled.insert(id, capture);
                 return None;
             }
@@ -167,7 +150,7 @@ impl Scan {
 
     /// Logs the outcomes. With `scanned_at`, the start of the scan, its findings are candidates for drift.
     async fn report(&self, outcomes: &ScanResults, scanned_at: Option<Instant>) {
-        for (repository_id, events) in self.drift.confirm(scanned_at) {
+        for (repository_id, events) in self.context.drift.confirm(scanned_at) {
             if let Err(error) = self.alert(repository_id, events).await {
                 let error = &error as &dyn std::error::Error;
                 tracing::warn!(%repository_id, error, "cannot open a drift alert");
@@ -179,7 +162,7 @@ impl Scan {
                     let events = result.events;
                     tracing::info!(%repository_id, events, "the scan captured ref updates that no push reported");
                     if let Some(scanned_at) = scanned_at {
-                        self.drift.found(*repository_id, scanned_at, events);
+                        self.context.drift.found(*repository_id, scanned_at, events);
                     }
                 }
                 Ok(_) => {}
@@ -199,17 +182,17 @@ impl Scan {
             let Some((reason, cause)) = failure(outcome) else { continue };
             failing.insert(*id);
             if earlier.contains(id) {
-                let found = repositories::find_by_id(&self.database, *id).await.ok().flatten();
+                let found = repositories::find_by_id(&self.context.database, *id).await.ok().flatten();
                 let name = found.map_or_else(|| id.to_string(), |repository| repository.name);
                 let details = format!("{name}: its ref updates send no webhooks: {reason}");
-                self.problems.report(Problem::new(Kind::CaptureFailing, id, name, details).with_cause(cause));
+                self.context.problems.report(Problem::new(Kind::CaptureFailing, id, name, details).with_cause(cause));
             }
         }
         // A capture that is still running is no evidence of a repair.
         let running = self.waits.running();
-        for problem in self.problems.reported().iter().filter(|problem| problem.kind == Kind::CaptureFailing) {
+        for problem in self.context.problems.reported().iter().filter(|problem| problem.kind == Kind::CaptureFailing) {
             if !problem.subject.parse::<Uuid>().is_ok_and(|id| failing.contains(&id) || running.contains_key(&id)) {
-                self.problems.clear(problem.kind, &problem.subject);
+                self.context.problems.clear(problem.kind, &problem.subject);
             }
         }
         failing
@@ -217,13 +200,15 @@ impl Scan {
 
     /// Opens a drift alert, except for imported repositories, which change without a push.
     async fn alert(&self, repository_id: Uuid, events: usize) -> Result<(), DatabaseError> {
-        let Some(repository) = repositories::find_by_id(&self.database, repository_id).await? else { return Ok(()) };
-        let session = self.database.session().await?;
+        let Some(repository) = repositories::find_by_id(&self.context.database, repository_id).await? else {
+            return Ok(());
+        };
+        let session = self.context.database.session().await?;
         if repository.origin != Origin::Hosted {
             return Ok(());
         }
         let name = &repository.name;
-        let changes = if events == 1 { "1 ref update".to_owned() } else { format!("{events} ref updates") };
+        let changes = count(events, "ref update", "ref updates");
         let details = format!("{name}: the scan found {changes} made without a push to this server");
         let change = alerts::open(&session, Kind::Drift, &repository_id.to_string(), name, &details).await?;
         if change == AlertChange::Opened {

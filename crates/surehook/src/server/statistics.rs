@@ -1,12 +1,13 @@
 //! The task that rolls up statistics.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use surehook_app::deliveries::sql::statistics::roll_up;
+use surehook_runtime::DatabaseError;
 use surehook_runtime::postgres::conditions::Condition;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, PeriodicTask, TaskSpec};
-use surehook_runtime::{Database, DatabaseError};
 use surehook_store::conditions::NEEDS_STATISTICS;
 
 use super::context::{ProcessContext, RETRY_AFTER};
@@ -15,13 +16,7 @@ use super::context::{ProcessContext, RETRY_AFTER};
 const EVERY: Duration = Duration::from_secs(5);
 
 pub(super) struct StatisticsRollup {
-    database: Database,
-}
-
-impl StatisticsRollup {
-    pub(super) fn new(context: &ProcessContext) -> Self {
-        Self { database: context.database.clone() }
-    }
+    pub(super) context: Arc<ProcessContext>,
 }
 
 impl PeriodicTask for StatisticsRollup {
@@ -38,11 +33,11 @@ impl PeriodicTask for StatisticsRollup {
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
-        let has_more = roll_up(&self.database).await?;
+        let has_more = roll_up(&self.context.database).await?;
         Ok(if has_more { NextRun::Now } else { NextRun::AfterInterval })
     }
 
     fn precondition(&self) -> Option<Condition> {
-        Some(Condition::new(&self.database, &NEEDS_STATISTICS))
+        Some(Condition::new(&self.context.database, &NEEDS_STATISTICS))
     }
 }

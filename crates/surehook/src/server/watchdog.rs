@@ -1,13 +1,13 @@
 //! Starts the watchdog, and the task that shows it that the main runtime is responsive.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use surehook_app::alerts::watchdog::Watchdog;
 use surehook_outbox::http::direct::Direct;
 use surehook_runtime::Database;
-use surehook_runtime::supervision::liveness::LoopLiveness;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnStall, PeriodicTask, TaskSpec};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -70,13 +70,7 @@ impl WatchdogThread {
 
 /// Shows that the runtime runs its tasks.
 pub(super) struct RuntimeBeat {
-    beat: LoopLiveness,
-}
-
-impl RuntimeBeat {
-    pub(super) fn new(context: &ProcessContext) -> Self {
-        Self { beat: context.runtime_beat.clone() }
-    }
+    pub(super) context: Arc<ProcessContext>,
 }
 
 impl PeriodicTask for RuntimeBeat {
@@ -84,7 +78,7 @@ impl PeriodicTask for RuntimeBeat {
 
     fn spec(&self) -> TaskSpec {
         TaskSpec {
-            on_stall: OnStall::ExportAge(self.beat.clone()),
+            on_stall: OnStall::ExportAge(self.context.runtime_beat.clone()),
             ..TaskSpec::new("runtime", BEAT_EVERY, "cannot record that the runtime responds")
         }
     }

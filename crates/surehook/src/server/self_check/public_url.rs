@@ -3,6 +3,7 @@
 //! This is a task of its own, and no step of a round. Readiness, the lease and the heartbeat do not depend on it: a load
 //! balancer that is down could otherwise find no ready server when it returns.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -11,11 +12,10 @@ use axum::routing::get;
 use http::{Request, StatusCode, header};
 use surehook_core::config::timings::Timings;
 use surehook_core::model::alerts::problem::Cause;
-use surehook_core::model::installation::self_check::SelfCheckStatus;
 use surehook_outbox::http::api::{ApiClient, ApiError};
+use surehook_runtime::DatabaseError;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnFailure, PeriodicTask, TaskSpec};
-use surehook_runtime::{Database, DatabaseError};
 use surehook_store::alerts::public_urls;
 use surehook_store::installation;
 use uuid::Uuid;
@@ -32,10 +32,7 @@ const FAILURES_MIN: u32 = 7;
 
 /// Sends one request in each iteration.
 pub(in crate::server) struct PublicUrlCheck {
-    database: Database,
-    storage_id: Uuid,
-    url: String,
-    self_check: SelfCheckStatus,
+    context: Arc<StorageContext>,
     failures: u32,
 }
 
@@ -53,19 +50,13 @@ fn proof(installation_id: Uuid, challenge: &str) -> String {
 }
 
 impl PublicUrlCheck {
-    pub(in crate::server) fn new(context: &StorageContext) -> Self {
-        Self {
-            database: context.database.clone(),
-            storage_id: context.storage.storage_id,
-            url: context.config.public_url.clone(),
-            self_check: context.self_check.clone(),
-            failures: 0,
-        }
+    pub(in crate::server) fn new(context: Arc<StorageContext>) -> Self {
+        Self { context, failures: 0 }
     }
 
     async fn request(&self, installation_id: Uuid) -> Result<(), Cause> {
         let challenge = Uuid::new_v4().to_string();
-        let url = format!("{}{PATH}/{challenge}", self.url.trim_end_matches('/'));
+        let url = format!("{}{PATH}/{challenge}", self.context.config.public_url.trim_end_matches('/'));
         let request = Request::get(url).body(()).map_err(|_| Cause::NotSent)?;
         // A reused connection or TLS session would not show a new certificate.
         let client = ApiClient::new(true, None, REQUEST_TIMEOUT);
@@ -107,18 +98,29 @@ impl PeriodicTask for PublicUrlCheck {
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
         // A database error starts the count anew, because a load balancer takes such a server out of service.
         let earlier_failures = std::mem::take(&mut self.failures);
-        let installation_id = installation::id(&self.database).await?;
+        let installation_id = installation::id(&self.context.database).await?;
         let Err(cause) = self.request(installation_id).await else {
-            public_urls::save_success(&self.database, self.storage_id, &self.url).await?;
+            public_urls::save_success(
+                &self.context.database,
+                self.context.storage.storage_id,
+                &self.context.config.public_url,
+            )
+            .await?;
             return Ok(NextRun::AfterInterval);
         };
         // So does a failing self-check, which has its own alert.
-        if self.self_check.is_failing() {
+        if self.context.self_check.is_failing() {
             return Ok(NextRun::AfterInterval);
         }
         let failures = earlier_failures.saturating_add(1);
         if failures >= FAILURES_MIN
-            && public_urls::save_failure(&self.database, self.storage_id, &self.url, cause).await?
+            && public_urls::save_failure(
+                &self.context.database,
+                self.context.storage.storage_id,
+                &self.context.config.public_url,
+                cause,
+            )
+            .await?
         {
             tracing::error!(%cause, "public_url no longer leads to this installation");
         }
