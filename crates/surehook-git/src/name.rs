@@ -4,7 +4,6 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::str::FromStr;
 
 /// Longest name in bytes; the database holds the same limit.
 pub const NAME_BYTES_MAX: usize = 200;
@@ -97,14 +96,6 @@ impl fmt::Display for RepoName {
 impl AsRef<str> for RepoName {
     fn as_ref(&self) -> &str {
         &self.0
-    }
-}
-
-impl FromStr for RepoName {
-    type Err = NameError;
-
-    fn from_str(text: &str) -> Result<Self, NameError> {
-        Self::parse(text)
     }
 }
 

@@ -45,11 +45,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for the response body once the status is known.
 const RESPONSE_BODY_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The TLS configuration of [`Sender::new`], for other clients that should trust the same certificates.
-pub fn tls_config() -> rustls::ClientConfig {
-    surehook_runtime::tls::client_config()
-}
-
 /// Sends deliveries. Cloning shares its connections.
 #[derive(Clone, Debug)]
 pub struct Sender {

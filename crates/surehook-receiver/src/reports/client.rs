@@ -40,7 +40,7 @@ impl Failure {
 
 impl StatusClient {
     pub(super) fn new(api_url: Url, authorization: HeaderValue) -> Self {
-        let tls = HttpsConnectorBuilder::new().with_tls_config(surehook_outbox::http::tls_config());
+        let tls = HttpsConnectorBuilder::new().with_tls_config(surehook_runtime::tls::client_config());
         #[expect(clippy::disallowed_methods, reason = "the user names this server, so no address needs to be checked")]
         let http = Client::builder(TokioExecutor::new()).build(tls.https_or_http().enable_http1().build());
         Self { api_url, authorization, http }

@@ -1,7 +1,6 @@
 //! Finds endpoint scopes and token grants that match no repository, and filters that match no branch.
 
 use std::collections::{BTreeSet, HashMap};
-use std::fmt;
 
 use crate::endpoints::endpoint_checks::{self, recent_aggregates};
 use serde_json::{Value, json};
@@ -64,12 +63,6 @@ enum Cause {
     Excluded(String),
     /// Its repository is deleted or detached.
     Gone { name: String, state: String, is_name_reused: bool },
-}
-
-impl fmt::Display for UnmatchedEndpoint {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}. {}", self.problem, self.advice)
-    }
 }
 
 /// Lists the [`unmatched`] scopes of all endpoints.

@@ -113,7 +113,7 @@ impl Remote {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        let tls = HttpsConnectorBuilder::new().with_tls_config(surehook_outbox::http::tls_config());
+        let tls = HttpsConnectorBuilder::new().with_tls_config(surehook_runtime::tls::client_config());
         #[expect(clippy::disallowed_methods, reason = "the user names this server, so no address needs to be checked")]
         let http = Client::builder(TokioExecutor::new()).build(tls.https_or_http().enable_http1().wrap_connector(tcp));
         Self { base_url, authorization: None, http, version_check: OnceCell::new() }
