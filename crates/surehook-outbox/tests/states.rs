@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::common::Outbox;
 use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::model::retry::{AttemptOutcome, DeathReason};
+use surehook_outbox::model::retry::AttemptOutcome;
 use surehook_outbox::store::jobs::JobState;
 use surehook_outbox::store::lanes::record::Ends;
 use surehook_outbox::store::operate::{DeadLetterReason, DeadLetterState, DeliveryStatus};
@@ -56,7 +56,7 @@ fn outcomes() -> Words {
 }
 
 fn reasons() -> Words {
-    use DeathReason::{CrashedWorker, MaxAge, MaxAttempts, MaxUnanswered, Outdated, RowMissing};
+    use DeadLetterReason::{CrashedWorker, MaxAge, MaxAttempts, MaxUnanswered, Outdated, RowMissing};
     let all = [MaxAttempts, MaxUnanswered, MaxAge, RowMissing, CrashedWorker, Outdated];
     words(all.map(|reason| match reason {
         MaxAttempts | MaxUnanswered | MaxAge | RowMissing | CrashedWorker | Outdated => reason.as_str(),

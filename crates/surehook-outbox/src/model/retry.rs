@@ -7,6 +7,9 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+use strum::{Display, EnumString, IntoStaticStr, VariantNames};
+
 use crate::model::delivery_options::Conflict;
 use crate::model::endpoint::{Endpoint, PAGERDUTY};
 
@@ -174,9 +177,12 @@ impl AttemptOutcome {
 }
 
 /// Why a delivery was dead-lettered, stored in `outbox_dlq.reason`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, Display, EnumString, IntoStaticStr, VariantNames, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum DeathReason {
+pub enum DeadLetterReason {
     /// Too many rejections.
     MaxAttempts,
     /// Too many transient failures while other deliveries succeeded.
@@ -191,13 +197,6 @@ pub enum DeathReason {
     Outdated,
 }
 
-impl DeathReason {
-    /// The value stored in the database.
-    pub fn as_str(self) -> &'static str {
-        self.into()
-    }
-}
-
 /// The next step for the delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
@@ -206,7 +205,7 @@ pub enum Next {
     /// Retry after this delay.
     Retry(Duration),
     /// Move it to the dead-letter queue.
-    Dead(DeathReason),
+    Dead(DeadLetterReason),
     /// Pause the endpoint until an operator resumes it.
     PauseEndpoint,
 }
@@ -336,9 +335,9 @@ fn evaluate_rejection(
 ) -> Verdict {
     let head = Head { strikes: head.strikes + 1, ..head };
     let next = if head.strikes >= policy.max_attempts {
-        Next::Dead(DeathReason::MaxAttempts)
+        Next::Dead(DeadLetterReason::MaxAttempts)
     } else if too_old(policy, &head) {
-        Next::Dead(DeathReason::MaxAge)
+        Next::Dead(DeadLetterReason::MaxAge)
     } else {
         Next::Retry(delay(policy, schedule.wait(&head, true), answer, jitter()))
     };
@@ -360,9 +359,9 @@ fn evaluate_transient(
         ..head
     };
     let next = if head.unanswered >= policy.max_unanswered {
-        Next::Dead(DeathReason::MaxUnanswered)
+        Next::Dead(DeadLetterReason::MaxUnanswered)
     } else if too_old(policy, &head) {
-        Next::Dead(DeathReason::MaxAge)
+        Next::Dead(DeadLetterReason::MaxAge)
     } else {
         Next::Retry(delay(policy, schedule.wait(&head, false), answer, jitter()))
     };

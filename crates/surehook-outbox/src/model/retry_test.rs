@@ -73,7 +73,7 @@ fn each_response_has_its_outcome_and_delay() {
             head(4, 0, false),
             status(500),
             AttemptOutcome::Strike,
-            dead(DeathReason::MaxAttempts),
+            dead(DeadLetterReason::MaxAttempts),
         ),
         (
             "a redirect is a rejection",
@@ -81,7 +81,7 @@ fn each_response_has_its_outcome_and_delay() {
             head(4, 0, false),
             status(301),
             AttemptOutcome::Strike,
-            dead(DeathReason::MaxAttempts),
+            dead(DeadLetterReason::MaxAttempts),
         ),
         (
             "413 is a rejection",
@@ -89,7 +89,7 @@ fn each_response_has_its_outcome_and_delay() {
             head(4, 0, false),
             status(413),
             AttemptOutcome::Strike,
-            dead(DeathReason::MaxAttempts),
+            dead(DeadLetterReason::MaxAttempts),
         ),
         ("busy is not a rejection", POLICY, head(4, 0, false), status(503), AttemptOutcome::Busy, retry_s(0.75)),
         ("429 is not a rejection", POLICY, head(4, 0, false), status(429), AttemptOutcome::Busy, retry_s(0.75)),
@@ -116,7 +116,7 @@ fn each_response_has_its_outcome_and_delay() {
             head(0, 19, true),
             NO_RESPONSE,
             AttemptOutcome::Unanswered,
-            dead(DeathReason::MaxUnanswered),
+            dead(DeadLetterReason::MaxUnanswered),
         ),
         (
             "textbook: fifth timeout dead-letters",
@@ -124,7 +124,7 @@ fn each_response_has_its_outcome_and_delay() {
             head(0, 4, false),
             NO_RESPONSE,
             AttemptOutcome::Unanswered,
-            dead(DeathReason::MaxUnanswered),
+            dead(DeadLetterReason::MaxUnanswered),
         ),
         (
             "textbook: busy counts too",
@@ -132,7 +132,7 @@ fn each_response_has_its_outcome_and_delay() {
             head(0, 4, false),
             status(502),
             AttemptOutcome::Busy,
-            dead(DeathReason::MaxUnanswered),
+            dead(DeadLetterReason::MaxUnanswered),
         ),
         (
             "too old while others succeed",
@@ -140,7 +140,7 @@ fn each_response_has_its_outcome_and_delay() {
             old,
             NO_RESPONSE,
             AttemptOutcome::Unanswered,
-            dead(DeathReason::MaxAge),
+            dead(DeadLetterReason::MaxAge),
         ),
         ("old, in an outage", POLICY, old_in_outage, NO_RESPONSE, AttemptOutcome::Unanswered, retry_s(1.5)),
     ];

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use super::retry::{self, AttemptOutcome, AttemptResponse, DeathReason, Head, Next, Policy, Schedule, Verdict};
+use super::retry::{self, AttemptOutcome, AttemptResponse, DeadLetterReason, Head, Next, Policy, Schedule, Verdict};
 
 /// The time from the first failure to the fresh attempt.
 pub(crate) const FRESH_ATTEMPT_AFTER: Duration = Duration::from_secs(60);
@@ -38,7 +38,7 @@ impl FailedRetry {
     /// Corrects the verdict of the retry policy. `jitter` is a random number in `0.0..1.0`.
     pub(crate) fn revise(&self, mut verdict: Verdict, jitter: f64) -> Verdict {
         let is_rejected = verdict.outcome == AttemptOutcome::Strike;
-        if self.is_ahead_of_schedule(is_rejected) && verdict.next != Next::Dead(DeathReason::MaxAge) {
+        if self.is_ahead_of_schedule(is_rejected) && verdict.next != Next::Dead(DeadLetterReason::MaxAge) {
             verdict.head.strikes = self.before.strikes;
             verdict.head.unanswered = self.before.unanswered;
             let wait = self.schedule.wait(&verdict.head, is_rejected);

@@ -23,7 +23,7 @@ use super::body_keys::STORED_WEBHOOK;
 use crate::model::clock::milliseconds;
 use crate::model::delivery::Delivery;
 use crate::model::failure::FailureCause;
-use crate::model::retry::{AttemptOutcome, DeathReason, Head};
+use crate::model::retry::{AttemptOutcome, DeadLetterReason, Head};
 use crate::store::column;
 use crate::store::operate::DeadLetterState;
 
@@ -121,7 +121,7 @@ pub struct DeadLetter {
     /// The webhook.
     pub delivery: Delivery,
     /// Which limit ended it.
-    pub reason: DeathReason,
+    pub reason: DeadLetterReason,
     /// Requests made.
     pub attempts: u32,
     /// The last status.

@@ -8,28 +8,9 @@ use tokio_postgres::Row;
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
+pub use crate::model::retry::DeadLetterReason;
 use crate::model::sql_enum::impl_sql_enum;
 
-/// Why a delivery was dead-lettered.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, Hash, Display, EnumString, IntoStaticStr, VariantNames, Serialize, Deserialize,
-)]
-#[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
-pub enum DeadLetterReason {
-    /// The receiver rejected too many attempts.
-    MaxAttempts,
-    /// Too many attempts received no response.
-    MaxUnanswered,
-    /// The retry period expired.
-    MaxAge,
-    /// Its row was lost.
-    RowMissing,
-    /// Workers crashed repeatedly while sending it.
-    CrashedWorker,
-    /// It was pending after a restore, and its ref had a newer push.
-    Outdated,
-}
 impl_sql_enum!(DeadLetterReason);
 
 /// The state of a dead letter.

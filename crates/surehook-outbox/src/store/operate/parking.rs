@@ -11,7 +11,7 @@ use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, statement}
 use uuid::Uuid;
 
 use super::outdated::rule::{COUNTED_DELIVERY, Counted, OutdatedRule};
-use crate::model::retry::DeathReason;
+use crate::model::retry::DeadLetterReason;
 use crate::store::column;
 use crate::store::lanes::body_keys::STORED_WEBHOOK;
 use crate::store::lanes::unsent::{self, UnsentEnd};
@@ -76,7 +76,7 @@ pub async fn release(transaction: &Transaction<'_>, aggregate_id: &str) -> Resul
         let positions: Vec<i64> = lane.try_get("positions")?;
         unsent::end(transaction, (lane_id, done_seq), &positions, UnsentEnd::Failed, OUTDATED_PUSH).await?;
         transaction
-            .run(&STORE_LETTERS, &[&lane_id, &done_seq, &DeathReason::Outdated.as_str(), &OUTDATED_PUSH])
+            .run(&STORE_LETTERS, &[&lane_id, &done_seq, &DeadLetterReason::Outdated.as_str(), &OUTDATED_PUSH])
             .await?;
         letters += positions.len();
     }

@@ -32,7 +32,7 @@ use super::reports::{Report, Reports};
 use super::settings_checks::{ClaimedSettings, SettingsState};
 use super::unrecorded::LaneAccount;
 use crate::model::delivery::Delivery;
-use crate::model::retry::{AttemptOutcome, DeathReason, Head};
+use crate::model::retry::{AttemptOutcome, DeadLetterReason, Head};
 use crate::model::send_mode::{WITHHELD, WITHHELD_BY_GATE};
 use crate::model::target::Target;
 use crate::store::lanes::claim::{ClaimedLane, Range};
@@ -304,7 +304,13 @@ impl LaneRun {
     /// Handles one delivery.
     async fn step(&mut self, seq: i64, found: Option<Delivery>, head: &mut Head) -> Step {
         let Some(mut delivery) = found else {
-            return self.dead_letter_unsent(missing(seq), seq, *head, DeathReason::RowMissing, "its row is missing");
+            return self.dead_letter_unsent(
+                missing(seq),
+                seq,
+                *head,
+                DeadLetterReason::RowMissing,
+                "its row is missing",
+            );
         };
 
         if self.is_withheld(&delivery) {
@@ -313,7 +319,7 @@ impl LaneRun {
 
         if self.lane.crashes >= CRASHES_MAX && seq == self.lane.done_seq + 1 {
             let message = "three workers crashed while handling it";
-            return self.dead_letter_unsent(delivery, seq, *head, DeathReason::CrashedWorker, message);
+            return self.dead_letter_unsent(delivery, seq, *head, DeadLetterReason::CrashedWorker, message);
         }
 
         let (sent, details) = match self.send(&mut delivery, head, Turn::Head).await {

@@ -9,7 +9,7 @@ use crate::http::{Details, Sent};
 use crate::model::delivery::Delivery;
 use crate::model::delivery_options::OnDead;
 use crate::model::failure::FailureCause;
-use crate::model::retry::{AttemptOutcome, DeathReason, Head, Next, Verdict};
+use crate::model::retry::{AttemptOutcome, DeadLetterReason, Head, Next, Verdict};
 use crate::model::send_mode::{WITHHELD, WITHHELD_CODE};
 use crate::store::lanes::claim;
 use crate::store::lanes::failing_lanes::OrdinaryDelivery;
@@ -193,7 +193,7 @@ impl LaneRun {
         delivery: Delivery,
         seq: i64,
         head: Head,
-        reason: DeathReason,
+        reason: DeadLetterReason,
         message: &str,
     ) -> Step {
         tracing::error!(

@@ -23,7 +23,7 @@ use super::{LaneRun, jitter};
 use crate::http::{Details, Sent};
 use crate::model::delivery::{DATABASE_IS_SLOW, Delivery};
 use crate::model::endpoint_url::subscriber_name;
-use crate::model::retry::{self, AttemptResponse, DeathReason, Head, Next};
+use crate::model::retry::{self, AttemptResponse, DeadLetterReason, Head, Next};
 use crate::model::target::request::{CheckedRequest, Obstacle, PathState};
 use crate::store::lanes::record::Release;
 use crate::store::operate::new_paths::{PathUpdate, update_path};
@@ -49,14 +49,14 @@ pub(super) enum NotSent {
     /// The endpoint's gate does not want it.
     Withheld,
     /// It cannot be sent.
-    Dead(DeathReason, String),
+    Dead(DeadLetterReason, String),
 }
 
 impl From<Obstacle> for NotSent {
     fn from(obstacle: Obstacle) -> Self {
         match obstacle {
-            Obstacle::MissingBody => Self::Dead(DeathReason::RowMissing, "its body is missing".into()),
-            Obstacle::FailedRendering(error) => Self::Dead(DeathReason::MaxAttempts, error),
+            Obstacle::MissingBody => Self::Dead(DeadLetterReason::RowMissing, "its body is missing".into()),
+            Obstacle::FailedRendering(error) => Self::Dead(DeadLetterReason::MaxAttempts, error),
             Obstacle::OutdatedPath => Self::Waiting(
                 "its URL has changed, and only surehook serve or surehook worker can render the new one",
                 Release::After(RETRY_AFTER),
@@ -80,7 +80,7 @@ impl LaneRun {
             let body = Box::pin(self.load_body(delivery, *head, turn)).await.map_err(NotSent::Postponed)?;
             let Some(stored) = body.stored() else {
                 let lacking = if delivery.body.is_none() { "body" } else { "event" };
-                return Err(NotSent::Dead(DeathReason::RowMissing, format!("its {lacking} is missing")));
+                return Err(NotSent::Dead(DeadLetterReason::RowMissing, format!("its {lacking} is missing")));
             };
             stored.clone().fill(delivery);
             loaded = Some(body);
@@ -149,7 +149,7 @@ impl LaneRun {
             Some(PathUpdate::Current) => *delivery = updated,
             Some(PathUpdate::Failed(error)) => {
                 let message = format!("the endpoint's URL has changed, and the new one cannot be rendered: {error}");
-                return Err(NotSent::Dead(DeathReason::MaxAttempts, message));
+                return Err(NotSent::Dead(DeadLetterReason::MaxAttempts, message));
             }
             // The next claim has the current settings.
             Some(PathUpdate::SettingsChanged) => return Err(NotSent::Postponed(Release::Now)),
