@@ -8,11 +8,9 @@ use futures_util::future::BoxFuture;
 use gix::ObjectId;
 use parking_lot::Mutex;
 use secrecy::ExposeSecret;
-use surehook_capture::capture::capturer::{CaptureError, Capturer};
+use surehook_capture::capture::capturer::CaptureError;
 use surehook_capture::capture::directory;
-use surehook_capture::repository::hosted::Storage;
-use surehook_capture::repository::maintenance::Preemption;
-use surehook_core::model::alerts::problem::{self, LocalProblems};
+use surehook_core::model::alerts::problem;
 use surehook_git::backend::{
     Access, Credentials, GitBackend, Granted, NotedPush, ObjectFormat, Origin, PushOutcome, Refusal, RepositoryOnDisk,
 };
@@ -31,7 +29,7 @@ use surehook_web::dashboard;
 use surehook_web::git::{Cause, PushFailures};
 use uuid::Uuid;
 
-use super::drift::Drift;
+use super::context::StorageContext;
 
 const STANDBY: &str = "this server is a standby; try again, or use the active server";
 const EARLIER_CHANGES: &str = "earlier changes could not be recorded yet";
@@ -41,17 +39,10 @@ const LOOKUP_CONNECTIONS_MAX: usize = 2;
 
 /// The database-backed [`GitBackend`].
 pub(super) struct Backend {
-    database: Database,
+    context: Arc<StorageContext>,
     token_lookups: Database,
     public_lookups: Database,
-    storage_id: Uuid,
-    storage_root: PathBuf,
-    capturer: Arc<Capturer>,
-    preemption: Preemption,
-    drift: Drift,
     failures: PushFailures,
-    /// As configured; may be empty.
-    public_url: String,
     /// Repositories that were fully captured since their last failed capture, with the lease's epoch at that time.
     caught_up: Mutex<HashMap<Uuid, Option<i64>>>,
     /// The repositories that were mirrors at their latest authorization.
@@ -59,26 +50,12 @@ pub(super) struct Backend {
 }
 
 impl Backend {
-    pub(super) fn new(
-        database: Database,
-        storage: &Storage,
-        capturer: Arc<Capturer>,
-        preemption: Preemption,
-        drift: Drift,
-        public_url: String,
-        problems: LocalProblems,
-    ) -> Self {
+    pub(super) fn new(context: Arc<StorageContext>) -> Self {
         Self {
-            token_lookups: database.with_quota(LOOKUP_CONNECTIONS_MAX),
-            public_lookups: database.with_quota(LOOKUP_CONNECTIONS_MAX),
-            database,
-            storage_id: storage.storage_id,
-            storage_root: storage.root.clone(),
-            capturer,
-            preemption,
-            drift,
-            failures: PushFailures(problems),
-            public_url,
+            token_lookups: context.database.with_quota(LOOKUP_CONNECTIONS_MAX),
+            public_lookups: context.database.with_quota(LOOKUP_CONNECTIONS_MAX),
+            failures: PushFailures(context.problems.clone()),
+            context,
             caught_up: Mutex::default(),
             mirrors: Mutex::default(),
         }
@@ -109,7 +86,7 @@ impl Backend {
         credentials: Option<Credentials>,
     ) -> Result<Granted, Refusal> {
         // A standby's directory may be a stale copy, so it serves no fetches either.
-        if self.capturer.lease().is_some_and(|lease| !lease.is_active()) {
+        if self.context.capturer.lease().is_some_and(|lease| !lease.is_active()) {
             return Err(Refusal::Unavailable(STANDBY.into()));
         }
 
@@ -141,7 +118,7 @@ impl Backend {
         // The original installation still uses that directory.
         if access == Access::Push
             && found.origin == Origin::Imported
-            && installation::is_paused(&self.database).await.map_err(refuse)?
+            && installation::is_paused(&self.context.database).await.map_err(refuse)?
         {
             return Err(Refusal::Unavailable(
                 "this server uses a copy of the database, and changes no watched repository".into(),
@@ -186,14 +163,14 @@ impl Backend {
     }
 
     fn on_disk(&self, found: Repository, name: &RepoName, access: Access) -> Result<RepositoryOnDisk, Refusal> {
-        if found.storage_id != self.storage_id {
+        if found.storage_id != self.context.storage.storage_id {
             return Err(Refusal::Unavailable("this repository is served by another machine".into()));
         }
         check_state(&found, access)?;
 
         let origin = found.origin;
         let object_format = if found.object_format == "sha256" { ObjectFormat::Sha256 } else { ObjectFormat::Sha1 };
-        let path = found.git_dir(&self.storage_root);
+        let path = found.git_dir(&self.context.storage.root);
         if origin == Origin::Imported {
             check_owner(&path)?;
         }
@@ -207,14 +184,14 @@ impl Backend {
         let id = repository.id;
         let opened = surehook_core::blocking::run(move || directory::verify(&path, id)).await;
         let Ok(Err(reason)) = opened else { return Ok(()) };
-        let Err(error) = self.capturer.capture(id).await else { return Ok(()) };
+        let Err(error) = self.context.capturer.capture(id).await else { return Ok(()) };
         tracing::debug!(repository = %repository.name, %error, "request rejected: the directory failed verification");
         Err(Refusal::Unavailable(format!("this repository is unavailable: {reason}")))
     }
 
     /// Captures earlier changes. Refs that cannot be captured are tolerated, except for those in `required`.
     async fn capture_earlier(&self, granted: &Granted, required: Vec<Vec<u8>>) -> Result<(), Refusal> {
-        let reason = match self.capturer.capture_refs(granted.repository.id, required).await {
+        let reason = match self.context.capturer.capture_refs(granted.repository.id, required).await {
             Ok(None) => return Ok(()),
             Ok(Some(name)) => format!("{} has updates that are not captured", String::from_utf8_lossy(&name)),
             Err(CaptureError::Database(error)) => {
@@ -254,7 +231,7 @@ impl GitBackend for Backend {
 
     fn protected_branches<'a>(&'a self, granted: &'a Granted) -> BoxFuture<'a, Result<Vec<String>, Refusal>> {
         Box::pin(async move {
-            let settings = permissions::read(&self.database, granted.repository.id).await;
+            let settings = permissions::read(&self.context.database, granted.repository.id).await;
             Ok(settings.map_err(database_unavailable)?.protected_branches)
         })
     }
@@ -273,10 +250,10 @@ impl GitBackend for Backend {
         Box::pin(async move {
             let id = granted.repository.id;
             if granted.repository.origin == Origin::Hosted {
-                self.preemption.ask(id);
+                self.context.preemption.ask(id);
             }
 
-            let epoch = self.capturer.lease().and_then(Lease::epoch);
+            let epoch = self.context.capturer.lease().and_then(Lease::epoch);
             if self.caught_up.lock().get(&id) == Some(&epoch) {
                 return Ok(());
             }
@@ -296,8 +273,10 @@ impl GitBackend for Backend {
 
             // Record the push first, so that no capture sees its deletions without the request for them.
             let target = {
-                let session = self.database.session().await.map_err(refused)?;
-                running::begin(&session, granted.repository.id, &push, self.capturer.lease()).await.map_err(refused)?
+                let session = self.context.database.session().await.map_err(refused)?;
+                running::begin(&session, granted.repository.id, &push, self.context.capturer.lease())
+                    .await
+                    .map_err(refused)?
             };
 
             // A server that was paused has not noticed yet that it lost the lease.
@@ -307,7 +286,7 @@ impl GitBackend for Backend {
 
             // The repository may have been removed or renamed while the push waited for a slot.
             if !target.is_followed || target.name != granted.repository.name.as_str() {
-                running::forget(&self.database, push.push_id).await.map_err(refused)?;
+                running::forget(&self.context.database, push.push_id).await.map_err(refused)?;
                 return Err(Refusal::NotFound);
             }
 
@@ -318,11 +297,12 @@ impl GitBackend for Backend {
 
     fn push_url(&self, granted: &Granted, updates: &HashMap<Vec<u8>, ObjectId>) -> Option<String> {
         let repository = granted.repository.name.as_str();
-        (!self.public_url.is_empty()).then(|| dashboard::push_url(&self.public_url, repository, updates))
+        let public_url = &self.context.config.public_url;
+        (!public_url.is_empty()).then(|| dashboard::push_url(public_url, repository, updates))
     }
 
     fn ref_lock_file(&self) -> Option<PathBuf> {
-        Some(self.storage_root.join(ref_lock::FILE))
+        Some(self.context.storage.root.join(ref_lock::FILE))
     }
 
     fn pushed<'a>(&'a self, granted: &'a Granted, push_id: Uuid) -> BoxFuture<'a, PushOutcome> {
@@ -330,13 +310,13 @@ impl GitBackend for Backend {
             let repository_id = granted.repository.id;
             let repository = granted.repository.name.as_str();
 
-            let capturing = self.drift.capturing(repository_id);
-            match self.capturer.capture_push(repository_id).await {
+            let capturing = self.context.drift.capturing(repository_id);
+            match self.context.capturer.capture_push(repository_id).await {
                 Ok(result) => {
                     capturing.done();
                     // An unsettled ref may belong to this push, and the next capture needs the record.
                     if result.unsettled == 0
-                        && let Err(error) = running::forget(&self.database, push_id).await
+                        && let Err(error) = running::forget(&self.context.database, push_id).await
                     {
                         tracing::debug!(repository, %error, "cannot delete the push record; it expires in a day");
                     }

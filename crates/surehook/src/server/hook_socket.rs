@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::repository::hook_socket::{HookSocket, parse_notification, socket_path};
-use surehook_runtime::Database;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec, resume_panic};
 use surehook_store::repositories::{self, Origin};
@@ -38,9 +37,7 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// any uncommitted updates.
 pub(super) struct HookListener {
     path: PathBuf,
-    database: Database,
-    storage_id: Uuid,
-    capturer: Arc<Capturer>,
+    context: Arc<StorageContext>,
     socket: SocketState,
     /// The event that ended the wait.
     event: Option<HookEvent>,
@@ -133,13 +130,10 @@ impl PeriodicTask for HookListener {
 }
 
 impl HookListener {
-    pub(super) fn new(context: &StorageContext) -> Self {
-        let storage_id = context.storage.storage_id;
+    pub(super) fn new(context: Arc<StorageContext>) -> Self {
         Self {
-            path: socket_path(&context.storage.root, storage_id),
-            database: context.database.clone(),
-            storage_id,
-            capturer: Arc::clone(&context.capturer),
+            path: socket_path(&context.storage.root, context.storage.storage_id),
+            context,
             socket: SocketState::Unbound,
             event: None,
             known: HashSet::new(),
@@ -175,13 +169,13 @@ impl HookListener {
             return;
         }
         self.busy.insert(id, Notified::Once);
-        self.running.spawn(capture(Arc::clone(&self.capturer), id, Arc::clone(&self.slots)));
+        self.running.spawn(capture(Arc::clone(&self.context.capturer), id, Arc::clone(&self.slots)));
     }
 
     async fn is_imported(&mut self, id: Uuid) -> bool {
         if !self.known.contains(&id) && self.reloaded_at.is_none_or(|at| at.elapsed() >= RELOAD_INTERVAL) {
             self.reloaded_at = Some(Instant::now());
-            match repositories::list_of_storage(&self.database, self.storage_id).await {
+            match repositories::list_of_storage(&self.context.database, self.context.storage.storage_id).await {
                 Ok(rows) => {
                     let imported = rows.into_iter().filter(|row| row.origin == Origin::Imported);
                     self.known = imported.map(|row| row.repository_id).collect();

@@ -99,12 +99,11 @@ impl Keeper {
 
     /// Starts the tasks of `context` whenever the server becomes active. They stop when it loses the lease, or with
     /// `runner`. The lease itself is renewed until [`Self::stop`].
-    pub(super) fn start(self, runner: &Runner, context: StorageContext) -> Arc<Self> {
+    pub(super) fn start(self, runner: &Runner, context: Arc<StorageContext>) -> Arc<Self> {
         let keeper = Arc::new(self);
         let new_task = {
             let keeper = Arc::clone(&keeper);
             let runner = runner.clone();
-            let context = Arc::new(context);
             move || LeaseTask::new(Arc::clone(&keeper), runner.clone(), Arc::clone(&context))
         };
         keeper.task.spawn(runner.until(keeper.stop.clone()).run(new_task));

@@ -110,16 +110,16 @@ impl StorageContext {
         start(runner, self, |context| Deployments::new(&context.database, context.storage.storage_id, &context.wake));
         let found = SharedTargets::default();
         let monitored = found.clone();
-        start(runner, self, move |context| Discoverer::new(&context, found.clone()));
+        start(runner, self, move |context| Discoverer::new(context, found.clone()));
         start(runner, self, move |context| RefMonitor::new(&context, &monitored));
-        start(runner, self, |context| WatchTests::new(&context));
+        start(runner, self, WatchTests::new);
         start(runner, self, Scan::new);
         start(runner, self, |context| Recapture { context });
         start(runner, self, CaptureDelays::new);
         if !self.config.public_url.is_empty() {
             start(runner, self, PublicUrlCheck::new);
         }
-        start(runner, self, |context| HookListener::new(&context));
+        start(runner, self, HookListener::new);
         start(runner, self, |context| context.maintenance());
         start(runner, self, |context| context.cleanup());
     }

@@ -157,38 +157,26 @@ impl Server {
         let wake = engine.wake.clone();
         let capturer =
             Capturer::new(database.clone(), storage.root.clone(), Arc::new(move || wake.wake()), Limits::default());
-        let capturer = Arc::new(capturer.with_lease(keeper.lease.clone()));
-        let preemption = Preemption::default();
-        let drift = Drift::default();
-        let backend = backend::Backend::new(
-            database.clone(),
-            &storage,
-            Arc::clone(&capturer),
-            preemption.clone(),
-            drift.clone(),
-            config.public_url.clone(),
-            engine.problems.clone(),
-        );
-        let backend = Arc::new(backend);
-        let service = GitService::new(engine.problems.clone(), git.clone(), backend, git_settings(&config));
         let checked = CheckedStorage { storage: storage.clone(), git: git.clone(), lease: keeper.lease.clone() };
-        let context = StorageContext {
+        let context = Arc::new(StorageContext {
             config: config.clone(),
             database: database.clone(),
             wake: engine.wake.clone(),
             storage: storage.clone(),
             app: App::new(database.clone()).with_lease(Some(keeper.lease.clone())).with_storage(storage.clone()),
-            git,
-            capturer,
-            preemption,
-            drift,
+            git: git.clone(),
+            capturer: Arc::new(capturer.with_lease(keeper.lease.clone())),
+            preemption: Preemption::default(),
+            drift: Drift::default(),
             disks: disks::Disks::default(),
             metrics: engine.metrics.clone(),
             problems: engine.problems.clone(),
             self_check: engine.loops.self_check.clone(),
             scan_beat: engine.liveness.of("scan"),
             is_paused,
-        };
+        });
+        let backend = Arc::new(backend::Backend::new(Arc::clone(&context)));
+        let service = GitService::new(engine.problems.clone(), git, backend, git_settings(&config));
         engine.keeper = Some(keeper.start(&engine.loops.runner, context));
         engine.start_health_checks(&database, &config);
         let router = web::router(&database, &config, &engine).merge(service.router()).merge(public_url_route);

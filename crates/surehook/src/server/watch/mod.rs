@@ -13,16 +13,15 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::inotify::ReadFlags;
-use surehook_capture::repository::hosted::Storage;
 use surehook_capture::repository::watched::{self, Discovered, Discovery, Pass, THOROUGH_EVERY, WatchLock};
 use surehook_core::files::Version;
 use surehook_git::hooks::{self, records};
 use surehook_git::owner::Owner;
 use surehook_git::scope::RefScope;
+use surehook_runtime::DatabaseError;
 use surehook_runtime::postgres::conditions::Condition;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnStall, PeriodicTask, TaskSpec};
-use surehook_runtime::{Database, DatabaseError};
 use surehook_store::alerts::changes::{self, Scope};
 use surehook_store::conditions::HAS_IMPORTS;
 use surehook_store::repositories::watches::{self, Member, Watch};
@@ -34,7 +33,6 @@ use self::refs::Targets;
 pub(super) use self::refs::{RefMonitor, SharedTargets};
 pub(super) use self::write_tests::WatchTests;
 use super::context::{RETRY_AFTER, StorageContext, stall_timeouts};
-use super::disks::Disks;
 
 /// The interval after a directory has changed. It then doubles, while a new repository settles.
 const INTERVAL_MIN: Duration = Duration::from_millis(40);
@@ -46,12 +44,9 @@ const OVERDUE_AFTER_TIMEOUTS: u32 = 30;
 
 /// Runs one pass in each iteration. A pass is safe to cancel.
 pub(super) struct Discoverer {
-    storage: Storage,
-    database: Database,
+    context: Arc<StorageContext>,
     notifier: Arc<Notifier>,
     found: SharedTargets,
-    disks: Disks,
-    overdue_after: Duration,
     /// The watches whose directory another process has locked.
     locked_since: HashMap<Uuid, Instant>,
     last: Arc<Snapshot>,
@@ -83,7 +78,7 @@ impl PeriodicTask for Discoverer {
     fn spec(&self) -> TaskSpec {
         TaskSpec {
             retry_after: RETRY_AFTER,
-            on_stall: OnStall::Report(self.overdue_after),
+            on_stall: OnStall::Report(stall_timeouts(&self.context.config, OVERDUE_AFTER_TIMEOUTS)),
             ..TaskSpec::new("discovery", INTERVAL_MAX, "cannot check watched directories")
         }
     }
@@ -114,20 +109,17 @@ impl PeriodicTask for Discoverer {
 
     fn precondition(&self) -> Option<Condition> {
         let is_idle = self.last.watches.is_empty() && self.found.borrow().is_empty() && !self.has_link_alerts;
-        is_idle.then(|| Condition::new(&self.database, &HAS_IMPORTS))
+        is_idle.then(|| Condition::new(&self.context.database, &HAS_IMPORTS))
     }
 }
 
 impl Discoverer {
-    pub(super) fn new(context: &StorageContext, found: SharedTargets) -> Self {
+    pub(super) fn new(context: Arc<StorageContext>, found: SharedTargets) -> Self {
         let notifier = Notifier::new(|event| event.events().intersects(ReadFlags::ISDIR | ReadFlags::UNMOUNT));
         Self {
-            storage: context.storage.clone(),
-            database: context.database.clone(),
+            context,
             notifier: Arc::new(notifier),
             found,
-            disks: context.disks.clone(),
-            overdue_after: stall_timeouts(&context.config, OVERDUE_AFTER_TIMEOUTS),
             locked_since: HashMap::new(),
             last: Arc::default(),
             interval: INTERVAL_MIN,
@@ -138,24 +130,24 @@ impl Discoverer {
 
     /// Moves the watches and imports whose symbolic links have changed, and updates the alerts about the others.
     async fn follow_links(&mut self, pass: Pass) -> Result<(), DatabaseError> {
-        let problems = self.storage.follow_links().await?;
+        let problems = self.context.storage.follow_links().await?;
         if problems.is_empty() && pass == Pass::Quick {
             return Ok(());
         }
-        let source = format!("links:{}", self.storage.storage_id);
-        changes::reconcile(&self.database.session().await?, Scope::Source(&source), &problems).await?;
+        let source = format!("links:{}", self.context.storage.storage_id);
+        changes::reconcile(&self.context.database.session().await?, Scope::Source(&source), &problems).await?;
         self.has_link_alerts = !problems.is_empty();
         Ok(())
     }
 
     /// Runs a pass and replaces the last snapshot. Returns `None` instead if it is a quick pass and nothing has changed.
     async fn discover_changes(&mut self, pass: Pass) -> Result<Option<Targets>, DatabaseError> {
-        let storage_id = self.storage.storage_id;
+        let storage_id = self.context.storage.storage_id;
         let earlier = std::mem::take(&mut self.last);
         let mut snapshot = Snapshot {
             started: UNIX_EPOCH.elapsed().unwrap_or_default(),
-            watches: watches::of_storage(&self.database, storage_id).await?,
-            members_digest: watches::members_digest(&self.database, storage_id).await?,
+            watches: watches::of_storage(&self.context.database, storage_id).await?,
+            members_digest: watches::members_digest(&self.context.database, storage_id).await?,
             paths: Vec::new(),
             is_settled: true,
         };
@@ -176,7 +168,7 @@ impl Discoverer {
     }
 
     async fn discover_all(&mut self, pass: Pass, snapshot: &mut Snapshot) -> Result<Targets, DatabaseError> {
-        let storage_id = self.storage.storage_id;
+        let storage_id = self.context.storage.storage_id;
         let mut targets = Targets::new();
         let mut add = |members: Vec<Member>, scope: RefScope| {
             targets.extend(members.into_iter().map(|member| (member.repository_id, (member, scope))));
@@ -187,7 +179,7 @@ impl Discoverer {
         }
         self.notifier.retain(|id| all.iter().any(|watch| watch.watch_id == *id));
         // A single repository that was imported from a forge also changes without pushes.
-        let mut imported = watches::members(&self.database, storage_id, None).await?;
+        let mut imported = watches::members(&self.context.database, storage_id, None).await?;
         imported.retain(|member| records::directory(&member.path).is_dir());
         if pass == Pass::Thorough {
             let paths: Vec<_> = imported.iter().map(|member| member.path.clone()).collect();
@@ -207,7 +199,7 @@ impl Discoverer {
         snapshot: &mut Snapshot,
     ) -> Result<Vec<Member>, DatabaseError> {
         let watch_id = listed.watch_id;
-        if self.disks.is_hung(&listed.path) {
+        if self.context.disks.is_hung(&listed.path) {
             return self.postpone(watch_id, snapshot).await;
         }
         let Some(_lock) = WatchLock::acquire(&listed.path, Duration::ZERO).await else {
@@ -215,15 +207,15 @@ impl Discoverer {
             return self.postpone(watch_id, snapshot).await;
         };
         self.locked_since.remove(&watch_id);
-        let storage = &self.storage;
-        let database = &self.database;
+        let storage = &self.context.storage;
+        let database = &self.context.database;
         let current = watches::of_storage(database, storage.storage_id).await?;
         let Some(watch) = current.iter().find(|watch| watch.watch_id == watch_id) else { return Ok(Vec::new()) };
         let discovery = Discovery { storage, database, watch, pass };
         let Discovered { members, directories, status, is_settled } = tokio::select! {
             discovered = discovery.run() => discovered?,
             // The other watches must not wait for this one.
-            () = self.disks.until_stalled(&watch.path) => return self.postpone(watch_id, snapshot).await,
+            () = self.context.disks.until_stalled(&watch.path) => return self.postpone(watch_id, snapshot).await,
         };
         let notifier = Arc::clone(&self.notifier);
         let started = snapshot.started;
@@ -242,7 +234,8 @@ impl Discoverer {
     /// Leaves a watch to a later pass, and returns its known repositories.
     async fn postpone(&self, watch_id: Uuid, snapshot: &mut Snapshot) -> Result<Vec<Member>, DatabaseError> {
         snapshot.is_settled = false;
-        let mut members = watches::members(&self.database, self.storage.storage_id, Some(watch_id)).await?;
+        let mut members =
+            watches::members(&self.context.database, self.context.storage.storage_id, Some(watch_id)).await?;
         // The ref monitor captures a repository when it joins the list, which must not happen before it is back.
         members.retain(|member| !member.is_unavailable);
         Ok(members)
@@ -257,6 +250,6 @@ impl Discoverer {
         if locked_for < LOCKED_MAX || status.skipped.insert(shown, reason.into()).is_some() {
             return Ok(());
         }
-        watches::save_status(&self.database, watch, &status, &[]).await
+        watches::save_status(&self.context.database, watch, &status, &[]).await
     }
 }

@@ -11,10 +11,10 @@ use parking_lot::Mutex;
 use surehook_capture::repository::write_test::test_account;
 use surehook_core::config::timings::Timings;
 use surehook_core::model::alerts::problem::Cause;
+use surehook_runtime::DatabaseError;
 use surehook_runtime::postgres::conditions::Condition;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnFailure, PeriodicTask, TaskSpec, resume_panic};
-use surehook_runtime::{Database, DatabaseError};
 use surehook_store::conditions::has_untested_watch;
 use surehook_store::repositories::watches::{self, Member, Watch, WriteFailure, WriteTest};
 use tokio::time::{sleep, timeout};
@@ -22,7 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use crate::server::context::StorageContext;
-use crate::server::disks::{Disks, ObservedTime, POLL_EVERY};
+use crate::server::disks::{ObservedTime, POLL_EVERY};
 
 const EVERY: Duration = Duration::from_secs(20);
 /// An iteration waits this long for a test that it has started. Most take milliseconds.
@@ -32,10 +32,7 @@ const SAMPLES_MAX: usize = 20;
 
 /// Starts the tests that are due in each iteration, and stores the results of those that have ended or hang.
 pub(in crate::server) struct WatchTests {
-    database: Database,
-    storage_id: Uuid,
-    storage_root: PathBuf,
-    disks: Disks,
+    context: Arc<StorageContext>,
     running: HashMap<Uuid, RunningTest>,
     /// When each watch is tested next.
     due_at: HashMap<Uuid, Instant>,
@@ -61,7 +58,7 @@ impl PeriodicTask for WatchTests {
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
-        let all = watches::of_storage(&self.database, self.storage_id).await?;
+        let all = watches::of_storage(&self.context.database, self.context.storage.storage_id).await?;
         let exists = |id: &Uuid| all.iter().any(|watch| watch.watch_id == *id);
         self.running.retain(|id, _| exists(id));
         self.due_at.retain(|id, _| exists(id));
@@ -74,7 +71,7 @@ impl PeriodicTask for WatchTests {
             if let Some(result) = self.take_result(watch.watch_id).await
                 && (watch.awaits_test || result != watch.write_test)
             {
-                watches::save_write_test(&self.database, watch.watch_id, &result).await?;
+                watches::save_write_test(&self.context.database, watch.watch_id, &result).await?;
                 log_change(watch, &result);
             }
         }
@@ -90,32 +87,28 @@ impl PeriodicTask for WatchTests {
     }
 
     fn precondition(&self) -> Option<Condition> {
-        self.running.is_empty().then(|| Condition::new(&self.database, &has_untested_watch(self.storage_id)))
+        self.running
+            .is_empty()
+            .then(|| Condition::new(&self.context.database, &has_untested_watch(self.context.storage.storage_id)))
     }
 }
 
 impl WatchTests {
-    pub(in crate::server) fn new(context: &StorageContext) -> Self {
-        Self {
-            database: context.database.clone(),
-            storage_id: context.storage.storage_id,
-            storage_root: context.storage.root.clone(),
-            disks: context.disks.clone(),
-            running: HashMap::new(),
-            due_at: HashMap::new(),
-        }
+    pub(in crate::server) fn new(context: Arc<StorageContext>) -> Self {
+        Self { context, running: HashMap::new(), due_at: HashMap::new() }
     }
 
     async fn start(&self, watch: &Watch) -> Result<RunningTest, DatabaseError> {
-        let mut members = watches::members(&self.database, self.storage_id, Some(watch.watch_id)).await?;
+        let mut members =
+            watches::members(&self.context.database, self.context.storage.storage_id, Some(watch.watch_id)).await?;
         members.retain(|member| !member.is_unavailable);
         let mut volumes = BTreeSet::from_iter(members.iter().filter_map(volume));
         volumes.insert(watch.path.clone());
         let samples = Vec::from_iter(members.into_iter().take(SAMPLES_MAX).map(|member| member.path));
         let directory = Arc::new(Mutex::new(watch.path.clone()));
         let reached = Arc::clone(&directory);
-        let disks = self.disks.clone();
-        let storage_root = self.storage_root.clone();
+        let disks = self.context.disks.clone();
+        let storage_root = self.context.storage.root.clone();
         let test = async move {
             for volume in volumes {
                 reached.lock().clone_from(&volume);
