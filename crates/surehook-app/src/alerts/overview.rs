@@ -43,7 +43,6 @@ pub struct Overview {
     /// Worst health first, then by name.
     pub endpoints: Vec<EndpointSummary>,
     /// Up to 500 findings of the checks of builds that still lack their build: first those that can alert.
-    #[serde(default)]
     pub unbuilt_heads: Vec<UnbuiltHeadView>,
 }
 
@@ -67,19 +66,15 @@ row_view! {
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
     pub struct EndpointSummary from (endpoint: Endpoint, backlog: &EndpointFacts, assessment: Assessment) {
         /// Whether it receives alerts instead of events.
-        #[serde(default)]
         pub is_for_alerts: bool = configure::is_for_alerts(&endpoint),
         /// Whether its `send` is `if-missing` or `never`.
-        #[serde(default)]
         pub withholds_webhooks: bool = endpoint.send.leaves_to_forge(),
         /// Whether its `send` is `never`.
-        #[serde(default)]
         pub only_alerts: bool = endpoint.send == SendMode::Never,
         pub endpoint_id: Uuid,
         pub name: String,
         pub health: HealthState = assessment.health,
         /// The problems from which `health` is derived, worst first.
-        #[serde(default)]
         pub problems: Vec<HealthProblem> = assessment.problems,
         /// False if it is healthy or new.
         pub needs_attention: bool = rank(assessment.health) < rank(HealthState::Healthy),

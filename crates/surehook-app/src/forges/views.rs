@@ -53,10 +53,8 @@ row_view! {
         /// The organization, group or user.
         pub org: String = forge.settings.org,
         /// The GitHub App that it authenticates as. Null if it has a token.
-        #[serde(default)]
         pub app_id: Option<i64> = app_id,
         /// What the app's installation or webhook lacked at the last listing, each with its remedy.
-        #[serde(default)]
         pub app_problems: Vec<String> = Vec::new(),
         /// `healthy`, `paused`, `rejected`, `unreachable`, `overdue`, `incomplete`, `hooks_rejected`, `hooks_silent` or
         /// `misconfigured`.
@@ -64,10 +62,8 @@ row_view! {
         pub status: OpenEnum<ForgeHealth> = status.into(),
         /// The shortest time between regular polls of each repository. `budget.sweep_s` is the actual one.
         pub interval_s: i32 = forge.settings.interval_s,
-        #[serde(default)]
         pub budget: ForgeBudget = ForgeBudget::default(),
         /// Globs of the only repositories that are followed. Empty for all.
-        #[serde(default)]
         pub includes: Vec<String> = forge.settings.includes,
         /// Globs of the repositories that are left out.
         pub excludes: Vec<String> = forge.settings.excludes,
@@ -75,17 +71,14 @@ row_view! {
         /// Whether the host may resolve to a loopback or private address.
         pub allow_private: bool = forge.settings.allow_private,
         /// The source of `clone_url` in payloads.
-        #[serde(default)]
         pub clone_url_from: CloneUrlFrom = forge.settings.clone_url_from,
         /// The number of followed repositories.
         pub repositories: usize = members.iter().filter(|member| member.stopped.is_none()).count(),
         /// How many of them await their first fetch.
         pub pending: usize = members.iter().filter(|member| member.is_pending).count(),
         /// The first four of those, by name.
-        #[serde(default)]
         pub pending_names: Vec<String> = names(members, |member| member.is_pending).take(PENDING_NAMES_MAX).collect(),
         /// The forge's estimate of what the remaining first fetches will download. Null if it lists no size for any.
-        #[serde(default)]
         pub unfetched_bytes: Option<u64> = unfetched_bytes(members),
         /// How many of them the last listing lacked, if that needs confirmation.
         pub missing: i32,
@@ -98,7 +91,6 @@ row_view! {
         /// The repositories that cannot be followed, renamed or fetched, or that the token does not see.
         pub skipped: Vec<SkippedRepository> = skipped,
         /// Null if the token does not expire, or the forge does not say.
-        #[serde(default)]
         pub token_expires_at: Option<Timestamp> = None,
         /// The URL to which the forge can send its webhooks.
         pub hook_url: String = format!("{}{HOOK_PATH}/{}", forge.public_url, forge.connection_id),
@@ -109,10 +101,8 @@ row_view! {
         /// Why they were rejected. Null unless three in a row were.
         pub hook_error: Option<String>,
         /// The repositories whose recent changes the forge's webhook should have reported, and did not.
-        #[serde(default)]
         pub silent: Vec<String> = silent,
         /// The repositories for which an endpoint recently got a rendered body in place of the forge's.
-        #[serde(default)]
         pub replaced_bodies: Vec<ReplacedBody> = Vec::new(),
         pub(crate) last_listing_at: Timestamp,
         /// When the last successful listing started.

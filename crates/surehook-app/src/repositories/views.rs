@@ -29,7 +29,6 @@ row_view! {
         /// Whether its pushes are captured, and their webhooks arrive and are built.
         pub health: Option<HealthState> = Some(assessment.health),
         /// The problems from which `health` is derived, worst first.
-        #[serde(default)]
         pub problems: Vec<HealthProblem> = assessment.problems,
         /// `hosted`, `followed`, or `imported` for a watched repository.
         #[schema(value_type = String)]

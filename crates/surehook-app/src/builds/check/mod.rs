@@ -73,28 +73,21 @@ pub struct BuildCheck {
     /// The number of those that were read, at least in part, within the limits of the check.
     pub checked_repositories: i64,
     /// The number of those that were left out because they are archived.
-    #[serde(default)]
     pub archived_repositories: i64,
     /// The number of those that were left out after 90 days without a push or a change of an open pull request.
-    #[serde(default)]
     pub dormant_repositories: i64,
     /// The number of the others that were not read in full. Unless it is 0, further heads may lack their builds.
-    #[serde(default)]
     pub incomplete_repositories: i64,
     /// The check ended before it had tried all default branches and pull requests.
-    #[serde(default)]
     pub has_ended_early: bool,
     /// No repository was checked, because requests to a forge have failed.
-    #[serde(default)]
     pub has_failed: bool,
     /// No head is then listed as unbuilt, because a head does not show which files its push has changed.
     pub has_path_filter: bool,
     /// The endpoint expects only usual builds, so a repository without a stored build opens no alert.
-    #[serde(default)]
     pub expects_only_usual: bool,
     pub findings: SampleFindings,
     /// The number of recent heads that open an alert unless their builds start in time.
-    #[serde(default)]
     pub awaited_heads: i64,
     /// What is wrong or could not be read, and what to do.
     #[schema(value_type = Vec<String>)]

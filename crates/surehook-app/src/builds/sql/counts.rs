@@ -26,13 +26,10 @@ pub struct BuildCounts {
     /// Those that became missing, even if they were built or dismissed later. The sum of `late` and `never_built`.
     pub missed: i64,
     /// Those of `seen` that were neither missed nor rescued.
-    #[serde(default)]
     pub on_time: i64,
     /// Those of `missed` that were built afterwards, or whose ref has had a later push that was.
-    #[serde(default)]
     pub late: i64,
     /// Those of `missed` that are still missing, or were dismissed. This includes builds that started and never ended.
-    #[serde(default)]
     pub never_built: i64,
 }
 

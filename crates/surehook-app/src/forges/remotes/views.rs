@@ -86,7 +86,6 @@ row_view! {
         #[schema(value_type = String)]
         pub status: OpenEnum<RemoteHealth> = RemoteHealth::of(&remote).into(),
         /// The forge connection that provides its settings and credential.
-        #[serde(default)]
         pub forge: Option<String>,
         /// The time between polls.
         pub interval_s: i32 = remote.settings.interval_s,

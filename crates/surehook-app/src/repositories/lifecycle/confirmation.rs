@@ -78,16 +78,12 @@ pub struct ConfirmedRepository {
     /// The number of events recorded.
     pub events: usize,
     /// The number of refs for which nothing was sent.
-    #[serde(default)]
     pub skipped_refs: u64,
     /// As in the preview.
-    #[serde(default)]
     pub meaning: String,
     /// The meaning, as a sentence.
-    #[serde(default)]
     pub explanation: String,
     /// As in the preview.
-    #[serde(default)]
     pub updates: Vec<ConfirmedUpdate>,
 }
 

@@ -84,13 +84,10 @@ pub struct SampleFindings {
     /// Like `unbuilt`, but their deadline may not have passed.
     pub too_recent: Vec<UnbuiltHead>,
     /// The heads whose builds have been pending for longer than the endpoint allows.
-    #[serde(default)]
     pub unfinished: Vec<UnbuiltHead>,
     /// The workflows that have stopped, or are disabled.
-    #[serde(default)]
     pub idle_workflows: Vec<IdleWorkflow>,
     /// The repositories that have a workflow or pipeline, but no stored build.
-    #[serde(default)]
     pub with_idle_ci: Vec<String>,
     /// The other repositories without any build.
     pub without_ci: Vec<String>,
@@ -107,7 +104,6 @@ pub struct UnbuiltHead {
     pub branch: String,
     pub commit: String,
     /// Of the pull request or the commit.
-    #[serde(default)]
     pub title: String,
     /// The time of the commit, or of the pull request's last change.
     pub changed_at: Option<Timestamp>,
