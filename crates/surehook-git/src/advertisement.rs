@@ -65,12 +65,12 @@ impl Advertiser {
 async fn read(git: &Git, repository: &RepositoryOnDisk) -> Option<(Vec<u8>, Refs)> {
     let git = git.clone();
     let path = repository.path.clone();
-    let digits = digits(repository.object_format);
+    let digits = repository.object_format.len_in_hex();
     blocking::run(move || Some((configuration(&git, &path)?, read_refs(&path, digits)?))).await.ok()?
 }
 
 fn render(refs: &Refs, capabilities: &[u8], format: ObjectFormat) -> Vec<u8> {
-    let placeholder = Refs::from([(b"capabilities^{}".to_vec(), vec![b'0'; digits(format)])]);
+    let placeholder = Refs::from([(b"capabilities^{}".to_vec(), vec![b'0'; format.len_in_hex()])]);
     let mut output = Vec::new();
     let mut suffix = [&b"\0"[..], capabilities].concat();
     for (name, id) in if refs.is_empty() { &placeholder } else { refs } {
@@ -78,13 +78,6 @@ fn render(refs: &Refs, capabilities: &[u8], format: ObjectFormat) -> Vec<u8> {
     }
     output.extend_from_slice(FLUSH);
     output
-}
-
-fn digits(format: ObjectFormat) -> usize {
-    match format {
-        ObjectFormat::Sha1 => 40,
-        ObjectFormat::Sha256 => 64,
-    }
 }
 
 /// Everything that determines the capabilities. It is the same for repositories that differ only in their id.

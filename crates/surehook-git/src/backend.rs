@@ -121,26 +121,8 @@ impl Origin {
     }
 }
 
-/// The hash of object ids.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ObjectFormat {
-    /// 20 bytes.
-    #[default]
-    Sha1,
-    /// 32 bytes.
-    Sha256,
-}
-
-impl ObjectFormat {
-    /// The name used by Git and in the database.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Sha1 => "sha1",
-            Self::Sha256 => "sha256",
-        }
-    }
-}
+/// The hash of object ids. It is displayed as Git and the database name it.
+pub type ObjectFormat = gix::hash::Kind;
 
 /// Why a request is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -148,7 +148,7 @@ impl HostedRepositories {
             remove_all(&new)
         })
         .await?;
-        self.git.init_bare(&path, object_format.as_str()).await?;
+        self.git.init_bare(&path, &object_format.to_string()).await?;
         let new = path.clone();
         on_storage(move || {
             write_settings(&new, repository_id)?;

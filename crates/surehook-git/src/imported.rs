@@ -138,11 +138,7 @@ impl ImportedRepository {
         if !opened.is_bare() {
             return Err(ImportedError::NotBare { path, reason: "it has a work tree".into() });
         }
-        let object_format = match opened.object_hash() {
-            gix::hash::Kind::Sha256 => ObjectFormat::Sha256,
-            _ => ObjectFormat::Sha1,
-        };
-        Ok(Self { path, owner, object_format, id, git })
+        Ok(Self { path, owner, object_format: opened.object_hash(), id, git })
     }
 
     /// Refers to a registered repository without validating its content.

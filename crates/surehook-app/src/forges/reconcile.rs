@@ -462,7 +462,7 @@ impl<'a> Reconciler<'a> {
                 storage_id: self.storage.storage_id,
                 path: path.as_os_str().as_bytes(),
                 origin: Origin::Hosted,
-                object_format: ObjectFormat::Sha1.as_str(),
+                object_format: ObjectFormat::Sha1,
             };
             if !members::insert_repository(&transaction, &row).await? {
                 return Err(name_taken());

@@ -65,7 +65,7 @@ impl CheckRepository {
             let request = PrepareRequest {
                 git_dir: &git_dir,
                 repository_id,
-                object_format: OBJECT_FORMAT.as_str(),
+                object_format: &OBJECT_FORMAT.to_string(),
                 cursors: &BTreeMap::new(),
                 aside: &[],
                 only: None,

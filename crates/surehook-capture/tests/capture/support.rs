@@ -110,7 +110,7 @@ impl World {
             storage_id: self.storage_id,
             path: directory.as_bytes(),
             origin: Origin::Hosted,
-            object_format,
+            object_format: object_format.parse().unwrap(),
         };
         assert_eq!(repositories::insert_creating(&self.database, &new).await.unwrap(), repositories::Inserted::Created);
         repositories::mark_active(&self.database, id).await.unwrap();

@@ -139,8 +139,8 @@ pub struct NewRepository<'a> {
     pub path: &'a [u8],
     /// Hosted or imported.
     pub origin: Origin,
-    /// `sha1` or `sha256`.
-    pub object_format: &'a str,
+    /// The hash of its object ids.
+    pub object_format: gix::hash::Kind,
 }
 
 /// The outcome of [`insert_creating`].
@@ -169,7 +169,14 @@ pub async fn insert(client: &impl Sql, new: &NewRepository<'_>) -> Result<Insert
     let result = client
         .run(
             &INSERT_REPOSITORY,
-            &[&new.repository_id, &new.name, &new.storage_id, &new.path, &new.origin.as_str(), &new.object_format],
+            &[
+                &new.repository_id,
+                &new.name,
+                &new.storage_id,
+                &new.path,
+                &new.origin.as_str(),
+                &new.object_format.to_string(),
+            ],
         )
         .await;
     match result {

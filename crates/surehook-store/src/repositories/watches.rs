@@ -293,7 +293,10 @@ pub async fn released(
     );
     let session = database.session().await?;
     let row = session
-        .fetch_optional(&FIND_RELEASED, &[&at.storage_id, &at.path, &at.object_format, &directory_id, &trust_path])
+        .fetch_optional(
+            &FIND_RELEASED,
+            &[&at.storage_id, &at.path, &at.object_format.to_string(), &directory_id, &trust_path],
+        )
         .await?;
     row.as_ref().map(repositories::from_row).transpose()
 }
@@ -306,7 +309,10 @@ pub async fn insert_member(transaction: &impl Sql, new: &NewRepository<'_>) -> R
         VALUES ($1, $2, $3, $4, 'imported', 'detached', $5) ON CONFLICT (repository_id) DO NOTHING"
     );
     transaction
-        .run(&INSERT_MEMBER, &[&new.repository_id, &new.name, &new.storage_id, &new.path, &new.object_format])
+        .run(
+            &INSERT_MEMBER,
+            &[&new.repository_id, &new.name, &new.storage_id, &new.path, &new.object_format.to_string()],
+        )
         .await?;
     Ok(())
 }

@@ -29,8 +29,8 @@ const CHANGES: &[&str] = &[
 async fn the_advertisement_for_a_push_equals_that_of_git() {
     let (server, sandbox) = (Server::start(), Sandbox::new());
     for format in [ObjectFormat::Sha1, ObjectFormat::Sha256] {
-        let path = server.create_as(format.as_str(), format).await;
-        let url = format!("{}/info/refs?service=git-receive-pack", server.url(format.as_str()));
+        let path = server.create_as(&format.to_string(), format).await;
+        let url = format!("{}/info/refs?service=git-receive-pack", server.url(&format.to_string()));
         for change in CHANGES {
             let script = format!(
                 "id=$(git commit-tree -m first $(git mktree </dev/null)); {change}

@@ -12,7 +12,7 @@ use surehook_capture::capture::capturer::CaptureError;
 use surehook_capture::capture::directory;
 use surehook_core::model::alerts::problem;
 use surehook_git::backend::{
-    Access, Credentials, GitBackend, Granted, NotedPush, ObjectFormat, Origin, PushOutcome, Refusal, RepositoryOnDisk,
+    Access, Credentials, GitBackend, Granted, NotedPush, Origin, PushOutcome, Refusal, RepositoryOnDisk,
 };
 use surehook_git::name::RepoName;
 use surehook_git::owner::{Owner, Relation};
@@ -169,7 +169,7 @@ impl Backend {
         check_state(&found, access)?;
 
         let origin = found.origin;
-        let object_format = if found.object_format == "sha256" { ObjectFormat::Sha256 } else { ObjectFormat::Sha1 };
+        let object_format = found.hash_kind();
         let path = found.git_dir(&self.context.storage.root);
         if origin == Origin::Imported {
             check_owner(&path)?;

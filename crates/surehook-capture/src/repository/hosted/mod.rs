@@ -204,7 +204,7 @@ impl Storage {
             storage_id: self.storage_id,
             path: path.as_os_str().as_bytes(),
             origin: Origin::Hosted,
-            object_format: object_format.as_str(),
+            object_format,
         };
         match repositories::insert_creating(&self.database, &new).await {
             Ok(Inserted::Created) => {}

@@ -4,7 +4,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use surehook_core::model::repositories::cursor::HighWater;
-use surehook_git::backend::ObjectFormat;
 use surehook_git::hosted::{HostedError, NewRepository, failed};
 use surehook_git::owner::hand_over;
 use surehook_store::installation::storages;
@@ -86,8 +85,7 @@ impl Storage {
 
     /// Creates an empty directory for an existing repository, under a temporary name.
     pub(in crate::repository) async fn stage(&self, repository: &Repository) -> Result<NewRepository, HostedError> {
-        let format = if repository.object_format == "sha256" { ObjectFormat::Sha256 } else { ObjectFormat::Sha1 };
-        self.hosted.create_as(Uuid::new_v4(), repository.repository_id, format).await
+        self.hosted.create_as(Uuid::new_v4(), repository.repository_id, repository.hash_kind()).await
     }
 
     /// Moves `staged` to `path`, and whatever is there out of the way.

@@ -7,7 +7,6 @@ mod resume;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
-use surehook_git::backend::ObjectFormat;
 use surehook_git::command::{Git, GitSettings};
 use surehook_git::imported::{Hook, ImportedError, ImportedRepository, NotifyCommand};
 use surehook_git::name::{NameError, RepoName};
@@ -20,7 +19,7 @@ use surehook_store::repositories::{
 use uuid::Uuid;
 
 pub use self::reflogs::repair_reflogs;
-pub(crate) use self::resume::{Resumed, hash_kind};
+pub(crate) use self::resume::Resumed;
 use crate::capture::capturer::{Baseline, CaptureError, Capturer};
 use crate::capture::directory::HIGH_WATER_FILE;
 use crate::capture::reservation::RESERVATION_FILE;
@@ -206,9 +205,8 @@ impl Importer<'_> {
             Err(_) if !path.join("config").exists() => None,
             Err(error) => return Err(ImportedError::from(error).into()),
         };
-        let format = if repository.object_format == "sha256" { ObjectFormat::Sha256 } else { ObjectFormat::Sha1 };
         let ours = match carried {
-            Some(carried) if carried == id => Some(ImportedRepository::known(&git, path, format)?),
+            Some(carried) if carried == id => Some(ImportedRepository::known(&git, path, repository.hash_kind())?),
             _ => None,
         };
         // Stop capture first, so that it does not write the mark files again after they are removed.
@@ -270,7 +268,7 @@ impl Importer<'_> {
             storage_id: self.storage.storage_id,
             path: found.path.as_os_str().as_bytes(),
             origin: Origin::Imported,
-            object_format: found.object_format.as_str(),
+            object_format: found.object_format,
         };
         match repositories::insert_creating(self.database, &new).await? {
             Inserted::Created => Ok(id),

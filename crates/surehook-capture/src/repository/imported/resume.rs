@@ -7,7 +7,6 @@ use std::io::ErrorKind;
 use std::os::unix::ffi::OsStrExt as _;
 
 use gix::ObjectId;
-use surehook_git::backend::ObjectFormat;
 use surehook_git::imported::{Hook, ImportedRepository};
 use surehook_git::name::RepoName;
 use surehook_git::owner::Owner;
@@ -41,8 +40,7 @@ impl Importer<'_> {
         if found.path.starts_with(&self.storage.root) || live.iter().any(|row| row.path == path) {
             return Ok(None);
         }
-        let is_compatible =
-            |row: &Repository| row.origin == Origin::Imported && row.object_format == found.object_format.as_str();
+        let is_compatible = |row: &Repository| row.origin == Origin::Imported && row.hash_kind() == found.object_format;
         if let Some(id) = found.id {
             let row = repositories::find_by_id(self.database, id).await?.filter(is_compatible);
             return Ok(row.filter(|row| match row.state {
@@ -138,7 +136,7 @@ impl Importer<'_> {
         }
         watches::leave(&transaction, id).await?;
         if let Some(cursors) = cursors {
-            lifecycle::reset_cursors(&transaction, id, hash_kind(found).null(), cursors).await?;
+            lifecycle::reset_cursors(&transaction, id, found.object_format.null(), cursors).await?;
         }
         transaction.commit().await?;
         drop(session);
@@ -181,7 +179,7 @@ impl Importer<'_> {
 
 async fn read_baseline(found: &ImportedRepository) -> Result<Cursors, CaptureError> {
     let path = found.path.clone();
-    let kind = hash_kind(found);
+    let kind = found.object_format;
     let read = move || Owner::read(&path, || snapshot::baseline(&path, kind)).map_err(|error| error.to_string())?;
     let refs = surehook_core::blocking::run(read).await.map_err(|error| CaptureError::Broken(error.to_string()))?;
     refs.map_err(CaptureError::Unavailable)
@@ -190,11 +188,4 @@ async fn read_baseline(found: &ImportedRepository) -> Result<Cursors, CaptureErr
 fn count_changes(before: &BTreeMap<Vec<u8>, ObjectId>, now: &Cursors) -> usize {
     let updated = now.iter().filter(|(name, (value, _))| before.get(*name) != Some(value));
     updated.count() + before.keys().filter(|name| !now.contains_key(*name)).count()
-}
-
-pub(crate) fn hash_kind(found: &ImportedRepository) -> gix::hash::Kind {
-    match found.object_format {
-        ObjectFormat::Sha1 => gix::hash::Kind::Sha1,
-        ObjectFormat::Sha256 => gix::hash::Kind::Sha256,
-    }
 }

@@ -99,7 +99,7 @@ impl Storage {
             storage_id: self.storage_id,
             path: path.as_os_str().as_bytes(),
             origin: Origin::Hosted,
-            object_format: format.as_str(),
+            object_format: format,
         };
         let mut session = self.database.session().await?;
         let transaction = session.transaction().await?;

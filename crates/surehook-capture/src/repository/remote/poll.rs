@@ -11,7 +11,6 @@ use secrecy::SecretString;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::forges::budget::GIT_REFUSAL_HOLD;
 use surehook_core::model::forges::remote::{PollError, RemoteProblem};
-use surehook_git::backend::ObjectFormat;
 use surehook_git::command::Git;
 use surehook_git::remote::{RefValues, Upstream};
 use surehook_runtime::{DatabaseError, admission};
@@ -256,8 +255,7 @@ impl Poller {
     async fn with_hash(&self, remote: &Remote, hash: gix::hash::Kind) -> Result<Remote, PollError> {
         if hash != remote.repository.hash_kind() {
             let session = self.storage.database.session().await.map_err(PollError::local)?;
-            let format = if hash == gix::hash::Kind::Sha256 { ObjectFormat::Sha256 } else { ObjectFormat::Sha1 };
-            members::set_object_format(&session, remote.repository.repository_id, format.as_str())
+            members::set_object_format(&session, remote.repository.repository_id, &hash.to_string())
                 .await
                 .map_err(PollError::local)?;
         }

@@ -26,7 +26,7 @@ use super::{Discovery, Pass, scope, tree};
 use crate::capture::arrival::{self, Cursors, predates};
 use crate::capture::evidence::Held;
 use crate::capture::inherited::{Inherited, is_unfinished_clone};
-use crate::repository::imported::{Importer, MARK_FILES, hash_kind};
+use crate::repository::imported::{Importer, MARK_FILES};
 
 /// A directory that has not changed for this long is no longer being created or copied.
 const QUIET: Duration = Duration::from_secs(1);
@@ -157,7 +157,7 @@ impl Discovery<'_> {
             storage_id: self.watch.storage_id,
             path: candidate.found.path.as_os_str().as_bytes(),
             origin: Origin::Imported,
-            object_format: candidate.found.object_format.as_str(),
+            object_format: candidate.found.object_format,
         }
     }
 
@@ -290,7 +290,7 @@ impl Discovery<'_> {
             tracing::info!(endpoint, repository = name, "an endpoint now receives from a replacement repository");
         }
         if let Some((cursors, held)) = &cursors {
-            let zero = hash_kind(found).null();
+            let zero = found.object_format.null();
             lifecycle::reset_cursors(&transaction, id, zero, cursors).await?;
             evidence::hold(&transaction, id, &held.cursors).await?;
             evidence::advance_records(&transaction, id, zero, &held.record_times_ns).await?;
