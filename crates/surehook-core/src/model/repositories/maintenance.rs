@@ -1,7 +1,8 @@
 //! Repository maintenance tasks and their results, as logs and metrics name them.
 
 /// A maintenance task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Task {
     /// Removes old reflog entries that have been captured.
     TrimLogs,
@@ -19,17 +20,13 @@ impl Task {
 
     /// Its name in logs and metrics.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::TrimLogs => "trim_logs",
-            Self::PackRefs => "pack_refs",
-            Self::Repack => "repack",
-            Self::RepackAll => "repack_all",
-        }
+        self.into()
     }
 }
 
 /// The outcome of a maintenance task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Ended {
     /// The task completed.
     Done,
@@ -45,10 +42,6 @@ impl Ended {
 
     /// Its name in logs and metrics.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Done => "done",
-            Self::GaveWay => "gave_way",
-            Self::Failed => "failed",
-        }
+        self.into()
     }
 }
