@@ -70,15 +70,9 @@ impl Sender {
             seq: 1,
             delivery_id: message_id,
             event_id: message_id,
-            event_type: String::new(),
-            aggregate_id: String::new(),
-            aggregate_name: String::new(),
-            webhook_name: String::new(),
-            replay: false,
-            has_new_id: false,
             event_created_at: now,
             headers: "{}".into(),
-            body: None,
+            ..Delivery::default()
         };
         let (mut sent, details) = self.attempt(&target, &delivery, Bytes::from(body), now.as_second()).await;
         if sent.status_code == Some(409) && (details.is_duplicate || details.was_resent) {

@@ -9,7 +9,7 @@ use uuid::Uuid;
 pub const DATABASE_IS_SLOW: &str = "the database responds too slowly";
 
 /// A webhook to send.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Delivery {
     /// The position in the lane.
     pub seq: i64,

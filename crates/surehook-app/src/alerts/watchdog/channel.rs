@@ -132,10 +132,8 @@ impl Channel {
             aggregate_id,
             headers: webhook.headers_json(),
             webhook_name: webhook.name,
-            replay: false,
-            has_new_id: false,
             event_created_at: now,
-            body: None,
+            ..Delivery::default()
         };
         Some(sender.send(target, &delivery, webhook.body, now.as_second()).await)
     }

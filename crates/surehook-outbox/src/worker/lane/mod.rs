@@ -388,20 +388,7 @@ fn size(delivery: &Delivery) -> usize {
 
 /// A placeholder for a delivery whose row is missing.
 fn missing(seq: i64) -> Delivery {
-    Delivery {
-        seq,
-        delivery_id: Uuid::new_v4(),
-        event_id: Uuid::nil(),
-        event_type: String::new(),
-        aggregate_id: String::new(),
-        aggregate_name: String::new(),
-        webhook_name: String::new(),
-        replay: false,
-        has_new_id: false,
-        event_created_at: jiff::Timestamp::UNIX_EPOCH,
-        headers: "{}".into(),
-        body: None,
-    }
+    Delivery { seq, delivery_id: Uuid::new_v4(), headers: "{}".into(), ..Delivery::default() }
 }
 
 /// A random number from 0 up to, not including, 1.
