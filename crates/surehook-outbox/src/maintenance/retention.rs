@@ -357,7 +357,7 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
             }
         }
         let mut after = Uuid::nil();
-        while let Some(until) = pins::letters_page(session, after, DEAD_LETTERS_PAGE).await? {
+        while let Some(until) = pins::last_letter(session, after, DEAD_LETTERS_PAGE).await? {
             found.add(pins::by_letters(session, (after, until), weeks).await?);
             after = until;
             if self.checkpoint(session).await? == Proceed::No {

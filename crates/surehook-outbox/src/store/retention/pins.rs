@@ -120,12 +120,7 @@ pub async fn by_older_partitions(
 }
 
 /// The last id of the next `size` dead letters after `after`, or `None` if there are none.
-pub async fn letters_page(session: &Session, after: Uuid, size: i64) -> Result<Option<Uuid>, DatabaseError> {
-    last_letter(session, after, size).await
-}
-
-/// Like [`letters_page`], also in a transaction.
-pub(super) async fn last_letter(client: &impl Sql, after: Uuid, size: i64) -> Result<Option<Uuid>, DatabaseError> {
+pub async fn last_letter(client: &impl Sql, after: Uuid, size: i64) -> Result<Option<Uuid>, DatabaseError> {
     statement!(
         FIND_LAST_LETTER = "
         SELECT delivery_id
