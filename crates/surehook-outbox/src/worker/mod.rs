@@ -85,7 +85,7 @@ impl Worker {
     /// In a [copy of a database](crate::Error::DatabaseIsCopy), it logs a warning and delivers nothing until the copy is
     /// accepted.
     pub fn start(database: Database, settings: WorkerSettings, wake: Wake) -> Self {
-        let shared = Arc::new(Shared::new(database, settings, Arc::clone(wake.signals())));
+        let shared = Arc::new(Shared::new(database, settings, wake.clone()));
         let (reports, inbox) = reports::channel(shared.active_lanes_max());
         let (feed, requests) = feed::channel(shared.active_lanes_max());
 

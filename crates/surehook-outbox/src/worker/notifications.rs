@@ -80,10 +80,10 @@ pub async fn run(database: Database, wake: Wake, observer: Option<ListenerObserv
 
                 // Notifications may have been missed while disconnected.
                 wake.wake_here();
-                wake.signals().schedule().send_replace(true);
+                wake.schedule().send_replace(true);
 
                 relay(&sender, &listener, &wake, &mut notifier, &stop).await;
-                wake.signals().schedule().send_replace(false);
+                wake.schedule().send_replace(false);
                 observe(ListenerState::Deaf);
             }
             Err(error) => {
@@ -113,7 +113,7 @@ async fn relay(
                 ListenEvent::News => wake.wake_here(),
                 ListenEvent::End => return,
             },
-            () = listener.schedule_changed() => wake.signals().schedule().send_modify(|_| {}),
+            () = listener.schedule_changed() => wake.schedule().send_modify(|_| {}),
             () = notifier.notify_next(wake, || sender.tell()) => {}
             () = sender.ask() => {}
             () = stop.cancelled() => return,
@@ -134,7 +134,7 @@ impl Notifier {
         Sending: Future<Output = Result<(), DatabaseError>>,
     {
         if !self.is_pending {
-            wake.signals().remote_requested().await;
+            wake.remote_requested().await;
             self.is_pending = true;
         }
         tokio::time::sleep_until(self.not_before).await;

@@ -1,7 +1,5 @@
 //! The state that the tasks of one worker share.
 
-use std::sync::Arc;
-
 use surehook_runtime::memory::connections_max;
 use surehook_runtime::supervision::liveness::LoopLiveness;
 use surehook_runtime::{Database, DatabaseError};
@@ -20,8 +18,9 @@ use super::orphans::Orphans;
 use super::progress::WorkerProgress;
 use super::settings::WorkerSettings;
 use super::settings_checks::SettingsChecks;
-use super::signals::{Signals, Stops};
+use super::signals::Stops;
 use super::unrecorded::Unrecorded;
+use super::wake::Wake;
 use super::workload::Poller;
 use crate::http::Sender;
 use crate::model::clock::DatabaseClock;
@@ -44,7 +43,7 @@ pub(super) struct Shared {
     pub(super) id: Uuid,
     pub(super) database: Database,
     pub(super) settings: WorkerSettings,
-    pub(super) wake: Arc<Signals>,
+    pub(super) wake: Wake,
     pub(super) clock: DatabaseClock,
     pub(super) sender: Sender,
     pub(super) stops: Stops,
@@ -69,7 +68,7 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn new(database: Database, mut settings: WorkerSettings, wake: Arc<Signals>) -> Self {
+    pub(super) fn new(database: Database, mut settings: WorkerSettings, wake: Wake) -> Self {
         let lanes_max = connections_max();
         if settings.lanes_in_flight_max > lanes_max {
             tracing::info!(lanes_max, "lowered lanes_in_flight_max to fit the limits on memory and open files");

@@ -1,12 +1,9 @@
-//! The handles through which producers wake a worker, and other tasks are woken. The worker's own tasks use only
-//! their signals.
+//! The handles that wake a worker and other tasks. The signals carry no data, and every loop also polls.
 
 use std::sync::Arc;
 
 use tokio::sync::futures::Notified;
-use tokio::sync::watch;
-
-use super::signals::Signals;
+use tokio::sync::{Notify, watch};
 
 /// Wakes the worker of this process, and those of other processes if this one relays notifications. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -14,29 +11,54 @@ pub struct Wake {
     signals: Arc<Signals>,
 }
 
+#[derive(Debug, Default)]
+struct Signals {
+    local: Notify,
+    remote: Notify,
+    jobs: Notify,
+    schedule: watch::Sender<bool>,
+    is_polling_only: bool,
+}
+
 impl Wake {
     /// A handle whose workers poll for published events. They do not LISTEN, and never ask producers to NOTIFY.
     pub fn polling_only() -> Self {
-        Self { signals: Arc::new(Signals::polling_only()) }
+        Self { signals: Arc::new(Signals { is_polling_only: true, ..Signals::default() }) }
     }
 
     /// Signals that there may be work. Call it after the commit, when the work is visible.
     pub fn wake(&self) {
-        self.signals.wake();
+        self.wake_here();
+        self.signals.remote.notify_one();
     }
 
     /// Like [`Self::wake`], without notifying other processes.
     pub fn wake_here(&self) {
-        self.signals.wake_here();
+        self.signals.local.notify_one();
     }
 
     /// Resolves at the next wake-up, or immediately if one arrived since the last wait. Call it before checking for work.
     pub fn notified(&self) -> Notified<'_> {
-        self.signals.notified()
+        self.signals.local.notified()
     }
 
-    pub(crate) fn signals(&self) -> &Arc<Signals> {
-        &self.signals
+    pub(super) fn is_polling_only(&self) -> bool {
+        self.signals.is_polling_only
+    }
+
+    /// Resolves when other processes should be notified.
+    pub(super) fn remote_requested(&self) -> Notified<'_> {
+        self.signals.remote.notified()
+    }
+
+    /// Whether the listener is connected. It is sent again for each notification of a changed schedule.
+    pub(super) fn schedule(&self) -> &watch::Sender<bool> {
+        &self.signals.schedule
+    }
+
+    /// The signal that wakes the job service.
+    pub(crate) fn jobs(&self) -> &Notify {
+        &self.signals.jobs
     }
 }
 
@@ -52,7 +74,7 @@ pub struct ScheduleChanges {
 impl ScheduleChanges {
     /// Receives the notifications of the listener that runs with `wake`.
     pub fn of(wake: &Wake) -> Self {
-        Self { is_listening: wake.signals().schedule().subscribe() }
+        Self { is_listening: wake.schedule().subscribe() }
     }
 
     /// Whether notifications can arrive. A task must poll often while they cannot.

@@ -83,7 +83,7 @@ impl PeriodicTask for JobService<'_> {
     }
 
     async fn wake_up(&mut self) {
-        self.wake.signals().jobs().notified().await;
+        self.wake.jobs().notified().await;
     }
 
     fn precondition(&self) -> Option<Condition> {
