@@ -22,11 +22,11 @@ use super::isolation::{Isolation, LaneKind};
 use super::lane::HeldLane;
 use super::quotas::{self, Demand};
 use super::reports::{Report, Reports};
-use super::workload::{PolledEndpoint, Workload};
+use super::workload::Workload;
 use super::{Shared, contended};
 use crate::model::endpoint::NATIVE;
 use crate::store::endpoints::endpoint_failures;
-use crate::store::lanes::claim::{self, ClaimedLane, Quota, Range, Reading};
+use crate::store::lanes::claim::{self, ClaimedLane, PolledEndpoint, Quota, Range, Reading};
 use crate::store::lanes::contention;
 
 /// The state of the claim loop.

@@ -9,9 +9,9 @@ use surehook_runtime::{DatabaseError, Sql};
 
 use super::handover::WorkerLink;
 use super::lock_wait::in_time;
-use super::workload::{PolledEndpoint, Workload};
+use super::workload::Workload;
 use super::{Shared, feed};
-use crate::store::lanes::claim::{ClaimedLane, Quota, Reading, claim_of};
+use crate::store::lanes::claim::{ClaimedLane, PolledEndpoint, Quota, Reading, claim_of};
 use crate::store::lanes::contention;
 
 /// How often to check while some lane is due.

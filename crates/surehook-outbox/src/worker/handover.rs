@@ -13,10 +13,9 @@ use super::feed::{Feed, WeakFeed};
 use super::fence::Generation;
 use super::lane::HeldLane;
 use super::reports::{Report, Reports, WeakReports};
-use super::workload::PolledEndpoint;
 use crate::model::endpoint::NATIVE;
 use crate::model::target::Target;
-use crate::store::lanes::claim::ClaimedLane;
+use crate::store::lanes::claim::{ClaimedLane, PolledEndpoint};
 use crate::store::publishing::staged::Offer;
 
 /// The maximum number of endpoints offered at once. The claim loop serves the rest.

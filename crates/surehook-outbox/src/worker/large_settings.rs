@@ -10,7 +10,7 @@ use surehook_runtime::{DatabaseError, Session};
 use uuid::Uuid;
 
 use crate::model::target::Target;
-use crate::store::lanes::claim::{self, ActiveEndpoint};
+use crate::store::lanes::claim::{self, PolledEndpoint};
 
 /// An endpoint with due lanes keeps its settings for this long while others wait.
 const TURN: Duration = Duration::from_secs(5);
@@ -24,13 +24,13 @@ pub(super) struct LargeSettings {
 
 /// A polled endpoint whose target lacks its large settings.
 pub(super) struct LargeEndpoint {
-    pub(super) polled: ActiveEndpoint,
+    pub(super) polled: PolledEndpoint,
     pub(super) bytes: usize,
 }
 
 /// The endpoints that may be claimed, each with its complete target.
 pub(super) struct Admitted {
-    pub(super) endpoints: Vec<(ActiveEndpoint, Arc<Target>)>,
+    pub(super) endpoints: Vec<PolledEndpoint>,
     /// The error of an endpoint that could not be loaded.
     pub(super) result: Result<(), DatabaseError>,
 }
@@ -61,9 +61,9 @@ impl LargeSettings {
             // Loaded settings stay for one turn. Others are loaded as memory allows, the longest due first.
             if let Some((target, loaded_at)) = self.find(endpoint_id, polled.version) {
                 if is_due && loaded_at.elapsed() < TURN {
-                    endpoints.push((polled, target));
+                    endpoints.push(PolledEndpoint { target, ..polled });
                 } else {
-                    yielding.push((polled, target));
+                    yielding.push(PolledEndpoint { target, ..polled });
                 }
             } else if is_due && (self.has_waiting || !self.has_room_for(bytes)) {
                 self.has_waiting = true;
@@ -78,7 +78,7 @@ impl LargeSettings {
                             bytes,
                             at: Instant::now(),
                         });
-                        endpoints.push((polled, target));
+                        endpoints.push(PolledEndpoint { target, ..polled });
                     }
                     Ok(None) => {}
                     Err(error) => result = Err(error),

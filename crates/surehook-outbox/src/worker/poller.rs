@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use jiff::Timestamp;
 use surehook_runtime::DatabaseError;
 use surehook_runtime::error::error_chain;
 use surehook_runtime::postgres::conditions;
@@ -14,10 +13,9 @@ use surehook_runtime::supervision::log_throttle::LogThrottle;
 
 use super::Shared;
 use super::large_settings::{LargeEndpoint, LargeSettings};
-use super::workload::{PolledEndpoint, Workload};
-use crate::model::target::Target;
+use super::workload::Workload;
 use crate::store::lanes::HAS_PENDING_LANES;
-use crate::store::lanes::claim::{self, ActiveEndpoint, Polled};
+use crate::store::lanes::claim::{self, Polled, PolledEndpoint};
 
 /// An endpoint stays in the workload for this long after its last delivery.
 const REMEMBER: Duration = Duration::from_secs(60);
@@ -100,41 +98,38 @@ async fn poll(shared: &Shared, large_settings: &mut LargeSettings) -> Result<(),
 
     let session = shared.database.worker_session().await?;
     // An endpoint whose settings cannot be read is not claimed, so its deliveries wait without using up attempts.
-    let Polled { due, readable, large_bytes } = claim::poll_readable_endpoints(&session, &known).await?;
-    if let Some(now) = due.now {
+    let Polled { now, endpoints, readable, large_bytes } = claim::poll_readable_endpoints(&session, &known).await?;
+    if let Some(now) = now {
         shared.clock.set(now);
     }
 
     let mut workload = Workload::default();
-    let mut add = |target: Arc<Target>, version: Timestamp, due_since: Option<Timestamp>, has_suspect: bool| {
-        shared.limiter.track(target.endpoint_id, &target.url, version);
-        workload.endpoints.insert(target.endpoint_id, PolledEndpoint { target, version, due_since, has_suspect });
+    let mut add = |polled: PolledEndpoint| {
+        shared.limiter.track(polled.target.endpoint_id, &polled.target.url, polled.version);
+        workload.endpoints.insert(polled.target.endpoint_id, polled);
     };
 
     let mut large = Vec::new();
     // Skip subscribers whose handlers are in other processes.
-    for polled in due.endpoints.into_iter().filter(|polled| shared.settings.subscribers.can_reach(&polled.target.url)) {
+    for mut polled in endpoints.into_iter().filter(|polled| shared.settings.subscribers.can_reach(&polled.target.url)) {
         if let Some(&bytes) = large_bytes.get(&polled.target.endpoint_id) {
             large.push(LargeEndpoint { polled, bytes });
             continue;
         }
 
         // Unchanged settings are shared with the last workload, together with their cached route.
-        let ActiveEndpoint { target, version, due_since, has_suspect } = polled;
-        let target =
-            match before.endpoints.get(&target.endpoint_id).filter(|was| was.target.version() == target.version()) {
-                Some(was) => Arc::clone(&was.target),
-                None => Arc::new(target),
-            };
-        add(target, version, due_since, has_suspect);
+        if let Some(was) = before.endpoints.get(&polled.target.endpoint_id)
+            && was.target.version() == polled.target.version()
+        {
+            polled.target = Arc::clone(&was.target);
+        }
+        add(polled);
     }
 
     // Endpoints with large settings take turns within a memory budget.
     let admitted = large_settings.admit(&session, large).await;
     drop(session);
-    for (polled, target) in admitted.endpoints {
-        add(target, polled.version, polled.due_since, polled.has_suspect);
-    }
+    admitted.endpoints.into_iter().for_each(add);
 
     shared.poller.workload.send_replace(Arc::new(workload));
     if large_settings.expects_room_soon() {

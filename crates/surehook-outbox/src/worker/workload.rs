@@ -3,11 +3,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use jiff::Timestamp;
 use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
-use crate::model::target::Target;
+use crate::store::lanes::claim::PolledEndpoint;
 
 /// The result of the last poll.
 #[derive(Debug, Default)]
@@ -22,29 +21,12 @@ impl Workload {
     }
 }
 
-/// An active endpoint with due, running or recent work.
-#[derive(Clone, Debug)]
-pub(super) struct PolledEndpoint {
-    pub(super) target: Arc<Target>,
-    /// When its settings last changed.
-    pub(super) version: Timestamp,
-    /// When its oldest due lane became due.
-    pub(super) due_since: Option<Timestamp>,
-    pub(super) has_suspect: bool,
-}
-
 /// The handle through which the other loops reach the poller.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Poller {
     pub(super) requested: Notify,
     pub(super) requested_soon: Notify,
     pub(super) workload: watch::Sender<Arc<Workload>>,
-}
-
-impl Default for Poller {
-    fn default() -> Self {
-        Self { requested: Notify::new(), requested_soon: Notify::new(), workload: watch::Sender::new(Arc::default()) }
-    }
 }
 
 impl Poller {

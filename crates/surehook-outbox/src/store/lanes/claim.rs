@@ -16,6 +16,7 @@
 //! id. B's claim has epoch 22, so `record` discards A's result.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -73,20 +74,11 @@ pub struct ClaimedLane {
     pub deliveries: Vec<delivery::Delivery>,
 }
 
-/// The result of polling for work.
-#[derive(Debug)]
-pub struct DueEndpoints {
-    /// The database's time; None if there is no endpoint.
-    pub now: Option<Timestamp>,
-    /// The endpoints.
-    pub endpoints: Vec<ActiveEndpoint>,
-}
-
-/// One endpoint in a [`DueEndpoints`].
-#[derive(Debug)]
-pub struct ActiveEndpoint {
+/// An active endpoint with due, running or recent work.
+#[derive(Clone, Debug)]
+pub struct PolledEndpoint {
     /// Where to send.
-    pub target: Target,
+    pub target: Arc<Target>,
     /// When its settings last changed. Claims must present this version.
     pub version: Timestamp,
     /// When its oldest due lane became due, or `None` if no lane is due.
@@ -97,8 +89,10 @@ pub struct ActiveEndpoint {
 
 /// The result of a poll.
 pub(crate) struct Polled {
-    /// Without the endpoints whose settings cannot be read.
-    pub(crate) due: DueEndpoints,
+    /// The database's time; None if there is no endpoint.
+    pub(crate) now: Option<Timestamp>,
+    /// Without those whose settings cannot be read.
+    pub(crate) endpoints: Vec<PolledEndpoint>,
     /// The error of one of those.
     pub(crate) readable: Result<(), DatabaseError>,
     /// The size of the settings of each endpoint whose settings are large.
@@ -117,8 +111,8 @@ pub(crate) async fn poll_readable_endpoints(session: &Session, known: &[Uuid]) -
             large_bytes.insert(row.get("endpoint_id"), super::body_keys::length(bytes));
         }
         match target(session, row) {
-            Ok(target) => endpoints.push(ActiveEndpoint {
-                target,
+            Ok(target) => endpoints.push(PolledEndpoint {
+                target: Arc::new(target),
                 version: row.get("updated_at"),
                 due_since: row.get("due_since"),
                 has_suspect: row.get("has_suspect"),
@@ -128,7 +122,7 @@ pub(crate) async fn poll_readable_endpoints(session: &Session, known: &[Uuid]) -
     }
 
     let now = rows.first().map(|row| row.get("now"));
-    Ok(Polled { due: DueEndpoints { now, endpoints }, readable, large_bytes })
+    Ok(Polled { now, endpoints, readable, large_bytes })
 }
 
 /// An endpoint as a worker would see it, even while it is paused. `None` if it is unknown or removed.
