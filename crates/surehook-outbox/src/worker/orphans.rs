@@ -36,18 +36,18 @@ struct Pending {
 impl Orphans {
     /// Any lane may have been claimed.
     pub(super) fn scan_all(&self) {
-        self.with(|pending| pending.scan_all = Some(Instant::now() + SCAN_FOR));
+        self.pending.lock().scan_all = Some(Instant::now() + SCAN_FOR);
     }
 
     /// These lanes may have been claimed.
     pub(super) fn scan(&self, lanes: impl Iterator<Item = i64>) {
         let until = Instant::now() + SCAN_FOR;
-        self.with(|pending| pending.lanes.extend(lanes.map(|lane_id| (lane_id, until))));
+        self.pending.lock().lanes.extend(lanes.map(|lane_id| (lane_id, until)));
     }
 
     /// Releases orphaned claims if a scan is due. Returns their number.
     pub(super) async fn clear(&self, session: &Session, worker_id: Uuid, held: &Held) -> Result<u64, DatabaseError> {
-        let (scan_all, among) = self.with(|pending| pending.due(Instant::now()));
+        let (scan_all, among) = self.pending.lock().due(Instant::now());
         if !scan_all && among.is_empty() {
             return Ok(0);
         }
@@ -78,10 +78,6 @@ impl Orphans {
         drop(self.claiming.lock().await);
         unknown.retain(|(lane_id, epoch)| held.get(*lane_id, *epoch).is_none());
         workers::give_back(session, worker_id, &unknown).await
-    }
-
-    fn with<T>(&self, act: impl FnOnce(&mut Pending) -> T) -> T {
-        act(&mut self.pending.lock())
     }
 }
 

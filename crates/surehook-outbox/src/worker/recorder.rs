@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::Shared;
 use super::lock_wait::in_time;
 use super::reports::{Report, merge};
-use crate::store::lanes::record::{self, Batch, LaneState, Release, Written};
+use crate::store::lanes::record::{self, Batch, Release, Written};
 use crate::store::lanes::workers::{self, Freed};
 
 /// How long a batch fills while reports keep arriving.
@@ -319,15 +319,15 @@ fn settle_claims(
     }
 
     for report in recorded.ended.iter().filter_map(|lane_id| taken.remove(lane_id)) {
-        with_lane(&report, |lane| shared.held.remove(lane.lane_id, lane.epoch));
+        let Some(lane) = &report.lane else { continue };
+        shared.held.remove(lane.lane_id, lane.epoch);
     }
 
     for report in recorded.lost.iter().filter_map(|lane_id| taken.remove(lane_id)) {
-        with_lane(&report, |lane| {
-            let lane_id = lane.lane_id;
-            shared.held.lose(lane_id, lane.epoch);
-            tracing::warn!(lane_id, "the lane was taken over; discarding this worker's results");
-        });
+        let Some(lane) = &report.lane else { continue };
+        let lane_id = lane.lane_id;
+        shared.held.lose(lane_id, lane.epoch);
+        tracing::warn!(lane_id, "the lane was taken over; discarding this worker's results");
     }
     successes
 }
@@ -360,7 +360,8 @@ async fn isolate_rejected(
 
 /// Renews or removes the local claim after a write. `began` precedes the write, so the lease is underestimated.
 fn update_claim(shared: &Shared, report: &Report, written: &Written, began: Instant) {
-    with_lane(report, |lane| match (lane.release, written.lease_left) {
+    let Some(lane) = &report.lane else { return };
+    match (lane.release, written.lease_left) {
         (None, Some(left)) => {
             if let Some(lease) = shared.held.get(lane.lane_id, lane.epoch) {
                 lease.renew(written.last_seq, began + left);
@@ -374,7 +375,7 @@ fn update_claim(shared: &Shared, report: &Report, written: &Written, began: Inst
                 wake_after(shared, delay);
             }
         }
-    });
+    }
 }
 
 /// Wakes the claim loop for a quick retry, which would otherwise wait for the next poll.
@@ -385,12 +386,6 @@ fn wake_after(shared: &Shared, delay: Duration) {
             tokio::time::sleep(delay).await;
             wake.wake_here();
         }));
-    }
-}
-
-fn with_lane(report: &Report, act: impl FnOnce(&LaneState)) {
-    if let Some(lane) = &report.lane {
-        act(lane);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests of the recorder's queue, on a simulated clock.
 
 use super::*;
+use crate::store::lanes::record::LaneState;
 
 fn report(epoch: i64, done_seq: i64, release: Option<Release>) -> Report {
     let lane = LaneState {
