@@ -4,11 +4,11 @@ mod configuration;
 
 use std::path::PathBuf;
 
+use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
-use clap::{Args, ValueEnum};
 use surehook_app::views::mask::Mask;
 use surehook_core::config::file::PoolerKind;
-use surehook_core::telemetry::logs::{self, Style};
+use surehook_core::telemetry::logs::{self, LogFormat};
 use surehook_runtime::Schema;
 
 pub(crate) use self::configuration::Configuration;
@@ -71,15 +71,6 @@ impl Globals {
     }
 }
 
-/// The format of log lines.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum LogFormat {
-    /// Human-readable text.
-    Text,
-    /// One JSON object per line.
-    Json,
-}
-
 /// Starts logging in the selected format.
 pub(crate) fn start_logs(globals: &Globals) -> Result<(), CliError> {
     start_logs_with(globals, surehook_core::config::log_filter())
@@ -91,11 +82,7 @@ pub(crate) fn start_logs_quietly(globals: &Globals) -> Result<(), CliError> {
 }
 
 fn start_logs_with(globals: &Globals, filter: Option<String>) -> Result<(), CliError> {
-    let style = match globals.log {
-        LogFormat::Text => Style::Text,
-        LogFormat::Json => Style::Json,
-    };
-    logs::start(style, filter.as_deref()).map_err(|error| {
+    logs::start(globals.log, filter.as_deref()).map_err(|error| {
         CliError::new(format!("SUREHOOK_LOG is invalid: {error}."), "For example: SUREHOOK_LOG=surehook=debug,info")
     })
 }
