@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use surehook_core::model::pushes::payload::Person;
 use surehook_core::model::pushes::running::NotedPush;
 use surehook_store::forges::reports::captured::ReportedDetails;
 use uuid::Uuid;
@@ -13,7 +14,7 @@ use uuid::Uuid;
 use super::prepared::PreparedUpdate;
 use super::read::PushRecords;
 use super::transitions::{Evidence, RefTransition};
-use crate::payload::facts::Person;
+use crate::payload::facts::decode_person;
 
 /// The details of an update that the ref itself does not hold.
 pub(super) struct Provenance<'n> {
@@ -49,10 +50,10 @@ impl<'n> Provenance<'n> {
         let from_push = push.and_then(|push| push.pusher.clone()).map(|name| Person { name, email: None });
         let from_hook = || {
             let record = hook.as_ref().map(|hook| hook.record).filter(|record| !record.pusher.is_empty())?;
-            let person = Person::decode(record.pusher.as_bytes(), record.email.as_bytes());
+            let person = decode_person(record.pusher.as_bytes(), record.email.as_bytes());
             Some(Person { email: person.email.filter(|email| !email.is_empty()), ..person })
         };
-        let from_reflog = || transition.identity.as_ref().map(|who| Person::decode(&who.name, &who.email));
+        let from_reflog = || transition.identity.as_ref().map(|who| decode_person(&who.name, &who.email));
 
         let reconstructed = match transition.evidence {
             Evidence::Exact => false,

@@ -3,6 +3,7 @@
 //! Unreadable data is omitted and described in `incomplete`. It never prevents the event.
 
 use gix::ObjectId;
+use surehook_core::model::pushes::payload::Person;
 use surehook_core::text::{convert, shortened, text};
 
 use super::known::KnownCommits;
@@ -50,22 +51,10 @@ const PATHS_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The memory that a path takes apart from its text.
 const PATH_OVERHEAD_BYTES: usize = 48;
 
-/// A name and an address.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
-pub struct Person {
-    /// Name.
-    pub name: String,
-    /// E-mail address, if one is known.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub email: Option<String>,
-}
-
-impl Person {
-    /// From UTF-8, in which invalid sequences are replaced.
-    pub fn decode(name: &[u8], email: &[u8]) -> Self {
-        let short = |bytes: &[u8]| shortened(&text(bytes), NAME_BYTES_MAX).0.to_owned();
-        Self { name: short(name), email: Some(short(email)) }
-    }
+/// Decodes a name and an address from UTF-8, in which invalid sequences are replaced.
+pub fn decode_person(name: &[u8], email: &[u8]) -> Person {
+    let short = |bytes: &[u8]| shortened(&text(bytes), NAME_BYTES_MAX).0.to_owned();
+    Person { name: short(name), email: Some(short(email)) }
 }
 
 /// A commit in a payload.
@@ -284,8 +273,8 @@ impl Reading<'_, '_> {
             message: message.to_owned(),
             message_truncated,
             timestamp: object::commit_date(&bytes).and_then(|(seconds, zone)| timestamp(seconds, zone)),
-            author: Person::decode(commit.author.name, commit.author.email),
-            committer: Person::decode(commit.committer.name, commit.committer.email),
+            author: decode_person(commit.author.name, commit.author.email),
+            committer: decode_person(commit.committer.name, commit.committer.email),
             added: paths(&changes.added),
             removed: paths(&changes.removed),
             modified: paths(&changes.modified),

@@ -8,12 +8,12 @@ use std::io;
 use base64::Engine;
 use gix::ObjectId;
 pub use surehook_core::model::pushes::payload::EVENT_TYPE;
-use surehook_core::model::pushes::payload::{self, OPTIONS_SHORTENED, PushEvent, Repository};
+use surehook_core::model::pushes::payload::{self, OPTIONS_SHORTENED, Person, PushEvent, Repository};
 use surehook_core::text::{shortened, text};
 use surehook_store::repositories::identity::RepositoryIdentity;
 use uuid::Uuid;
 
-use super::facts::{Commit, Facts, Limits, Person};
+use super::facts::{Commit, Facts, Limits};
 
 /// The most push options in a payload.
 const OPTIONS_MAX: usize = 100;
@@ -203,9 +203,9 @@ fn shorten(push: &Push<'_>, numbers: &Numbers<'_>, identity: Option<&RepositoryI
     }
 }
 
-fn person(person: &Person, level: &Level) -> payload::Person {
+fn person(person: &Person, level: &Level) -> Person {
     let short = |field: &String| shortened(field, level.name_bytes_max).0.to_owned();
-    payload::Person { name: short(&person.name), email: person.email.as_ref().map(short) }
+    Person { name: short(&person.name), email: person.email.as_ref().map(short) }
 }
 
 fn body(commit: &Commit, level: &Level) -> payload::Commit {
