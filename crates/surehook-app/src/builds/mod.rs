@@ -60,7 +60,7 @@ pub use self::dismissal::{DismissBuilds, DismissedBuilds, ForgetExcuses, Forgott
 pub use self::forge::read_forges;
 pub(crate) use self::forge::refresh;
 pub(crate) use self::heads::read_repository;
-pub(crate) use self::reader::ExtraRead;
+pub(crate) use self::reader::{ExtraRead, ReadError};
 pub(crate) use self::readiness::survey_and_judge;
 pub(crate) use self::redelivery::{former_name, prepare_redelivery};
 pub(crate) use self::relayed::note_relayed;

@@ -38,7 +38,7 @@ pub(crate) enum ExtraRead {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ReadError {
+pub(crate) enum ReadError {
     #[error(transparent)]
     Forge(#[from] ForgeError),
     #[error(transparent)]

@@ -16,7 +16,8 @@ use surehook_store::forges::pull_reads::{self, ChangedPull, PullRead};
 use surehook_store::forges::pull_requests::PullKey;
 use surehook_store::forges::{budgets, pull_requests};
 
-use super::{Comparer, ComparisonError};
+use super::Comparer;
+use crate::builds::ReadError;
 
 /// Each search goes this far behind the position, because its index lags and pages can shift.
 const OVERLAP: SignedDuration = SignedDuration::from_mins(15);
@@ -25,7 +26,7 @@ const ROUNDING_S: i64 = 300;
 
 impl Comparer<'_> {
     /// Stores the reads for all changes since the position, and advances it.
-    pub(super) async fn search(&self) -> Result<(), ComparisonError> {
+    pub(super) async fn search(&self) -> Result<(), ReadError> {
         let database = &self.app.database;
         let is_baseline = self.run.baseline_at.is_none();
         let since = self.run.listed_until.and_then(|until| {
@@ -66,7 +67,7 @@ impl Comparer<'_> {
     }
 
     /// Reads one repository's list, and stores the reads that it calls for.
-    pub(super) async fn list(&self, read: &PullRead, repository: &ComparedRepository) -> Result<(), ComparisonError> {
+    pub(super) async fn list(&self, read: &PullRead, repository: &ComparedRepository) -> Result<(), ReadError> {
         let mut listed =
             self.client.pull_requests_of(repository.upstream_id, &repository.name, read.changed_at).await?;
         if read.changed_at.is_none() {

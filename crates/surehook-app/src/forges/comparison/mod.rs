@@ -28,19 +28,12 @@ use uuid::Uuid;
 use self::reads::Progress;
 use super::reconcile::CLOCK_ERROR;
 use crate::App;
+use crate::builds::ReadError;
 
 /// A change is left to the forge's own webhook for this long.
 const GRACE: Duration = Duration::from_secs(10);
 /// The wait for an endpoint that selects pull requests. Its baseline should follow soon.
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
-
-#[derive(Debug, thiserror::Error)]
-enum ComparisonError {
-    #[error(transparent)]
-    Forge(#[from] ForgeError),
-    #[error(transparent)]
-    Database(#[from] DatabaseError),
-}
 
 /// What a run has left for the next one.
 enum Remaining {
@@ -105,7 +98,7 @@ pub async fn run(app: &App, run: ComparisonRun) -> Result<(), DatabaseError> {
     comparisons::postpone(&session, id, wait, is_draining).await
 }
 
-async fn compare(app: &App, forge: &Forge, mut run: ComparisonRun) -> Result<Remaining, ComparisonError> {
+async fn compare(app: &App, forge: &Forge, mut run: ComparisonRun) -> Result<Remaining, ReadError> {
     let started = Instant::now();
     let repositories = update_selections(app, forge, &mut run).await?;
     let repositories = BTreeMap::from_iter(repositories.into_iter().map(|found| (found.upstream_id, found)));
@@ -160,7 +153,7 @@ async fn update_selections(
     Ok(repositories)
 }
 
-impl ComparisonError {
+impl ReadError {
     /// The error to store. `subject` is the organization, repository or pull request that could not be compared.
     fn about(&self, subject: &str) -> PollError {
         let message = format!("{subject}: {self}");
@@ -192,7 +185,7 @@ struct Comparer<'a> {
 }
 
 impl Comparer<'_> {
-    async fn run(&self) -> Result<Remaining, ComparisonError> {
+    async fn run(&self) -> Result<Remaining, ReadError> {
         let mut searched = Ok(());
         let is_full_run = !self.run.is_draining || self.run.baseline_at.is_none();
         let lists = if is_full_run {

@@ -15,7 +15,8 @@ use surehook_store::forges::pull_requests::{self, PullKey};
 use surehook_store::forges::silence;
 use uuid::Uuid;
 
-use super::{Comparer, ComparisonError};
+use super::Comparer;
+use crate::builds::ReadError;
 use crate::builds::sql::pull_request_changes;
 use crate::forges::relay_target::{RelayedEvent, Target};
 
@@ -57,11 +58,7 @@ enum MissingEvent {
 }
 
 impl Comparer<'_> {
-    pub(super) async fn compare(
-        &self,
-        candidate: &Candidate<'_>,
-        skew: SignedDuration,
-    ) -> Result<Compared, ComparisonError> {
+    pub(super) async fn compare(&self, candidate: &Candidate<'_>, skew: SignedDuration) -> Result<Compared, ReadError> {
         let Candidate { key, repository, recorded, .. } = candidate;
         let pull = self.client.pull_request(key.upstream_id, &repository.name, key.number).await?;
         let verdict = pull.as_ref().map_or(PullVerdict::Unchanged, |pull| self.decide(candidate, pull, skew));

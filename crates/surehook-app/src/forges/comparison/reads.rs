@@ -10,7 +10,8 @@ use surehook_store::forges::pull_reads::{self, PullRead};
 use surehook_store::forges::pull_requests;
 
 use super::pull::{Candidate, Compared};
-use super::{Comparer, ComparisonError, GRACE};
+use super::{Comparer, GRACE};
+use crate::builds::ReadError;
 
 /// With ten seconds between runs, this stays below GitHub's 900 requests a minute.
 const PULLS_PER_RUN_MAX: usize = 100;
@@ -29,25 +30,25 @@ pub(super) enum Progress {
 }
 
 impl Comparer<'_> {
-    pub(super) async fn due_lists(&self) -> Result<Vec<PullRead>, ComparisonError> {
+    pub(super) async fn due_lists(&self) -> Result<Vec<PullRead>, ReadError> {
         Ok(pull_reads::due_lists(&self.app.database.session().await?, self.run.connection_id).await?)
     }
 
     /// Reads an even share of the lists that are due, which keeps their requests within the budget at any size.
-    pub(super) async fn read_lists(&self) -> Result<Progress, ComparisonError> {
+    pub(super) async fn read_lists(&self) -> Result<Progress, ReadError> {
         let due = self.due_lists().await?;
         let runs = due.len().div_ceil(Profile::of(self.forge.settings.kind).compared_repositories_per_interval);
         self.read_all(&due, due.len().div_ceil(runs.max(1))).await
     }
 
-    pub(super) async fn read_pulls(&self) -> Result<Progress, ComparisonError> {
+    pub(super) async fn read_pulls(&self) -> Result<Progress, ReadError> {
         let id = self.run.connection_id;
         let due = pull_reads::due_pulls(&self.app.database.session().await?, id, PULLS_PER_RUN_MAX + 1).await?;
         self.read_all(&due, PULLS_PER_RUN_MAX).await
     }
 
     /// Makes up to `limit` of these reads. Fails only for a rate limit, or if a failure cannot be recorded.
-    async fn read_all(&self, due: &[PullRead], limit: usize) -> Result<Progress, ComparisonError> {
+    async fn read_all(&self, due: &[PullRead], limit: usize) -> Result<Progress, ReadError> {
         let started = Instant::now();
         let mut failures = 0;
         for (index, read) in due.iter().enumerate() {
@@ -78,7 +79,7 @@ impl Comparer<'_> {
     }
 
     /// Makes one read and deletes it, unless its change is too recent.
-    async fn read(&self, read: &PullRead) -> Result<(), ComparisonError> {
+    async fn read(&self, read: &PullRead) -> Result<(), ReadError> {
         let database = &self.app.database;
         let key = read.key;
         // Another server has added the read for a repository that is newer than this run.
