@@ -162,7 +162,9 @@ pub(crate) trait HookDialect {
 pub(crate) trait PullDialect {
     /// Lists an organization's pull requests that have changed since a time, if one is given. Both texts are escaped.
     fn search_route(&self, org: &str, since: Option<&str>, is_open_only: bool) -> String;
-    fn pulls_route(&self, id: i64, full_name: &str) -> String;
+    fn pulls_route(&self, _id: i64, full_name: &str) -> String {
+        format!("/repos/{full_name}/pulls")
+    }
     /// The query for [`Self::pulls_route`] that lists the latest change first.
     fn pulls_query(&self, is_open_only: bool) -> String;
 
@@ -176,12 +178,18 @@ pub(crate) trait PullDialect {
         false
     }
 
-    fn number(&self, fields: &Value) -> Option<i64>;
-    fn head<'a>(&self, fields: &'a Value) -> &'a Value;
+    fn number(&self, fields: &Value) -> Option<i64> {
+        fields["number"].as_i64()
+    }
+    fn head<'a>(&self, fields: &'a Value) -> &'a Value {
+        &fields["head"]["sha"]
+    }
     fn is_draft(&self, fields: &Value) -> bool;
     /// Whether it was a draft before the change that a webhook reports. `None` if that change cannot have affected it.
     fn was_draft(&self, body: &Value) -> Option<bool>;
-    fn fields_in<'a>(&self, body: &'a Value) -> &'a Value;
+    fn fields_in<'a>(&self, body: &'a Value) -> &'a Value {
+        &body["pull_request"]
+    }
     /// `None` unless it was opened, reopened, closed or pushed to.
     fn action(&self, body: &Value) -> Option<PullAction>;
     /// `None` for a change that does not concern builds, and for a body without a number or a needed head.

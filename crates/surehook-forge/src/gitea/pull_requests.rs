@@ -22,20 +22,8 @@ impl PullDialect for Gitea {
         format!("/repos/issues/search?type=pulls&owner={org}&state={state}{since}")
     }
 
-    fn pulls_route(&self, _id: i64, full_name: &str) -> String {
-        format!("/repos/{full_name}/pulls")
-    }
-
     fn pulls_query(&self, is_open_only: bool) -> String {
         format!("state={}&sort=recentupdate", if is_open_only { "open" } else { "all" })
-    }
-
-    fn number(&self, fields: &Value) -> Option<i64> {
-        fields["number"].as_i64()
-    }
-
-    fn head<'a>(&self, fields: &'a Value) -> &'a Value {
-        &fields["head"]["sha"]
     }
 
     /// Older versions have only the title.
@@ -45,10 +33,6 @@ impl PullDialect for Gitea {
 
     fn was_draft(&self, body: &Value) -> Option<bool> {
         body["changes"]["title"]["from"].as_str().map(is_draft_title)
-    }
-
-    fn fields_in<'a>(&self, body: &'a Value) -> &'a Value {
-        &body["pull_request"]
     }
 
     fn action(&self, body: &Value) -> Option<PullAction> {

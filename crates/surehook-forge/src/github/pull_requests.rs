@@ -19,20 +19,8 @@ impl PullDialect for Github {
         format!("/search/issues?q=is:pr+org:{org}{state}{since}&sort=created&order=asc")
     }
 
-    fn pulls_route(&self, _id: i64, full_name: &str) -> String {
-        format!("/repos/{full_name}/pulls")
-    }
-
     fn pulls_query(&self, is_open_only: bool) -> String {
         format!("state={}&sort=updated&direction=desc", if is_open_only { "open" } else { "all" })
-    }
-
-    fn number(&self, fields: &Value) -> Option<i64> {
-        fields["number"].as_i64()
-    }
-
-    fn head<'a>(&self, fields: &'a Value) -> &'a Value {
-        &fields["head"]["sha"]
     }
 
     fn is_draft(&self, fields: &Value) -> bool {
@@ -45,10 +33,6 @@ impl PullDialect for Github {
             "converted_to_draft" => Some(false),
             _ => None,
         }
-    }
-
-    fn fields_in<'a>(&self, body: &'a Value) -> &'a Value {
-        &body["pull_request"]
     }
 
     fn action(&self, body: &Value) -> Option<PullAction> {
