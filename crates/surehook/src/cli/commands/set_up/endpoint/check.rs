@@ -14,33 +14,20 @@ use crate::cli::output::{CliError, Out, cell, properties, warn};
 const REDRAW_EVERY: Duration = Duration::from_millis(200);
 const CELL_CHARS_MAX: usize = 500;
 
-/// Prints a command's result, and a brief check of `endpoint` if one is given. A failed check is only a warning.
+/// Prints a command's result, and the outcome of `run_check` if one is given. A failed check is only a warning.
 pub(super) async fn print_with_check<T: Serialize>(
-    client: Client<'_>,
-    endpoint: Option<&str>,
+    run_check: Option<impl Future<Output = Result<BuildCheck, AppError>>>,
     result: &T,
     text: &str,
     out: Out,
 ) -> Result<(), CliError> {
-    let check = print(endpoint.map(|name| Box::pin(client.check_builds(name))), result, text, out).await?;
-    warn_of_failure(check);
+    if let Some(Err(error)) = print(run_check, result, text, out).await? {
+        warn(&format!("The expected status was not checked: {error}"));
+    }
     Ok(())
 }
 
-/// Like [`print_with_check`], but the check runs to the end.
-pub(super) async fn print_with_complete_check<T: Serialize>(
-    client: Client<'_>,
-    endpoint: Option<&str>,
-    result: &T,
-    text: &str,
-    out: Out,
-) -> Result<(), CliError> {
-    let check = print(endpoint.map(|name| Box::pin(check_with_progress(client, name))), result, text, out).await?;
-    warn_of_failure(check);
-    Ok(())
-}
-
-/// Like [`print_with_complete_check`], for a command whose purpose is the check. It fails if the check does.
+/// Like [`print_with_check`], for a command whose purpose is a complete check. It fails if the check does.
 pub(crate) async fn print_with_required_check<T: Serialize>(
     client: Client<'_>,
     endpoint: &str,
@@ -59,14 +46,8 @@ pub(crate) async fn print_with_required_check<T: Serialize>(
     ))
 }
 
-fn warn_of_failure(check: Option<Result<BuildCheck, AppError>>) {
-    if let Some(Err(error)) = check {
-        warn(&format!("The expected status was not checked: {error}"));
-    }
-}
-
 /// The bar appears only on a terminal. A server reports no progress, so it then remains a spinner.
-async fn check_with_progress(client: Client<'_>, name: &str) -> Result<BuildCheck, AppError> {
+pub(super) async fn check_with_progress(client: Client<'_>, name: &str) -> Result<BuildCheck, AppError> {
     let bar = ProgressBar::new_spinner().with_message("Checking builds").with_finish(ProgressFinish::AndClear);
     bar.enable_steady_tick(REDRAW_EVERY);
     let style = ProgressStyle::with_template("{bar:30} {pos}/{len} repositories: {msg}, {elapsed}");

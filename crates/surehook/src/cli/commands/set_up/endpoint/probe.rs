@@ -6,7 +6,7 @@ use surehook_app::endpoints::probe::{TestAttempt, TestSubject};
 use surehook_app::views::mask::Mask;
 use uuid::Uuid;
 
-use super::check::{print_with_complete_check, print_with_required_check};
+use super::check::{check_with_progress, print_with_check, print_with_required_check};
 use crate::cli::arguments::values::parse_id;
 use crate::cli::client::Client;
 use crate::cli::output::{CliError, Out, warn};
@@ -48,7 +48,8 @@ pub(super) async fn run(client: Client<'_>, args: TestArgs, mask: Mask, out: Out
     let report = client.test_endpoint(&args.name, subject, args.force).await?.masked(mask);
     let mut parts = Vec::from_iter(report.attempts.iter().map(transcript));
     parts.extend(report.caveat.clone());
-    print_with_complete_check(client, checked, &report, &parts.join("\n\n"), out).await?;
+    let check = checked.map(|name| Box::pin(check_with_progress(client, name)));
+    print_with_check(check, &report, &parts.join("\n\n"), out).await?;
     report.paused_notice.as_deref().into_iter().for_each(warn);
     let Some(failed) = report.attempts.iter().find(|attempt| !attempt.accepted) else { return Ok(()) };
     let reason = failed.error.as_deref().unwrap_or("not accepted");

@@ -103,7 +103,8 @@ pub(super) async fn added(
     }
     let text = suggestions::complete(&with_consequences(parts, saved));
     let checked = endpoint.record.options.expect_status.is_some().then_some(endpoint.record.name.as_str());
-    print_with_check(client, checked, &AddedEndpoint { saved, secret_source }, &text, out).await
+    let check = checked.map(|name| Box::pin(client.check_builds(name)));
+    print_with_check(check, &AddedEndpoint { saved, secret_source }, &text, out).await
 }
 
 pub(super) fn rotated(saved: &SavedEndpoint, out: Out) -> Result<(), CliError> {
