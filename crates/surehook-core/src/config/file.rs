@@ -171,16 +171,16 @@ section! {
     }
 }
 
-/// Retention of finished events and deliveries.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct RetentionConfig {
-    /// Days to keep finished events and deliveries. Also `--retention-days`.
-    pub published_days: u16,
-    /// Days to keep response bodies.
-    pub attempt_bodies_days: u16,
-    /// Seconds between runs.
-    pub every_s: u64,
+section! {
+    /// Retention of finished events and deliveries.
+    pub struct RetentionConfig {
+        /// Days to keep finished events and deliveries. Also `--retention-days`.
+        pub published_days: u16 = RetentionSettings::default().published_days,
+        /// Days to keep response bodies.
+        pub attempt_bodies_days: u16 = RetentionSettings::default().attempt_bodies_days,
+        /// Seconds between runs.
+        pub every_s: u64 = RetentionSettings::default().every.as_secs(),
+    }
 }
 
 section! {
@@ -210,13 +210,6 @@ section! {
     pub struct StopConfig {
         /// Seconds for running requests and pushes to finish.
         pub grace_s: u64 = 65,
-    }
-}
-
-impl Default for RetentionConfig {
-    fn default() -> Self {
-        let RetentionSettings { published_days, attempt_bodies_days, every } = RetentionSettings::default();
-        Self { published_days, attempt_bodies_days, every_s: every.as_secs() }
     }
 }
 
