@@ -53,6 +53,15 @@ pub trait RunStatement: Sql {
         async move { Ok(self.fetch_one(statement, params).await?.try_get(0)?) }
     }
 
+    /// Returns the first column of at most one row, or fails.
+    fn fetch_optional_value<T: FromSqlOwned>(
+        &self,
+        statement: &Statement,
+        params: Params<'_>,
+    ) -> impl Future<Output = Result<Option<T>, DatabaseError>> + Send {
+        async move { Ok(self.fetch_optional(statement, params).await?.map(|row| row.try_get(0)).transpose()?) }
+    }
+
     /// Returns the first column of every row.
     fn fetch_column<T: FromSqlOwned, All: FromIterator<T>>(
         &self,

@@ -14,8 +14,7 @@ pub async fn local_directory(database: &Database) -> Result<Option<PathBuf>, Dat
          WHERE name = 'data_directory'
            AND coalesce(inet_server_addr() << '127.0.0.0/8' OR inet_server_addr() = '::1', true)"
     );
-    let row = database.session().await?.fetch_optional(&FIND_DATA_DIRECTORY, &[]).await?;
-    Ok(row.map(|row| row.try_get::<_, String>(0)).transpose()?.map(PathBuf::from))
+    Ok(database.session().await?.fetch_optional_value::<String>(&FIND_DATA_DIRECTORY, &[]).await?.map(PathBuf::from))
 }
 
 /// The lower `CONNECTION LIMIT` of the role and the database, if one applies.

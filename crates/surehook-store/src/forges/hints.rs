@@ -57,6 +57,5 @@ pub(crate) async fn clear(client: &impl Sql, id: Uuid, started_at: Timestamp) ->
          WHERE repository_id = $1 AND changed_at IS NOT NULL
         RETURNING changed_at IS NOT NULL"
     );
-    let row = client.fetch_optional(&CLEAR_CHANGE, &[&id, &started_at]).await?;
-    Ok(row.map(|row| row.try_get::<_, bool>(0)).transpose()? == Some(true))
+    Ok(client.fetch_optional_value(&CLEAR_CHANGE, &[&id, &started_at]).await?.unwrap_or(false))
 }

@@ -67,8 +67,7 @@ pub async fn find_released(client: &impl Sql, base_url: &str, upstream_id: i64) 
          ORDER BY r.created_at DESC
          LIMIT 1"
     );
-    let row = client.fetch_optional(&FIND_RELEASED, &[&base_url, &upstream_id]).await?;
-    Ok(row.map(|row| row.try_get(0)).transpose()?)
+    client.fetch_optional_value(&FIND_RELEASED, &[&base_url, &upstream_id]).await
 }
 
 /// Inserts a repository without files, for [`link`] in the same transaction. Its first poll clones it.

@@ -104,8 +104,8 @@ impl Lease {
         let storage = &self.storage_id;
         let server = &self.server_id;
         let session = database.session().await?;
-        let row = session
-            .fetch_optional(
+        session
+            .fetch_optional_value(
                 &ACQUIRE_LEASE,
                 &[
                     storage,
@@ -121,8 +121,7 @@ impl Lease {
                     process,
                 ],
             )
-            .await?;
-        Ok(row.map(|row| row.try_get(0)).transpose()?)
+            .await
     }
 
     /// Aborts the captures that passed the fence in an earlier epoch. A frozen server would keep their rows locked.
@@ -221,8 +220,7 @@ pub async fn holder_at(database: &Database, storage_id: Uuid, root: &[u8]) -> Re
         SELECT process FROM storage_leases JOIN storages USING (storage_id)
          WHERE storage_id = $1 AND root = $2 AND process IS NOT NULL"
     );
-    let row = database.session().await?.fetch_optional(&FIND_HOLDER, &[&storage_id, &root]).await?;
-    Ok(row.map(|row| row.try_get(0)).transpose()?)
+    database.session().await?.fetch_optional_value(&FIND_HOLDER, &[&storage_id, &root]).await
 }
 
 /// Ends the lease of a process that no longer exists.

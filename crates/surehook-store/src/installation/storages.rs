@@ -108,12 +108,11 @@ pub async fn adopt_mirrors(
 /// It skips those that fail otherwise, whose receivers may clone from the mirror, or whose URL is a path on another machine.
 pub async fn mirror_to_take(database: &Database, storage_id: Uuid) -> Result<Option<Uuid>, DatabaseError> {
     statement!(CHOOSE_MIRROR = include_str!("sql/storages_choose_mirror.sql"), IS_LEASED);
-    let row = database
+    database
         .session()
         .await?
-        .fetch_optional(&CHOOSE_MIRROR, &[&storage_id, &ReasonCode::MirrorLocked.as_str()])
-        .await?;
-    Ok(row.map(|row| row.try_get(0)).transpose()?)
+        .fetch_optional_value(&CHOOSE_MIRROR, &[&storage_id, &ReasonCode::MirrorLocked.as_str()])
+        .await
 }
 
 /// Whether a repository is in this storage.

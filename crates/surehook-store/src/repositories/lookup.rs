@@ -13,8 +13,7 @@ pub async fn repository_id(database: &Database, name: &str) -> Result<Option<Uui
         SELECT repository_id FROM repositories WHERE name = $1
          ORDER BY state NOT IN ('deleted', 'detached') DESC, created_at DESC LIMIT 1"
     );
-    let row = session.fetch_optional(&FIND_REPOSITORY_ID, &[&name]).await?;
-    Ok(row.map(|row| row.try_get(0)).transpose()?)
+    session.fetch_optional_value(&FIND_REPOSITORY_ID, &[&name]).await
 }
 
 /// The ids and names of up to 10,000 repositories, by name.

@@ -65,8 +65,7 @@ pub async fn storage_at(database: &Database, node: &str, root: &[u8]) -> Result<
                           AND NOT EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id))
          ORDER BY s.updated_at DESC LIMIT 1"
     );
-    let row = session.fetch_optional(&FIND_STORAGE_AT, &[&node, &root]).await?;
-    Ok(row.map(|row| row.try_get(0)).transpose()?)
+    session.fetch_optional_value(&FIND_STORAGE_AT, &[&node, &root]).await
 }
 
 /// Whether this storage was ever served by any node.

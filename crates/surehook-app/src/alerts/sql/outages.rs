@@ -44,7 +44,7 @@ pub async fn served_until(client: &impl Sql, storage_id: Uuid) -> Result<Option<
         SELECT coalesce(l.expires_at, s.created_at) FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
          WHERE storage_id = $1"
     );
-    Ok(client.fetch_optional(&READ_SERVED_UNTIL, &[&storage_id]).await?.map(|row| row.try_get(0)).transpose()?)
+    client.fetch_optional_value(&READ_SERVED_UNTIL, &[&storage_id]).await
 }
 
 /// Records that a server has taken over a storage that had none since `served_until`. [`record_check`] misses such an

@@ -146,8 +146,7 @@ pub(crate) async fn resolve_commit(
          WHERE repository_id = $1 AND $2::text ~ '^[0-9a-f]{7,}$' AND sha BETWEEN $2 AND $2 || 'g'
         HAVING min(sha) = max(sha)"
     );
-    let row = database.session().await?.fetch_optional(&RESOLVE_PREFIX, &[&repository_id, &name]).await?;
-    Ok(row.map(|row| row.try_get(0)).transpose()?)
+    database.session().await?.fetch_optional_value(&RESOLVE_PREFIX, &[&repository_id, &name]).await
 }
 
 /// Whether a commit can exist although the repository on disk lacks it: it has a status, or the repository belongs to a

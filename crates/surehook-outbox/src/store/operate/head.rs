@@ -243,8 +243,7 @@ async fn lock(
     }
     if seq > done_seq + 1 {
         statement!(FIND_HEAD = "SELECT delivery_id FROM outbox_deliveries WHERE lane_id = $1 AND seq = $2");
-        let head = transaction.fetch_optional(&FIND_HEAD, &[&lane_id, &(done_seq + 1)]).await?;
-        let head = head.map(|row| row.try_get(0)).transpose()?;
+        let head = transaction.fetch_optional_value(&FIND_HEAD, &[&lane_id, &(done_seq + 1)]).await?;
         return Ok(Err(HeadOutcome::Behind { head, ahead: seq - done_seq - 1 }));
     }
     if let (Some(until), false) = (lane.try_get("leased_until")?, ignore_lease) {

@@ -127,8 +127,7 @@ pub async fn last_letter(client: &impl Sql, after: Uuid, size: i64) -> Result<Op
           FROM (SELECT delivery_id FROM outbox_dlq WHERE delivery_id > $1 ORDER BY delivery_id LIMIT $2) AS page
          ORDER BY delivery_id DESC LIMIT 1"
     );
-    let row = client.fetch_optional(&FIND_LAST_LETTER, &[&after, &size]).await?;
-    Ok(row.map(|row| row.try_get(0)).transpose()?)
+    client.fetch_optional_value(&FIND_LAST_LETTER, &[&after, &size]).await
 }
 
 /// Finds the pins of dead letters with `after` < id ≤ `until`.
