@@ -93,12 +93,6 @@ impl fmt::Display for RepoName {
     }
 }
 
-impl AsRef<str> for RepoName {
-    fn as_ref(&self) -> &str {
-        &self.0
-    }
-}
-
 fn check_segment(segment: &str, may_start_with_dot: bool) -> Result<(), NameError> {
     if segment.is_empty() {
         return Err(NameError::Empty);

@@ -155,7 +155,7 @@ impl TestApp {
                 }
             }
             // A failure is recorded in the remote.
-            let _ = Box::pin(poller.poll_reserved(&remote, mode, reservation)).await.expect("the poll is recorded");
+            let _ = Box::pin(poller.poll(&remote, mode, reservation)).await.expect("the poll is recorded");
         }
     }
 

@@ -12,7 +12,6 @@ use surehook_runtime::admission::MemoryRefusal;
 use surehook_store::pushes::search::{self, PushFilter};
 use surehook_store::repositories;
 use tokio::sync::Semaphore;
-use uuid::Uuid;
 
 pub use super::sql::statuses::StatusRepository;
 use super::sql::statuses::{self, CONTEXTS_MAX, NewStatus, PER_CONTEXT_MAX};
@@ -41,11 +40,6 @@ pub struct StatusReport {
 pub struct Reporter {
     app: App,
     actor: Actor,
-}
-
-/// The newest status of each of a commit's contexts. The caller checks that the repository is visible.
-pub(crate) async fn latest(app: &App, repository_id: Uuid, sha: &str) -> Result<Vec<CommitStatus>, AppError> {
-    Ok(statuses::latest(&app.database, repository_id, sha).await?)
 }
 
 impl Reporter {
@@ -183,7 +177,7 @@ impl Reporter {
     }
 
     pub async fn latest(&self, repository: &StatusRepository, sha: &str) -> Result<Vec<CommitStatus>, AppError> {
-        latest(&self.app, repository.repository_id, sha).await
+        Ok(statuses::latest(&self.app.database, repository.repository_id, sha).await?)
     }
 }
 

@@ -250,7 +250,7 @@ pub async fn advance(app: &App, name: &str) -> Result<ForgeView, AppError> {
         let mut polls = Vec::new();
         for remote in round {
             let Some(reservation) = budgets::reserve(&app.database, id, Priority::FirstFetch).await? else { break };
-            polls.push(poller.poll_reserved(remote, PollMode::Immediate, Some(reservation)));
+            polls.push(poller.poll(remote, PollMode::Immediate, Some(reservation)));
         }
         has_fetched |= !polls.is_empty();
         let polled = join_all(polls).await;

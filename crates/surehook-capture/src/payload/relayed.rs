@@ -68,10 +68,6 @@ impl<'a> Relayed<'a> {
         Self { subtype: Some(pull_subtype(forge, action).unwrap_or(event.name)), is_reconstructed: true, ..event }
     }
 
-    pub fn name(self) -> &'a str {
-        self.name
-    }
-
     pub fn is_reconstructed(self) -> bool {
         self.is_reconstructed
     }

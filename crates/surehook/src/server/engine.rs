@@ -41,7 +41,6 @@ pub(super) struct Engine {
     pub(super) loops: LoopHealth,
     /// The requests of the API and the dashboard, and a watchdog that has no thread of its own.
     pub(super) tasks: TaskTracker,
-    pub(super) liveness: Liveness,
     pub(super) problems: LocalProblems,
     /// A worker has none.
     storage: Option<Storage>,
@@ -132,20 +131,7 @@ impl Engine {
         };
         // No request is served until the start is complete.
         let ready = Arc::new(AtomicBool::new(true));
-        Ok(Self {
-            workers,
-            wake,
-            metrics,
-            loops,
-            tasks,
-            liveness,
-            problems,
-            storage,
-            keeper: None,
-            watchdog,
-            ready,
-            is_paused,
-        })
+        Ok(Self { workers, wake, metrics, loops, tasks, problems, storage, keeper: None, watchdog, ready, is_paused })
     }
 
     pub(super) fn start_health_checks(&self, database: &Database, config: &Config) {

@@ -331,7 +331,7 @@ async fn admit(database: &Database, due: &Due) -> Result<Admission, DatabaseErro
 async fn poll(poller: Poller, metrics: Metrics, remote: Remote, reservation: Option<Reservation>) -> bool {
     let repository = &remote.repository.name;
     let mode = if remote.signals > 0 { PollMode::Fetch } else { PollMode::Check };
-    let result = match poller.poll_reserved(&remote, mode, reservation).await {
+    let result = match poller.poll(&remote, mode, reservation).await {
         Ok(Ok(Synced { updated: 0, deleted: 0, .. })) => PollResult::Unchanged,
         Ok(Ok(Synced { updated, deleted, .. })) => {
             tracing::info!(repository, updated, deleted, "fetched from the remote");

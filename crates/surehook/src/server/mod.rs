@@ -172,7 +172,7 @@ impl Server {
             metrics: engine.metrics.clone(),
             problems: engine.problems.clone(),
             self_check: engine.loops.self_check.clone(),
-            scan_beat: engine.liveness.of("scan"),
+            scan_beat: engine.loops.liveness.of("scan"),
             is_paused,
         });
         let backend = Arc::new(backend::Backend::new(Arc::clone(&context)));

@@ -126,8 +126,7 @@ async fn update_selections(
     let mut selecting = Vec::new();
     for batch in endpoint_lists::all_batches(&app.database, false).await? {
         for endpoint in batch.read(&app.database, EndpointColumns::Subscription).await? {
-            if relayed_events(&endpoint).is_some_and(|(forge, names)| forge == format && names.contains(&event.name()))
-            {
+            if relayed_events(&endpoint).is_some_and(|(forge, names)| forge == format && names.contains(&event.name)) {
                 selecting.push((endpoint.endpoint_id, endpoint.updated_at));
             }
         }

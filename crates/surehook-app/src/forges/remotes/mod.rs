@@ -142,7 +142,8 @@ pub async fn fetch(app: &App, name: &str, request: FetchRemote) -> Result<Fetche
     let poller = poller(app).await?;
     let name = remote.repository.name.clone();
     let poll = async {
-        let outcome = poller.poll(&remote, if request.prune { PollMode::Prune } else { PollMode::Immediate }).await?;
+        let mode = if request.prune { PollMode::Prune } else { PollMode::Immediate };
+        let outcome = poller.poll(&remote, mode, None).await?;
         app.wake_workers().await;
         outcome.map_err(|error| fetch_error(&remote.settings.url, &error))
     };

@@ -71,12 +71,8 @@ impl Poller {
     /// to this one if the poll succeeds; otherwise nothing is recorded.
     ///
     /// The poll is charged to its connection's budget, but does not wait for it.
-    pub async fn poll(&self, remote: &Remote, mode: PollMode) -> Result<Result<Synced, PollError>, DatabaseError> {
-        self.poll_reserved(remote, mode, None).await
-    }
-
-    /// Like [`Self::poll`], with the requests that the caller has reserved in the connection's budget.
-    pub async fn poll_reserved(
+    /// `reservation` has the requests that the caller has reserved in it.
+    pub async fn poll(
         &self,
         remote: &Remote,
         mode: PollMode,
