@@ -46,6 +46,7 @@ use surehook_core::model::message::{Message, Part};
 use uuid::Uuid;
 
 use self::api::Api;
+use self::api::visibility::if_found;
 pub use self::api::visibility::if_visible;
 pub use self::changed_paths::ChangeSet;
 pub use self::credential::{AppKey, Credential};
@@ -199,18 +200,13 @@ impl Client {
 
     /// Whether the owner is an organization or group, and not a user.
     pub async fn is_organization(&self) -> Result<bool, ForgeError> {
-        match self.api.get(&self.dialect().organization_route(&self.settings.org), |_| Some(())).await {
-            Err(ForgeError::NotFound(_)) => Ok(false),
-            found => found.map(|_| true),
-        }
+        let route = self.dialect().organization_route(&self.settings.org);
+        Ok(if_found(self.api.get(&route, |_| Some(())).await)?.is_some())
     }
 
     /// The repository with this id, whoever owns it now. `None` if it is deleted, or hidden from the token.
     pub async fn repository(&self, id: i64) -> Result<Option<ForgeRepository>, ForgeError> {
-        match self.look_up(id).await {
-            Err(ForgeError::NotFound(_)) => Ok(None),
-            found => found,
-        }
+        Ok(if_found(self.look_up(id).await)?.flatten())
     }
 
     /// Like [`Self::repository`], but `None` only if the forge states that it takes no more pushes. A bare 404, which

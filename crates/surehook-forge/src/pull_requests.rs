@@ -9,6 +9,7 @@ use surehook_core::model::forges::comparison::{PullAction, PullState};
 
 use super::api::{Paging, escaped};
 use super::{Client, Dialect, line, time};
+use crate::api::visibility::if_found;
 use crate::dialect::fields::is_marked;
 use crate::dialect::pulls::{MissedChange, PullDetails, stack_base, state_of, whole_seconds};
 
@@ -157,10 +158,7 @@ impl Client {
 
     /// `None` if it does not exist, or the token cannot see it.
     pub(crate) async fn read_object(&self, route: &str) -> Result<Option<Value>, ForgeError> {
-        match self.api.get_once(route).await {
-            Err(ForgeError::NotFound(_)) => Ok(None),
-            read => read.map(Some),
-        }
+        if_found(self.api.get_once(route).await)
     }
 
     /// `None` if there are more than `pages_max`. With `oldest`, the newest must come first, and older ones are not read.

@@ -47,6 +47,14 @@ pub fn if_visible<T>(read: Result<T, ForgeError>) -> Result<Option<T>, ForgeErro
     }
 }
 
+/// Turns `NotFound` into `None`. Unlike [`if_visible`], it keeps a refusal as an error.
+pub(crate) fn if_found<T>(read: Result<T, ForgeError>) -> Result<Option<T>, ForgeError> {
+    match read {
+        Err(ForgeError::NotFound(_)) => Ok(None),
+        read => read.map(Some),
+    }
+}
+
 /// Extends the reason why check runs are invisible, after the workflow runs were refused too.
 pub(crate) fn without_actions(reason: &str) -> String {
     format!("GitHub Actions is invisible without read access to Actions, and {reason}")

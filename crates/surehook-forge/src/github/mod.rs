@@ -19,6 +19,7 @@ use surehook_core::model::forges::{
 use super::api::{Paging, VersionHeader, escaped};
 use super::dialect::{ForgeCommit, ReadFuture, ResultsFuture};
 use super::{ChangeSet, Client, CommitResults, Dialect, LatestRuns, Profile, line, text, time};
+use crate::api::visibility::if_found;
 
 const PAGING: Paging = Paging { parameter: "per_page", size: 100 };
 
@@ -173,10 +174,8 @@ impl Client {
 
     /// `None` while the app's webhook is inactive.
     async fn app_hook_url(&self) -> Result<Option<String>, ForgeError> {
-        match self.api.get("/app/hook/config", |fields| Some(text(&fields["url"]))).await {
-            Err(ForgeError::NotFound(_)) => Ok(None),
-            config => Ok(config?.body),
-        }
+        let config = if_found(self.api.get("/app/hook/config", |fields| Some(text(&fields["url"]))).await)?;
+        Ok(config.and_then(|config| config.body))
     }
 
     /// Prefers an active one.
