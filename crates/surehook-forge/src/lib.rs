@@ -134,20 +134,23 @@ impl Client {
 
     /// Charges this client's requests to a budget.
     #[must_use]
-    pub fn metered(self, meter: Arc<dyn Meter>) -> Self {
-        Self { api: Arc::new(self.api.metered(meter)), ..self }
+    pub fn metered(mut self, meter: Arc<dyn Meter>) -> Self {
+        Arc::make_mut(&mut self.api).meter = Some(meter);
+        self
     }
 
     /// A client for work that can wait. It is rate-limited while only a fifth of the forge's own limit is left.
     #[must_use]
-    pub fn keeping_reserve(self) -> Self {
-        Self { api: Arc::new(self.api.keeping_reserve()), ..self }
+    pub fn keeping_reserve(mut self) -> Self {
+        Arc::make_mut(&mut self.api).keeps_reserve = true;
+        self
     }
 
     /// A client whose requests wait for the end of a rate limit that is shorter than this, instead of failing.
     #[must_use]
-    pub fn with_patience(self, patience: Duration) -> Self {
-        Self { api: Arc::new(self.api.with_patience(patience)), ..self }
+    pub fn with_patience(mut self, patience: Duration) -> Self {
+        Arc::make_mut(&mut self.api).patience = patience;
+        self
     }
 
     /// Drops the shared clients of all other connections.

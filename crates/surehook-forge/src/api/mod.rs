@@ -106,10 +106,10 @@ pub(super) struct Api {
     installation: Arc<tokio::sync::Mutex<Installation>>,
     http: Arc<ApiClient>,
     state: Arc<Mutex<State>>,
-    meter: Option<Arc<dyn Meter>>,
-    keeps_reserve: bool,
+    pub(super) meter: Option<Arc<dyn Meter>>,
+    pub(super) keeps_reserve: bool,
     /// A request waits for a rate limit that is shorter than this.
-    patience: Duration,
+    pub(super) patience: Duration,
 }
 
 #[derive(Default)]
@@ -144,21 +144,6 @@ impl Api {
             keeps_reserve: false,
             patience: Duration::ZERO,
         }
-    }
-
-    /// Shares the connections, the cache and the rate limit with `self`.
-    pub(super) fn metered(&self, meter: Arc<dyn Meter>) -> Self {
-        Self { meter: Some(meter), ..self.clone() }
-    }
-
-    /// Shares everything with `self`.
-    pub(super) fn keeping_reserve(&self) -> Self {
-        Self { keeps_reserve: true, ..self.clone() }
-    }
-
-    /// Shares everything with `self`.
-    pub(super) fn with_patience(&self, patience: Duration) -> Self {
-        Self { patience, ..self.clone() }
     }
 
     pub(super) fn clock(&self) -> Option<Timestamp> {
