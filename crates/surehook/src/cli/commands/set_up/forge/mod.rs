@@ -7,14 +7,13 @@ mod text;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use secrecy::ExposeSecret as _;
 use surehook_app::forges::{AUTOMATIC_INTERVAL, AddForge, RemoveForge, SyncForge, UpdateForge};
 use surehook_core::model::forges::{CloneUrlFrom, ForgeKind};
 
 use self::fetches::WaitArgs;
 pub(crate) use self::fetches::wait_for_fetches;
-use super::repo::follow::read_file;
-use crate::cli::arguments::values::{parse_s, read_secret_file};
+use super::repo::follow::{read_credential, read_file};
+use crate::cli::arguments::values::parse_s;
 use crate::cli::client::with_client;
 use crate::cli::globals::Globals;
 use crate::cli::output::{CliError, Out, tabulate};
@@ -229,11 +228,6 @@ impl SettingsArgs {
             ..UpdateForge::default()
         })
     }
-}
-
-async fn read_credential(file: Option<PathBuf>) -> Result<Option<String>, CliError> {
-    let Some(file) = file else { return Ok(None) };
-    Ok(Some(read_secret_file(file).await?.expose_secret().to_owned()))
 }
 
 fn parse_app_id(text: &str) -> Result<i64, &'static str> {

@@ -34,10 +34,7 @@ pub(super) struct AccessArgs {
 
 impl AccessArgs {
     pub(super) async fn read(self) -> Result<RemoteAccess, CliError> {
-        let token = match self.token_file {
-            Some(file) => Some(read_secret_file(file).await?.expose_secret().to_owned()),
-            None => None,
-        };
+        let token = read_credential(self.token_file).await?;
         if token.as_deref() == Some("") {
             return Err(CliError::new("The token file is empty.", "Omit --token-file for a public repository."));
         }
@@ -50,6 +47,11 @@ impl AccessArgs {
             allow_private: self.allow_private,
         })
     }
+}
+
+pub(crate) async fn read_credential(file: Option<PathBuf>) -> Result<Option<String>, CliError> {
+    let Some(file) = file else { return Ok(None) };
+    Ok(Some(read_secret_file(file).await?.expose_secret().to_owned()))
 }
 
 pub(crate) async fn read_file(path: Option<PathBuf>) -> Result<Option<String>, CliError> {

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use surehook_app::forges::remotes::{FetchRemote, FollowRemote, RemoteQuery, UpdateRemote};
 
 use self::access::AccessArgs;
-pub(crate) use self::access::read_file;
+pub(crate) use self::access::{read_credential, read_file};
 use crate::cli::arguments::values::parse_s;
 use crate::cli::client::Client;
 use crate::cli::output::{CliError, Out, page_request};
