@@ -293,7 +293,7 @@ impl Reading<'_, '_> {
         let unknown = files::Changes { truncated: true, ..files::Changes::default() };
         let parent_tree = match commit.parents.first() {
             None => None,
-            Some(parent) => match self.tree_of(*parent) {
+            Some(parent) => match self.objects.tree_of(*parent) {
                 Ok(tree) => Some(tree),
                 Err(reason) => {
                     self.incomplete(format!(
@@ -315,11 +315,6 @@ impl Reading<'_, '_> {
                 unknown
             }
         }
-    }
-
-    fn tree_of(&self, id: ObjectId) -> Result<ObjectId, Unreadable> {
-        let bytes = self.objects.commit(id)?;
-        object::commit(&bytes).map(|commit| commit.tree).ok_or(Unreadable::Damaged)
     }
 
     fn incomplete(&mut self, reason: String) {

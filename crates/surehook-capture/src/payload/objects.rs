@@ -109,6 +109,11 @@ impl<'repo> Objects<'repo> {
         }
     }
 
+    /// The id of a commit's tree.
+    pub(crate) fn tree_of(&self, commit: ObjectId) -> Result<ObjectId, Unreadable> {
+        Ok(object::commit(&self.commit(commit)?).ok_or(Unreadable::Damaged)?.tree)
+    }
+
     /// The entries of a tree.
     pub fn tree(&self, id: ObjectId) -> Result<Vec<object::TreeEntry>, Unreadable> {
         if id == ObjectId::empty_tree(self.kind()) {

@@ -132,7 +132,7 @@ pub fn file(git_dir: &Path, repository_id: Uuid, commit: &str, path: &str) -> Op
     let objects = Objects::new(&repository);
     let commit = ObjectId::from_hex(commit.as_bytes()).ok().filter(|id| id.kind() == repository.object_hash())?;
 
-    let mut id = object::commit(&objects.commit(commit).ok()?)?.tree;
+    let mut id = objects.tree_of(commit).ok()?;
     for name in path.split('/') {
         id = objects.tree(id).ok()?.into_iter().find(|entry| entry.name == name.as_bytes())?.id;
     }

@@ -44,7 +44,7 @@ fn changed_paths(objects: &mut Objects<'_>, head: ObjectId, base: ObjectId) -> O
 
 /// The files that differ between two commits. `None` if they cannot all be listed.
 pub(super) fn differing_paths(objects: &Objects<'_>, old: ObjectId, new: ObjectId) -> Option<Vec<String>> {
-    let tree = |id: ObjectId| Some(object::commit(&objects.commit(id).ok()?)?.tree);
+    let tree = |id: ObjectId| objects.tree_of(id).ok();
     let files_max = Limits::default().files_per_commit_max;
     let changes = files::compare(objects, Some(tree(old)?), Some(tree(new)?), files_max).ok()?;
     if changes.truncated {

@@ -16,8 +16,8 @@ use uuid::Uuid;
 
 use super::pull_request::merge_base;
 use crate::capture::directory;
+use crate::payload::files;
 use crate::payload::objects::Objects;
-use crate::payload::{files, object};
 
 /// The most files and subdirectories in the directory of the workflows.
 const ENTRIES_MAX: usize = 500;
@@ -126,15 +126,11 @@ impl WorkflowReader<'_> {
     /// `None` if the repository lacks it.
     fn commit(&self, hex: &str) -> Option<ObjectId> {
         let id = ObjectId::from_hex(hex.as_bytes()).ok().filter(|id| id.kind() == self.objects.kind())?;
-        self.tree_of(id).map(|_| id)
+        self.objects.tree_of(id).ok().map(|_| id)
     }
 
     fn branch(&self, name: &str) -> Option<ObjectId> {
         Some(self.repository.find_reference(format!("refs/heads/{name}").as_str()).ok()?.try_id()?.detach())
-    }
-
-    fn tree_of(&self, commit: ObjectId) -> Option<ObjectId> {
-        Some(object::commit(&self.objects.commit(commit).ok()?)?.tree)
     }
 
     /// For a forge that has compared `new` with one of the `old` commits.
@@ -144,7 +140,7 @@ impl WorkflowReader<'_> {
     }
 
     fn diff(&self, old: ObjectId, new: ObjectId) -> Option<ChangedFiles> {
-        let (old, new) = (self.tree_of(old)?, self.tree_of(new)?);
+        let (old, new) = (self.objects.tree_of(old).ok()?, self.objects.tree_of(new).ok()?);
         let changes = files::compare(&self.objects, Some(old), Some(new), CHANGED_FILES_MAX).ok()?;
         let [added, removed, modified] = [&changes.added, &changes.removed, &changes.modified]
             .map(|paths| paths.iter().map(|path| text(path)).collect());
@@ -153,7 +149,7 @@ impl WorkflowReader<'_> {
 
     /// `None` if the commit has no directory of workflows, or if the forges differ on which one they read.
     fn workflows(&self, commit: ObjectId) -> Option<Arc<WorkflowSet>> {
-        let root = self.tree_of(commit)?;
+        let root = self.objects.tree_of(commit).ok()?;
         let mut existing =
             self.dialect.directories().iter().filter_map(|path| Some((*path, self.subtree(root, path)?)));
         let (directory, tree) = existing.next()?;
