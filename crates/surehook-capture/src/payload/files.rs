@@ -60,13 +60,6 @@ struct Comparison<'objects, 'repo> {
     changes: Changes,
 }
 
-#[derive(Clone, Copy)]
-enum Change {
-    Added,
-    Removed,
-    Modified,
-}
-
 impl Comparison<'_, '_> {
     fn trees(
         &mut self,
@@ -121,9 +114,9 @@ impl Comparison<'_, '_> {
             entry.filter(|entry| !entry.is_tree()).map(|entry| (entry.canonical_mode(), entry.id))
         };
         match (file_of(old), file_of(new)) {
-            (Some(_), None) => self.record(Change::Removed, path),
-            (None, Some(_)) => self.record(Change::Added, path),
-            (Some(before), Some(after)) if before != after => self.record(Change::Modified, path),
+            (Some(_), None) => self.record(path, |changes| &mut changes.removed),
+            (None, Some(_)) => self.record(path, |changes| &mut changes.added),
+            (Some(before), Some(after)) if before != after => self.record(path, |changes| &mut changes.modified),
             _ => {}
         }
         let result = self.trees(tree_of(old), tree_of(new), path, depth + 1);
@@ -141,16 +134,12 @@ impl Comparison<'_, '_> {
         self.objects.tree(tree).map_err(|reason| (tree, reason))
     }
 
-    fn record(&mut self, change: Change, path: &[u8]) {
+    fn record(&mut self, path: &[u8], list: fn(&mut Changes) -> &mut Vec<Vec<u8>>) {
         self.listed_bytes += path.len();
         if self.changes.count() >= self.files_max || self.listed_bytes > LISTED_BYTES_MAX {
             self.changes.truncated = true;
             return;
         }
-        match change {
-            Change::Added => self.changes.added.push(path.to_vec()),
-            Change::Removed => self.changes.removed.push(path.to_vec()),
-            Change::Modified => self.changes.modified.push(path.to_vec()),
-        }
+        list(&mut self.changes).push(path.to_vec());
     }
 }
