@@ -184,7 +184,7 @@ impl Checker {
             let Some(update) = updates.iter().find(|update| update.target.event_id == attempt.event_id) else {
                 continue;
             };
-            let policy = policies.iter().find(|policy| policy.endpoint_id == attempt.endpoint_id);
+            let policy = BuildPolicy::find(policies, attempt.endpoint_id);
             if !policy.is_some_and(|policy| policy.expect_pull_requests.includes(update)) {
                 continue;
             }
@@ -213,7 +213,7 @@ impl Checker {
     async fn review_rescues(&mut self, policies: &[BuildPolicy], check: &BuildCheck) -> Result<(), DatabaseError> {
         for (endpoint_id, event_id) in rescues::unsent(&self.database, self.storage_id).await? {
             if let Some(build) = expected::find(&self.database, endpoint_id, event_id).await? {
-                let policy = policies.iter().find(|policy| policy.endpoint_id == endpoint_id);
+                let policy = BuildPolicy::find(policies, endpoint_id);
                 Rescues { database: &self.database, check }.review(&build, policy).await?;
             }
             self.keep_alive(check).await?;
@@ -235,7 +235,7 @@ impl Checker {
         // The builds are sorted by endpoint, repository and ref.
         let groups = Vec::from_iter(builds.chunk_by(|one, other| group_of(one) == group_of(other)));
         for group in groups {
-            if let Some(policy) = policies.iter().find(|policy| policy.endpoint_id == group[0].endpoint_id) {
+            if let Some(policy) = BuildPolicy::find(policies, group[0].endpoint_id) {
                 overdue.extend(self.examine(group, policy, check, queues).await?);
             }
         }

@@ -132,7 +132,7 @@ async fn read_connection(
 
     let mut failing = HashSet::new();
     for (index, read) in reads.iter().enumerate() {
-        let Some(policy) = policies.iter().find(|policy| policy.endpoint_id == read.build.endpoint_id) else {
+        let Some(policy) = BuildPolicy::find(policies, read.build.endpoint_id) else {
             continue;
         };
         match read_build(database, &mut reader, read, policy).await {

@@ -27,7 +27,7 @@ pub(crate) async fn find(database: &Database, policies: &[BuildPolicy]) -> Resul
     let by_endpoint = Vec::from_iter(misses.chunk_by(|one, other| one.endpoint_id == other.endpoint_id));
     let mut problems = Vec::new();
     for misses in &by_endpoint {
-        if let Some(policy) = policies.iter().find(|policy| policy.endpoint_id == misses[0].endpoint_id) {
+        if let Some(policy) = BuildPolicy::find(policies, misses[0].endpoint_id) {
             problems.push(Box::pin(problem(database, policy, misses, by_endpoint.len())).await?);
         }
     }

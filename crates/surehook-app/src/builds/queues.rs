@@ -26,7 +26,7 @@ impl<'a> Queues<'a> {
     ) -> Result<Self, DatabaseError> {
         let mut periods: HashMap<&str, (Timestamp, Timestamp)> = HashMap::new();
         for build in builds {
-            let Some(policy) = policy_of(policies, build) else { continue };
+            let Some(policy) = BuildPolicy::find(policies, build.endpoint_id) else { continue };
             let at = build.delivered_at;
             let (first, last) = periods.entry(&policy.host).or_insert((at, at));
             *first = at.min(*first);
@@ -63,7 +63,7 @@ pub(crate) async fn places(
 
     let queues = Queues::read(database, policies, &open, database_time(database).await?).await?;
     for build in open {
-        if let Some(policy) = policy_of(policies, build)
+        if let Some(policy) = BuildPolicy::find(policies, build.endpoint_id)
             && let Some(queue) = queues.of(policy)
         {
             let awaited = build.stored(queue.as_of).awaited(policy);
@@ -71,8 +71,4 @@ pub(crate) async fn places(
         }
     }
     Ok(places)
-}
-
-fn policy_of<'a>(policies: &'a [BuildPolicy], build: &ExpectedBuild) -> Option<&'a BuildPolicy> {
-    policies.iter().find(|policy| policy.endpoint_id == build.endpoint_id)
 }

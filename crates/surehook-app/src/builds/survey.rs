@@ -54,7 +54,7 @@ pub(super) async fn run_due(
     }
 
     for due in precedents::due(database, storage_id, &endpoint_ids).await? {
-        let Some(policy) = policies.iter().find(|policy| policy.endpoint_id == due.endpoint_id) else {
+        let Some(policy) = BuildPolicy::find(policies, due.endpoint_id) else {
             continue;
         };
         let outcome = match Box::pin(survey(database, &due, policy)).await {

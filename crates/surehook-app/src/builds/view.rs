@@ -106,7 +106,7 @@ pub(crate) async fn missing_build_notes(app: &App, event_id: Uuid) -> Result<Has
     let policies = build_policies::in_force(&app.database).await?;
     let mut notes = HashMap::new();
     for build in expected::of_event(&app.database, event_id).await? {
-        let policy = policies.iter().find(|policy| policy.endpoint_id == build.endpoint_id);
+        let policy = BuildPolicy::find(&policies, build.endpoint_id);
         let Some(policy) = policy.filter(|_| build.expectation.state == ExpectationState::Missing) else {
             continue;
         };

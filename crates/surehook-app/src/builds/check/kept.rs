@@ -46,7 +46,7 @@ pub(in crate::builds) async fn read_due(
     started: Instant,
 ) -> Result<(), DatabaseError> {
     for due in unbuilt_heads::due(database, storage_id, policies).await? {
-        let Some(policy) = policies.iter().find(|policy| policy.endpoint_id == due.head.found.endpoint_id) else {
+        let Some(policy) = BuildPolicy::find(policies, due.head.found.endpoint_id) else {
             continue;
         };
         unbuilt_heads::start_read(database, &due.head).await?;

@@ -144,6 +144,11 @@ macro_rules! define_policy {
 build_options!(define_policy);
 
 impl BuildPolicy {
+    /// The policy of an endpoint, if it is among `policies`.
+    pub fn find(policies: &[Self], endpoint_id: Uuid) -> Option<&Self> {
+        policies.iter().find(|policy| policy.endpoint_id == endpoint_id)
+    }
+
     /// The glob for the contexts that count.
     pub fn context(&self) -> &str {
         self.expect_status.as_deref().unwrap_or(ANY_CONTEXT)
