@@ -229,7 +229,7 @@ async fn remember(app: &App, endpoint: &Endpoint, request: &DismissBuilds) -> Re
     if build.expectation.started_at.is_some() {
         return Err(refusal("the CI server has started it, or a later one"));
     }
-    let mut missed = keys::find_missed(&app.database, &build).await?;
+    let mut missed = keys::find_missed(&app.database.session().await?, build.push.event_id, build.endpoint_id).await?;
     if request.similar {
         missed = missed.and_then(MissedUpdate::without_contexts);
     }

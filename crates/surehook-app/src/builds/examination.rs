@@ -170,7 +170,8 @@ pub(super) async fn learn(
 
 /// Those of a missed build outlast its event.
 async fn keys_of(database: &Database, build: &ExpectedBuild, update: &Update) -> Result<UpdateKeys, DatabaseError> {
-    match keys::find_missed(database, build).await? {
+    let stored = keys::find_missed(&database.session().await?, build.push.event_id, build.endpoint_id).await?;
+    match stored {
         Some(missed) => Ok(missed.keys),
         None => Ok(keys::of_update(database, update, None).await?.head),
     }

@@ -62,13 +62,6 @@ pub(crate) async fn save_missed(
 
 /// The facts that [`save_missed`] has stored for a build.
 pub(crate) async fn find_missed(
-    database: &Database,
-    build: &ExpectedBuild,
-) -> Result<Option<MissedUpdate>, DatabaseError> {
-    missed_at(&database.session().await?, build.push.event_id, build.endpoint_id).await
-}
-
-pub(super) async fn missed_at(
     client: &impl Sql,
     event_id: Uuid,
     endpoint_id: Uuid,

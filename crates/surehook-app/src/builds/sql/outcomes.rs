@@ -69,7 +69,7 @@ pub(crate) async fn missing_refs(
 
 /// Whether another update like this one would open no alert.
 async fn is_learned(client: &impl Sql, build: &AlertedBuild) -> Result<bool, DatabaseError> {
-    let Some(missed) = keys::missed_at(client, build.event_id, build.endpoint_id).await? else { return Ok(false) };
+    let Some(missed) = keys::find_missed(client, build.event_id, build.endpoint_id).await? else { return Ok(false) };
     if excuses::of_repository(client, build.endpoint_id, build.repository_id).await?.cover(&missed.keys) {
         return Ok(true);
     }
