@@ -46,6 +46,7 @@ use surehook_core::model::message::{Message, Part};
 use uuid::Uuid;
 
 use self::api::Api;
+use self::api::visibility::if_found;
 pub use self::api::visibility::if_visible;
 pub use self::changed_paths::ChangeSet;
 pub use self::credential::{AppKey, Credential};
@@ -133,20 +134,23 @@ impl Client {
 
     /// Charges this client's requests to a budget.
     #[must_use]
-    pub fn metered(self, meter: Arc<dyn Meter>) -> Self {
-        Self { api: Arc::new(self.api.metered(meter)), ..self }
+    pub fn metered(mut self, meter: Arc<dyn Meter>) -> Self {
+        Arc::make_mut(&mut self.api).meter = Some(meter);
+        self
     }
 
     /// A client for work that can wait. It is rate-limited while only a fifth of the forge's own limit is left.
     #[must_use]
-    pub fn keeping_reserve(self) -> Self {
-        Self { api: Arc::new(self.api.keeping_reserve()), ..self }
+    pub fn keeping_reserve(mut self) -> Self {
+        Arc::make_mut(&mut self.api).keeps_reserve = true;
+        self
     }
 
     /// A client whose requests wait for the end of a rate limit that is shorter than this, instead of failing.
     #[must_use]
-    pub fn with_patience(self, patience: Duration) -> Self {
-        Self { api: Arc::new(self.api.with_patience(patience)), ..self }
+    pub fn with_patience(mut self, patience: Duration) -> Self {
+        Arc::make_mut(&mut self.api).patience = patience;
+        self
     }
 
     /// Drops the shared clients of all other connections.
@@ -199,18 +203,13 @@ impl Client {
 
     /// Whether the owner is an organization or group, and not a user.
     pub async fn is_organization(&self) -> Result<bool, ForgeError> {
-        match self.api.get(&self.dialect().organization_route(&self.settings.org), |_| Some(())).await {
-            Err(ForgeError::NotFound(_)) => Ok(false),
-            found => found.map(|_| true),
-        }
+        let route = self.dialect().organization_route(&self.settings.org);
+        Ok(if_found(self.api.get(&route, |_| Some(())).await)?.is_some())
     }
 
     /// The repository with this id, whoever owns it now. `None` if it is deleted, or hidden from the token.
     pub async fn repository(&self, id: i64) -> Result<Option<ForgeRepository>, ForgeError> {
-        match self.look_up(id).await {
-            Err(ForgeError::NotFound(_)) => Ok(None),
-            found => found,
-        }
+        Ok(if_found(self.look_up(id).await)?.flatten())
     }
 
     /// Like [`Self::repository`], but `None` only if the forge states that it takes no more pushes. A bare 404, which

@@ -102,35 +102,27 @@ pub struct RepositoryOnDisk {
     pub origin: Origin,
 }
 
-/// How a repository was added, which determines whether it may contain surehook's lock file.
+/// How a repository was added, which determines what surehook may change in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Surehook created it: its git processes run under the shared lock.
+    /// surehook created it. Its stored path is relative to the storage, and git runs in it under the shared lock.
     Hosted,
-    /// It already existed, and only Git writes to it during a push.
+    /// It already existed. Its stored path is absolute, and only Git writes to it during a push.
     Imported,
 }
 
-/// The hash of object ids.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ObjectFormat {
-    /// 20 bytes.
-    #[default]
-    Sha1,
-    /// 32 bytes.
-    Sha256,
-}
-
-impl ObjectFormat {
-    /// The name used by Git and in the database.
-    #[must_use]
+impl Origin {
+    /// The value stored in the database.
     pub fn as_str(self) -> &'static str {
         match self {
-            Self::Sha1 => "sha1",
-            Self::Sha256 => "sha256",
+            Self::Hosted => "hosted",
+            Self::Imported => "imported",
         }
     }
 }
+
+/// The hash of object ids. It is displayed as Git and the database name it.
+pub type ObjectFormat = gix::hash::Kind;
 
 /// Why a request is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Finds the one update of a ref that an endpoint may get, and reads whether it is ready.
+//! Finds the one update of a ref that an endpoint may get, and decides whether it is ready.
 //!
 //! It reads the ref's pushes and not the endpoint's deliveries, because a push that a filter skips can still remove an
 //! earlier commit.
@@ -13,7 +13,7 @@ use surehook_core::model::deployments::{Readiness, keeps_previous_head};
 use surehook_core::model::endpoints::filter::PushFilter;
 use surehook_runtime::{Database, DatabaseError};
 
-use super::sql::{Decision, DeployedRef, Deployment, Push};
+use super::sql::{Decision, DeployedRef, Deployment, Push, latest_pushes};
 use crate::builds::{self, read_repository};
 
 /// One search for a ref's candidate.
@@ -44,20 +44,20 @@ pub(super) async fn decide(
         ends_rollback: false,
     };
     let mut expected_value = row.ref_value.clone();
-    for event_id in deployed.latest_pushes(database).await? {
+    for event_id in latest_pushes(database, std::slice::from_ref(deployed)).await?.concat() {
         let push = Push::read(database, event_id).await?;
         let Some(push) = push.filter(|push| Some(&push.event.after) == expected_value.as_ref()) else { break };
 
-        decision.readiness = Box::pin(search.readiness(&push)).await?;
+        decision.readiness = Box::pin(search.examine(&push)).await?;
         decision.head_sequence = decision.head_sequence.max(push.event.sequence);
         decision.commits.extend([&push.event.after, push.commit().unwrap_or_default()].map(String::from));
-        let is_passed_over = decision.readiness.state == Unneeded && keeps_previous_head(&push.event);
+        let is_skipped = decision.readiness.state == Unneeded && keeps_previous_head(&push.event);
         if decision.readiness.may_be_unneeded && keeps_previous_head(&push.event) {
             decision.commits.push(push.event.before.clone());
         }
         expected_value = Some(push.event.before.clone());
         decision.candidate = Some(push);
-        if !is_passed_over {
+        if !is_skipped {
             break;
         }
     }
@@ -84,7 +84,7 @@ impl Search<'_> {
         Ok(read_repository(self.database, self.deployed.repository_id, read).await?.unwrap_or(false))
     }
 
-    async fn readiness(&self, push: &Push) -> Result<Readiness, DatabaseError> {
+    async fn examine(&self, push: &Push) -> Result<Readiness, DatabaseError> {
         let Self { database, row, .. } = *self;
         if push.event.sequence <= row.forced_sequence {
             return Ok(Readiness::new(Superseded, "superseded by a forced redelivery"));
@@ -103,7 +103,7 @@ impl Search<'_> {
             return Ok(Readiness::new(Held, "it cannot have a build"));
         };
         let mut readiness =
-            Box::pin(builds::readiness(database, self.deployed.endpoint_id, &update, row.as_of)).await?;
+            Box::pin(builds::survey_and_judge(database, self.deployed.endpoint_id, &update, row.as_of)).await?;
         if readiness.state == Stuck && row.sent_event_id == Some(push.event_id) {
             readiness.state = Held;
         }
@@ -126,12 +126,8 @@ impl Search<'_> {
             || push.event.branch().is_none()
             || self.row.requested_event_id == Some(push.event_id)
             || self.predates_restore(push);
-        let Some((base, head)) = self.row.base_sha.clone().zip(push.commit().map(String::from)) else {
-            return Ok(true);
-        };
-        if is_exempt {
-            return Ok(true);
-        }
+        let range = self.row.base_sha.clone().zip(push.commit().map(String::from));
+        let Some((base, head)) = range.filter(|_| !is_exempt) else { return Ok(true) };
         let read = move |git_dir: &Path, id| heads::changed_paths(git_dir, id, &base, &head);
         let paths = read_repository(self.database, self.deployed.repository_id, read).await?;
         Ok(paths.is_none_or(|paths| self.filter.selects_change(&Vec::from_iter(&paths))))

@@ -62,7 +62,7 @@ use self::remotes::hook::generate_secret;
 pub(crate) use self::removal::always_sending_endpoints;
 pub use self::requests::{AddForge, RemoveForge, SyncForge, UpdateForge};
 pub(crate) use self::views::SkippedRepository;
-pub use self::views::{ForgeHealth, ForgeView, RemovedForge, ReplacedBody, SavedForge};
+pub use self::views::{ForgeHealth, ForgeView, RemovedForge, SavedForge};
 use super::repositories::lifecycle::{self, DeleteRepository};
 use super::{App, AppError, WithWarnings};
 use crate::builds::sql::forge_statuses;
@@ -250,7 +250,7 @@ pub async fn advance(app: &App, name: &str) -> Result<ForgeView, AppError> {
         let mut polls = Vec::new();
         for remote in round {
             let Some(reservation) = budgets::reserve(&app.database, id, Priority::FirstFetch).await? else { break };
-            polls.push(poller.poll_reserved(remote, PollMode::Immediate, Some(reservation)));
+            polls.push(poller.poll(remote, PollMode::Immediate, Some(reservation)));
         }
         has_fetched |= !polls.is_empty();
         let polled = join_all(polls).await;

@@ -53,7 +53,7 @@ use surehook_runtime::supervision::loops::{Fault, caught};
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-pub use self::gate::{Gate, GateFuture, GatedRequest, Passage};
+pub use self::gate::{Admitted, Gate, GateFuture, GatedRequest, Passage};
 use self::handover::WorkerLink;
 use self::progress::WorkerProgress;
 pub use self::settings::{ObservedAttempt, Observer, WorkerSettings};
@@ -85,7 +85,7 @@ impl Worker {
     /// In a [copy of a database](crate::Error::DatabaseIsCopy), it logs a warning and delivers nothing until the copy is
     /// accepted.
     pub fn start(database: Database, settings: WorkerSettings, wake: Wake) -> Self {
-        let shared = Arc::new(Shared::new(database, settings, Arc::clone(wake.signals())));
+        let shared = Arc::new(Shared::new(database, settings, wake.clone()));
         let (reports, inbox) = reports::channel(shared.active_lanes_max());
         let (feed, requests) = feed::channel(shared.active_lanes_max());
 

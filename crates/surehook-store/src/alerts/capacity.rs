@@ -14,8 +14,7 @@ pub async fn local_directory(database: &Database) -> Result<Option<PathBuf>, Dat
          WHERE name = 'data_directory'
            AND coalesce(inet_server_addr() << '127.0.0.0/8' OR inet_server_addr() = '::1', true)"
     );
-    let row = database.session().await?.fetch_optional(&FIND_DATA_DIRECTORY, &[]).await?;
-    Ok(row.map(|row| row.try_get::<_, String>(0)).transpose()?.map(PathBuf::from))
+    Ok(database.session().await?.fetch_optional_value::<String>(&FIND_DATA_DIRECTORY, &[]).await?.map(PathBuf::from))
 }
 
 /// The lower `CONNECTION LIMIT` of the role and the database, if one applies.
@@ -26,13 +25,13 @@ pub async fn connection_limit(database: &Database) -> Result<Option<i32>, Databa
           FROM pg_roles AS r, pg_database AS d
          WHERE r.rolname = session_user AND NOT r.rolsuper AND d.datname = current_database()"
     );
-    Ok(database.session().await?.fetch_one(&READ_CONNECTION_LIMIT, &[]).await?.try_get(0)?)
+    database.session().await?.fetch_value(&READ_CONNECTION_LIMIT, &[]).await
 }
 
 /// Whether the database is a replica, or set to be read-only.
 pub async fn is_read_only(database: &Database) -> Result<bool, DatabaseError> {
     statement!(CHECK_READ_ONLY = "SELECT current_setting('transaction_read_only')::boolean");
-    Ok(database.session().await?.fetch_one(&CHECK_READ_ONLY, &[]).await?.try_get(0)?)
+    database.session().await?.fetch_value(&CHECK_READ_ONLY, &[]).await
 }
 
 /// Why the database accepts no writes, if it does not. Changes nothing.

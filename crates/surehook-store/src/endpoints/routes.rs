@@ -14,7 +14,7 @@ pub async fn is_repository_scope(client: &impl Sql, aggregate_id: Option<&str>) 
         CHECK_REPOSITORY_SCOPE = "
         SELECT $1::text IS NULL OR EXISTS (SELECT FROM repositories WHERE repository_id::text = $1)"
     );
-    Ok(client.fetch_one(&CHECK_REPOSITORY_SCOPE, &[&aggregate_id]).await?.try_get(0)?)
+    client.fetch_value(&CHECK_REPOSITORY_SCOPE, &[&aggregate_id]).await
 }
 
 /// An endpoint that selects a repository's pushes, or only other events of its forge.
@@ -47,7 +47,7 @@ pub async fn has_repositories(client: &impl Sql) -> Result<bool, DatabaseError> 
     statement!(
         HAS_REPOSITORIES = "SELECT EXISTS (SELECT FROM repositories WHERE state NOT IN ('deleted', 'detached'))"
     );
-    Ok(client.fetch_one(&HAS_REPOSITORIES, &[]).await?.try_get(0)?)
+    client.fetch_value(&HAS_REPOSITORIES, &[]).await
 }
 
 /// For each of these endpoints that subscribes to a repository with refs of reviews, one such ref of each namespace.

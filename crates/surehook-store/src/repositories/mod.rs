@@ -23,6 +23,8 @@ mod storages;
 pub mod watches;
 
 use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use strum::{Display, EnumString, IntoStaticStr};
 use surehook_core::model::alerts::kind_names;
 use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
 use surehook_core::model::message::ReasonCode;
@@ -30,32 +32,17 @@ use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, read_row
 use tokio_postgres::{Row, error::SqlState};
 use uuid::Uuid;
 
+pub use surehook_git::backend::Origin;
+
 pub use self::storages::{
     knows_storage, mark_storage_available, mark_storage_unavailable, register_storage, storage_at,
 };
 use super::alerts;
 
-/// How a repository was added, which determines what surehook may change in it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
-    /// surehook created it; its path is relative to the root of the storage.
-    Hosted,
-    /// It already existed; its path is absolute.
-    Imported,
-}
-
-impl Origin {
-    /// The value stored in the database.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Hosted => "hosted",
-            Self::Imported => "imported",
-        }
-    }
-}
-
 /// The lifecycle state of a repository.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Display, EnumString, IntoStaticStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum RepositoryState {
     /// Registered, but its directory is not in place yet.
     Creating,
@@ -73,25 +60,10 @@ pub enum RepositoryState {
     Detached,
 }
 
-const STATES: [(RepositoryState, &str); 7] = [
-    (RepositoryState::Creating, "creating"),
-    (RepositoryState::Active, "active"),
-    (RepositoryState::Unavailable, "unavailable"),
-    (RepositoryState::Held, "held"),
-    (RepositoryState::Deleting, "deleting"),
-    (RepositoryState::Deleted, "deleted"),
-    (RepositoryState::Detached, "detached"),
-];
-
 impl RepositoryState {
     /// The value stored in the database.
     pub fn as_str(self) -> &'static str {
-        STATES.iter().find(|(state, _)| *state == self).map_or("", |(_, text)| text)
-    }
-
-    /// Parses a value stored in the database.
-    pub fn parse(text: &str) -> Option<Self> {
-        STATES.iter().find(|(_, known)| *known == text).map(|(state, _)| *state)
+        self.into()
     }
 
     /// Whether captures are attempted in this state.
@@ -167,8 +139,8 @@ pub struct NewRepository<'a> {
     pub path: &'a [u8],
     /// Hosted or imported.
     pub origin: Origin,
-    /// `sha1` or `sha256`.
-    pub object_format: &'a str,
+    /// The hash of its object ids.
+    pub object_format: gix::hash::Kind,
 }
 
 /// The outcome of [`insert_creating`].
@@ -197,7 +169,14 @@ pub async fn insert(client: &impl Sql, new: &NewRepository<'_>) -> Result<Insert
     let result = client
         .run(
             &INSERT_REPOSITORY,
-            &[&new.repository_id, &new.name, &new.storage_id, &new.path, &new.origin.as_str(), &new.object_format],
+            &[
+                &new.repository_id,
+                &new.name,
+                &new.storage_id,
+                &new.path,
+                &new.origin.as_str(),
+                &new.object_format.to_string(),
+            ],
         )
         .await;
     match result {
@@ -429,7 +408,7 @@ pub(super) fn from_row(row: &Row) -> Result<Repository, DatabaseError> {
         repository_id, name, storage_id, path, state_reason, object_format, last_sequence, sequence_epoch,
         last_commit_sha, last_pushed_at, created_at, updated_at;
         origin: if origin == "imported" { Origin::Imported } else { Origin::Hosted },
-        state: RepositoryState::parse(state)
+        state: state.parse().ok()
             .ok_or_else(|| DatabaseError::Unsuitable(format!("unknown repository state: {state}")))?,
     }))
 }

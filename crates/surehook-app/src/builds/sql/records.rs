@@ -5,7 +5,7 @@
 use jiff::Timestamp;
 use surehook_core::model::builds::record::BuildRecord;
 use surehook_runtime::postgres::session::Params;
-use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, statement};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -97,7 +97,7 @@ pub(crate) async fn change(
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     let lock_name = format!("record of {repository_id} at {endpoint_id}");
-    let now = transaction.fetch_one(&LOCK_RECORD, &[&lock_name]).await?.try_get(0)?;
+    let now = transaction.fetch_value(&LOCK_RECORD, &[&lock_name]).await?;
 
     let before = find(&transaction, endpoint_id, repository_id).await?;
     let mut after = before.clone().for_glob(glob);
@@ -132,10 +132,5 @@ fn read_record(row: &Row) -> Result<BuildRecord, DatabaseError> {
 }
 
 fn read_summary(row: &Row) -> Result<RecordSummary, DatabaseError> {
-    Ok(RecordSummary {
-        endpoint_id: row.try_get("endpoint_id")?,
-        repository_id: row.try_get("repository_id")?,
-        repository: row.try_get("repository")?,
-        record: read_record(row)?,
-    })
+    Ok(read_row!(row => RecordSummary { endpoint_id, repository_id, repository; record: read_record(row)? }))
 }

@@ -55,16 +55,23 @@ pub(crate) enum ReadPermit {
     BudgetSpent,
 }
 
+statement!(REQUEST_READ = include_str!("status_reads_request.sql"));
+
 /// Asks for a read. It is made once a build of the commit is expected, which may be after this call. The request
 /// remains until a read that started after it has been stored.
 pub(crate) async fn request(client: &impl Sql, repository_id: Uuid, sha: &str) -> Result<(), DatabaseError> {
-    statement!(
-        REQUEST_READ = "
-        INSERT INTO status_reads (repository_id, sha, requested_at) VALUES ($1, $2, clock_timestamp())
-            ON CONFLICT (repository_id, sha) DO UPDATE
-           SET requested_at = excluded.requested_at, changed_at = excluded.changed_at"
-    );
-    client.run(&REQUEST_READ, &[&repository_id, &sha]).await.map(drop)
+    client.run(&REQUEST_READ, &[&repository_id, &sha, &None::<Timestamp>]).await.map(drop)
+}
+
+/// Like [`request`], for a caller that keeps asking, because a forge may send no webhook for a rerun. The reads become
+/// rarer as the push ages. Does nothing unless the repository is on a forge.
+pub(crate) async fn request_again(
+    client: &impl Sql,
+    repository_id: Uuid,
+    sha: &str,
+    pushed_at: Timestamp,
+) -> Result<(), DatabaseError> {
+    client.run(&REQUEST_READ, &[&repository_id, &sha, &pushed_at]).await.map(drop)
 }
 
 /// Like [`request`], unless a read of the commit is known to have succeeded. Returns whether one is needed.
@@ -88,8 +95,7 @@ pub(crate) async fn requested(database: &Database, storage_id: Uuid) -> Result<V
             RETRY_AFTER_S = Work::StatusRead.rules().backoff_max.as_secs();
         shapes = [list_requested_reads()];
     }
-    let rows = database.session().await?.fetch_all(&list_requested_reads(), &[&storage_id]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    database.session().await?.fetch_pairs(&list_requested_reads(), &[&storage_id]).await
 }
 
 /// `None` unless a connection follows the repository.

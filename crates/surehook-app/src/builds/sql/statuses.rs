@@ -146,8 +146,7 @@ pub(crate) async fn resolve_commit(
          WHERE repository_id = $1 AND $2::text ~ '^[0-9a-f]{7,}$' AND sha BETWEEN $2 AND $2 || 'g'
         HAVING min(sha) = max(sha)"
     );
-    let row = database.session().await?.fetch_optional(&RESOLVE_PREFIX, &[&repository_id, &name]).await?;
-    Ok(row.map(|row| row.try_get(0)).transpose()?)
+    database.session().await?.fetch_optional_value(&RESOLVE_PREFIX, &[&repository_id, &name]).await
 }
 
 /// Whether a commit can exist although the repository on disk lacks it: it has a status, or the repository belongs to a
@@ -162,7 +161,7 @@ pub(crate) async fn may_exist_elsewhere(
         SELECT EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1 AND sha = $2)
             OR EXISTS (SELECT FROM remotes WHERE repository_id = $1 AND connection_id IS NOT NULL)"
     );
-    Ok(database.session().await?.fetch_one(&CHECK_COMMIT_ELSEWHERE, &[&repository_id, &sha]).await?.try_get(0)?)
+    database.session().await?.fetch_value(&CHECK_COMMIT_ELSEWHERE, &[&repository_id, &sha]).await
 }
 
 /// The columns of `commit_statuses` that [`from_row`] needs. `facts::REPORT_COLUMNS` must include them.

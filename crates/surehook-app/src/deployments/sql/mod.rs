@@ -7,13 +7,14 @@ use jiff::Timestamp;
 use surehook_core::model::builds::short_ref_name;
 use surehook_core::model::deployments::{DeploymentState, Readiness};
 use surehook_core::model::pushes::payload::PushEvent;
+use surehook_core::text::text;
 use surehook_outbox::store::operate::outdated::tags::TAG_VERSION;
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::postgres::session::Params;
 use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
 
-use crate::builds::sql::events::{IS_PUSH_TO_REF, inspect_pushes};
+use crate::builds::sql::events::{ASKED, IS_PUSH_TO_ASKED_REF, inspect_pushes};
 
 const STUCK_MAX: u32 = 1_000;
 const DECISION_AGE_MAX_S: u32 = 10;
@@ -51,6 +52,14 @@ pub(super) struct Push {
     pub(super) event_id: Uuid,
     pub(super) pushed_at: Timestamp,
     pub(super) event: PushEvent,
+}
+
+/// A request whose start is recorded. It keeps only a few fields of its push, which can be large.
+pub(super) struct StartedRequest {
+    deployed: DeployedRef,
+    event_id: Uuid,
+    sequence: i64,
+    commit: Option<String>,
 }
 
 /// A row of `deployments`, whose comments describe the fields, with the facts around it.
@@ -163,7 +172,9 @@ impl DeployedRef {
         let Some(row) = database.session().await?.fetch_optional(&READ_DEPLOYMENT, params).await? else {
             return Ok(None);
         };
-        let state = row.try_get::<_, &str>("state")?.parse().unwrap_or(DeploymentState::Waiting);
+        let name: &str = row.try_get("state")?;
+        let unknown = |_| DatabaseError::Unsuitable(format!("invalid state {name:?} in the table deployments"));
+        let state = name.parse().map_err(unknown)?;
         Ok(Some(read_row!(row => Deployment {
             as_of, revision, started_at, detail, event_id, sequence, commit_sha, head_sequence, commits,
             requested_event_id, requested_sequence, base_sha, sent_event_id, forced_delivery_ids, forced_sequence,
@@ -177,23 +188,6 @@ impl DeployedRef {
         statement!(ASK_FOR_DECISION = include_str!("ask.sql"), TAG_VERSION);
         let params: Params<'_> = &[&self.endpoint_id, &self.repository_id, &self.name, &push.name, &push.before];
         client.run(&ASK_FOR_DECISION, params).await.map(drop)
-    }
-
-    /// The events of the ref's latest pushes, newest first, whichever endpoints they were for.
-    pub(super) async fn latest_pushes(&self, database: &Database) -> Result<Vec<Uuid>, DatabaseError> {
-        // Times can be equal, or go back with the clock, so the numbers decide the order.
-        statement!(
-            LIST_LATEST_PUSHES = "
-            SELECT event_id FROM (SELECT event_id, padded_sequence FROM surehook_push_events WHERE {IS_PUSH_TO_REF}
-                                   ORDER BY created_at DESC FETCH FIRST {PUSHES_MAX} ROWS WITH TIES) AS latest
-             ORDER BY padded_sequence DESC LIMIT {PUSHES_MAX}",
-            IS_PUSH_TO_REF,
-            PUSHES_MAX
-        );
-        let name = String::from_utf8_lossy(&self.name);
-        let params: Params<'_> = &[&self.repository_id, &Timestamp::UNIX_EPOCH, &name.as_bytes()];
-        let rows = fetch_planned(Plan::Indexed, database, &LIST_LATEST_PUSHES, params).await?;
-        rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
     }
 
     /// Complements [`Deployment::higher_tag`].
@@ -288,26 +282,6 @@ impl DeployedRef {
         Ok(database.session().await?.fetch_optional(&START_REQUEST, params).await?.is_some())
     }
 
-    /// Idempotent. The decider looks again soon, because a newer push may have superseded a request that has failed.
-    pub(super) async fn end_request(
-        &self,
-        database: &Database,
-        push: &Push,
-        is_accepted: bool,
-    ) -> Result<(), DatabaseError> {
-        statement!(END_REQUEST = include_str!("end_request.sql"));
-        let params: Params<'_> = &[
-            &self.endpoint_id,
-            &self.repository_id,
-            &self.name,
-            &push.event_id,
-            &push.event.sequence,
-            &push.commit(),
-            &is_accepted,
-        ];
-        database.session().await?.run(&END_REQUEST, params).await.map(drop)
-    }
-
     /// Lets these deliveries pass, and supersedes every push so far. The row must exist.
     pub(super) async fn force(&self, client: &impl Sql, delivery_ids: &[Uuid]) -> Result<(), DatabaseError> {
         statement!(
@@ -322,12 +296,29 @@ impl DeployedRef {
     }
 }
 
-/// Keeps reading the statuses of a push that could still be sent, if its repository is on a forge.
-pub(super) async fn request_read(database: &Database, push: &Push) -> Result<(), DatabaseError> {
-    statement!(REQUEST_READ = include_str!("request_read.sql"));
-    let Some(commit) = push.commit() else { return Ok(()) };
-    let params: Params<'_> = &[&push.event.repository.id, &commit, &push.pushed_at];
-    database.session().await?.run(&REQUEST_READ, params).await.map(drop)
+impl StartedRequest {
+    pub(super) fn new(deployed: DeployedRef, push: &Push) -> Self {
+        let commit = push.commit().map(String::from);
+        Self { deployed, event_id: push.event_id, sequence: push.event.sequence, commit }
+    }
+
+    /// Idempotent. The decider checks again soon, because a newer push may have superseded a request that has failed.
+    pub(super) async fn record_end(&self, database: &Database, is_accepted: bool) -> Result<(), DatabaseError> {
+        statement!(END_REQUEST = include_str!("end_request.sql"));
+        let Self { deployed: DeployedRef { endpoint_id, repository_id, name }, event_id, sequence, commit } = self;
+        let params: Params<'_> = &[endpoint_id, repository_id, name, event_id, sequence, commit, &is_accepted];
+        database.session().await?.run(&END_REQUEST, params).await.map(drop)
+    }
+}
+
+/// For each ref, the events of its latest pushes, newest first, whichever endpoints they were for.
+pub(super) async fn latest_pushes(database: &Database, refs: &[DeployedRef]) -> Result<Vec<Vec<Uuid>>, DatabaseError> {
+    statement!(LIST_LATEST_PUSHES = include_str!("latest_pushes.sql"), ASKED, IS_PUSH_TO_ASKED_REF, PUSHES_MAX);
+    let repository_ids = Vec::from_iter(refs.iter().map(|deployed| deployed.repository_id));
+    let names = Vec::from_iter(refs.iter().map(|deployed| text(&deployed.name).into_bytes()));
+    let params: Params<'_> = &[&repository_ids, &vec![Timestamp::UNIX_EPOCH; refs.len()], &names];
+    let rows = fetch_planned(Plan::Indexed, database, &LIST_LATEST_PUSHES, params).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// Whether a deployment waits for a read of statuses that has not started.
@@ -338,7 +329,7 @@ pub(crate) async fn awaits_read(database: &Database) -> Result<bool, DatabaseErr
                         WHERE d.due_at IS NOT NULL AND q.sha = ANY (d.commits)
                           AND q.requested_at > greatest(q.started_at, now() - interval '10 seconds'))"
     );
-    Ok(database.session().await?.fetch_one(&AWAITS_READ, &[]).await?.try_get(0)?)
+    database.session().await?.fetch_value(&AWAITS_READ, &[]).await
 }
 
 /// Those of these endpoints that send `latest` or `if-passed`.
@@ -347,8 +338,7 @@ pub(crate) async fn deploying(database: &Database, endpoint_ids: &[Uuid]) -> Res
         LIST_DEPLOYING =
             "SELECT endpoint_id FROM endpoints WHERE endpoint_id = ANY ($1) AND send IN ('latest', 'if-passed')"
     );
-    let rows = database.session().await?.fetch_all(&LIST_DEPLOYING, &[&endpoint_ids]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    database.session().await?.fetch_column(&LIST_DEPLOYING, &[&endpoint_ids]).await
 }
 
 /// The pending deliveries of an event at an endpoint. A rollback can add one beside a retry.
@@ -393,13 +383,16 @@ pub(crate) async fn last_sent(database: &Database, endpoint_id: Uuid) -> Result<
     statement!(LIST_LAST_SENT = include_str!("last_sent.sql"), REFS_SHOWN);
     let rows = database.session().await?.fetch_all(&LIST_LAST_SENT, &[&endpoint_id]).await?;
 
+    let mut refs = Vec::new();
+    for row in &rows {
+        refs.push(read_row!(row => DeployedRef { repository_id; endpoint_id, name: row.try_get("ref")? }));
+    }
+
     let mut found = Vec::new();
-    for row in rows {
-        let deployed = read_row!(row => DeployedRef { repository_id; endpoint_id, name: row.try_get("ref")? });
+    for (row, pushes) in rows.iter().zip(latest_pushes(database, &refs).await?) {
         let sent_event_id: Option<Uuid> = row.try_get("sent_event_id")?;
-        let pushes = deployed.latest_pushes(database).await?;
         let pushes_ahead = pushes.into_iter().take_while(|&event_id| Some(event_id) != sent_event_id).count();
-        let ref_name = String::from_utf8_lossy(&deployed.name).into_owned();
+        let ref_name = text(row.try_get("ref")?);
         found.push(read_row!(row => LastSent { repository, commit, sent_at, reason; ref_name, pushes_ahead }));
     }
     Ok(found)

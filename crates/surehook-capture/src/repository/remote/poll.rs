@@ -11,7 +11,6 @@ use secrecy::SecretString;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::forges::budget::GIT_REFUSAL_HOLD;
 use surehook_core::model::forges::remote::{PollError, RemoteProblem};
-use surehook_git::backend::ObjectFormat;
 use surehook_git::command::Git;
 use surehook_git::remote::{RefValues, Upstream};
 use surehook_runtime::{DatabaseError, admission};
@@ -72,12 +71,8 @@ impl Poller {
     /// to this one if the poll succeeds; otherwise nothing is recorded.
     ///
     /// The poll is charged to its connection's budget, but does not wait for it.
-    pub async fn poll(&self, remote: &Remote, mode: PollMode) -> Result<Result<Synced, PollError>, DatabaseError> {
-        self.poll_reserved(remote, mode, None).await
-    }
-
-    /// Like [`Self::poll`], with the requests that the caller has reserved in the connection's budget.
-    pub async fn poll_reserved(
+    /// `reservation` has the requests that the caller has reserved in it.
+    pub async fn poll(
         &self,
         remote: &Remote,
         mode: PollMode,
@@ -256,8 +251,7 @@ impl Poller {
     async fn with_hash(&self, remote: &Remote, hash: gix::hash::Kind) -> Result<Remote, PollError> {
         if hash != remote.repository.hash_kind() {
             let session = self.storage.database.session().await.map_err(PollError::local)?;
-            let format = if hash == gix::hash::Kind::Sha256 { ObjectFormat::Sha256 } else { ObjectFormat::Sha1 };
-            members::set_object_format(&session, remote.repository.repository_id, format.as_str())
+            members::set_object_format(&session, remote.repository.repository_id, &hash.to_string())
                 .await
                 .map_err(PollError::local)?;
         }

@@ -243,8 +243,7 @@ async fn lock(
     }
     if seq > done_seq + 1 {
         statement!(FIND_HEAD = "SELECT delivery_id FROM outbox_deliveries WHERE lane_id = $1 AND seq = $2");
-        let head = transaction.fetch_optional(&FIND_HEAD, &[&lane_id, &(done_seq + 1)]).await?;
-        let head = head.map(|row| row.try_get(0)).transpose()?;
+        let head = transaction.fetch_optional_value(&FIND_HEAD, &[&lane_id, &(done_seq + 1)]).await?;
         return Ok(Err(HeadOutcome::Behind { head, ahead: seq - done_seq - 1 }));
     }
     if let (Some(until), false) = (lane.try_get("leased_until")?, ignore_lease) {
@@ -254,6 +253,6 @@ async fn lock(
         HAS_ENDED =
             "SELECT EXISTS (SELECT 1 FROM outbox_attempts WHERE lane_id = $1 AND seq = $2 AND ends IS NOT NULL)"
     );
-    let head_ended = transaction.fetch_one(&HAS_ENDED, &[&lane_id, &seq]).await?.try_get(0)?;
+    let head_ended = transaction.fetch_value(&HAS_ENDED, &[&lane_id, &seq]).await?;
     Ok(Ok(Lane { lane_id, blocked: lane.try_get("blocked")?, is_parked: lane.try_get("is_parked")?, head_ended }))
 }

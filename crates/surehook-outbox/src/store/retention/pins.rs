@@ -87,8 +87,7 @@ pub async fn lanes_page(session: &Session, after: i64, size: i64) -> Result<Opti
         SELECT max(lane_id)
           FROM (SELECT lane_id FROM outbox_lanes WHERE lane_id > $1 ORDER BY lane_id LIMIT $2) AS page"
     );
-    let row = session.fetch_one(&FIND_LAST_LANE, &[&after, &size]).await?;
-    Ok(row.try_get(0)?)
+    session.fetch_value(&FIND_LAST_LANE, &[&after, &size]).await
 }
 
 /// Finds the pins of lanes with `after` < id ≤ `until`. A delivery that ended at or after `ended_since` pins its week.
@@ -121,20 +120,14 @@ pub async fn by_older_partitions(
 }
 
 /// The last id of the next `size` dead letters after `after`, or `None` if there are none.
-pub async fn letters_page(session: &Session, after: Uuid, size: i64) -> Result<Option<Uuid>, DatabaseError> {
-    last_letter(session, after, size).await
-}
-
-/// Like [`letters_page`], also in a transaction.
-pub(super) async fn last_letter(client: &impl Sql, after: Uuid, size: i64) -> Result<Option<Uuid>, DatabaseError> {
+pub async fn last_letter(client: &impl Sql, after: Uuid, size: i64) -> Result<Option<Uuid>, DatabaseError> {
     statement!(
         FIND_LAST_LETTER = "
         SELECT delivery_id
           FROM (SELECT delivery_id FROM outbox_dlq WHERE delivery_id > $1 ORDER BY delivery_id LIMIT $2) AS page
          ORDER BY delivery_id DESC LIMIT 1"
     );
-    let row = client.fetch_optional(&FIND_LAST_LETTER, &[&after, &size]).await?;
-    Ok(row.map(|row| row.try_get(0)).transpose()?)
+    client.fetch_optional_value(&FIND_LAST_LETTER, &[&after, &size]).await
 }
 
 /// Finds the pins of dead letters with `after` < id ≤ `until`.
