@@ -108,6 +108,7 @@
 --  93. crates/surehook-outbox/migrations/m0244_enqueue_as_owner.sql
 --  94. crates/surehook-outbox/migrations/m0245_secret_tables.sql
 --  95. crates/surehook-outbox/migrations/m0262_gated_endpoints.sql
+--  96. crates/surehook-outbox/migrations/m0280_rotation_deadlines.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -279,6 +280,9 @@ CREATE TABLE endpoints (
     missed_since timestamp with time zone,
     -- It was added before 0.12.0, when the native format sent the refs of reviews by default.
     had_review_refs boolean NOT NULL DEFAULT false,
+    -- When the second secret becomes the only one. NULL if only a request finishes the rotation. Ignored without a
+    -- second secret.
+    rotation_ends_at timestamp with time zone,
     CONSTRAINT endpoints_pkey PRIMARY KEY (endpoint_id),
     CONSTRAINT endpoints_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT endpoints_accept_statuses_check CHECK ((200 <= ALL (accept_statuses)) AND (599 >= ALL (accept_statuses))
@@ -346,6 +350,8 @@ CREATE INDEX endpoints_by_listed_scope ON endpoints USING gin ((jsonb_path_query
 CREATE INDEX endpoints_by_lowercase_prefix ON endpoints USING gin ((lower(jsonb_path_query_array(scopes,
     '$[*]."prefix"'::jsonpath)::text COLLATE "C")::jsonb)) WITH (fastupdate=off) WHERE scopes IS NOT NULL;
 CREATE INDEX endpoints_by_owner ON endpoints (owner) WHERE owner IS NOT NULL;
+CREATE INDEX endpoints_by_rotation_end ON endpoints (rotation_ends_at) WHERE rotation_ends_at IS NOT NULL
+    AND state <> 'removed'::text;
 CREATE INDEX endpoints_by_scope ON endpoints (aggregate_id) WHERE state <> 'removed'::text;
 CREATE INDEX endpoints_by_scope_key ON endpoints (outbox_scope_key(state, aggregate_id, aggregate_group,
     scopes) COLLATE "C");
@@ -3928,6 +3934,7 @@ END $function$;
 --  90. crates/surehook-store/migrations/m0251_stack_bases.sql
 --  91. crates/surehook-store/migrations/m0252_recent_refs.sql
 --  92. crates/surehook-store/migrations/m0253_push_pages.sql
+--  93. crates/surehook-store/migrations/m0281_managing_tokens.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -5052,6 +5059,19 @@ CREATE TABLE missing_repositories (
     CONSTRAINT missing_repositories_pkey PRIMARY KEY (repository_id)
 );
 
+-- Limits the rate of the changes that the tokens of an owner request. The lock of a row orders that owner's new
+-- endpoints.
+CREATE TABLE owner_changes (
+    -- The tokens.owner.
+    owner text NOT NULL,
+    -- The requests in the current period.
+    changes integer NOT NULL,
+    -- One minute after the first of those requests.
+    period_ends_at timestamp with time zone NOT NULL,
+    CONSTRAINT owner_changes_pkey PRIMARY KEY (owner),
+    CONSTRAINT owner_changes_changes_check CHECK (changes > 0)
+);
+
 -- The polls that found pushes. Those pushes happened between the two times.
 CREATE TABLE poll_periods (
     -- The followed repository.
@@ -5747,10 +5767,16 @@ CREATE TABLE tokens (
     -- When a token that has an expiry was last offered for a push, also after that expiry. Updated at most once a
     -- minute.
     last_push_at timestamp with time zone,
-    -- The token can only read the endpoints with this endpoints.owner, and their deliveries. NULL for other tokens.
+    -- The token is only for the endpoints with this endpoints.owner, and their deliveries. NULL for other tokens.
     owner text,
+    -- Whether an owner's token can also change those endpoints, and send their deliveries again.
+    manage boolean NOT NULL DEFAULT false,
+    -- The names and globs of the event types that a managing token can select.
+    event_types text[] NOT NULL DEFAULT '{}'::text[],
     CONSTRAINT tokens_pkey PRIMARY KEY (token_id),
     CONSTRAINT tokens_token_hash_key UNIQUE (token_hash),
+    CONSTRAINT tokens_manage_check CHECK (manage = (cardinality(event_types) > 0) AND (owner IS NOT NULL
+        OR NOT manage)),
     CONSTRAINT tokens_owner_check CHECK (owner IS NULL OR owner <> ''::text AND NOT is_admin),
     CONSTRAINT tokens_token_hash_check CHECK (octet_length(token_hash) = 32)
 );

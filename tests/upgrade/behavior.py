@@ -12,7 +12,7 @@ from typing import Any
 from comparison import differences
 from corrections import alert_fields
 from probe import Probe
-from scenario_1 import NEXT_SECRET, SECRET
+from scenario_1 import NEXT_SECRET, OWNED_SECRET, SECRET
 
 ARCHIVE = "behavior.tar.gz"
 ALERT_EVENT = "surehook.alert"
@@ -127,9 +127,10 @@ def signatures(request):
     headers, body = request["headers"], request["body"].encode()
     stamped = f"{headers['webhook-id']}.{headers['webhook-timestamp']}.".encode() + body
     found = {}
-    for secret in (SECRET, NEXT_SECRET):
+    for secret in (SECRET, NEXT_SECRET, OWNED_SECRET):
         for digest in ("sha256", "sha1"):
             found[hmac.digest(secret.encode(), body, digest).hex()] = f"<{digest} of the body with {secret}>"
-        signature = base64.b64encode(hmac.digest(secret.encode(), stamped, "sha256")).decode()
+        key = base64.b64decode(secret.removeprefix("whsec_")) if secret == OWNED_SECRET else secret.encode()
+        signature = base64.b64encode(hmac.digest(key, stamped, "sha256")).decode()
         found[signature] = f"<sha256 of the id, time and body with {secret}>"
     return found

@@ -5,6 +5,7 @@ import json
 from installation import http, wait_for
 
 SECRET, NEXT_SECRET = "fixture-secret", "fixture-next-secret"
+OWNED_SECRET = "whsec_ownedsecretownedsecretownedsecre"
 RECEIVE = (f"receive --secret {SECRET} --allow-missing-timestamp", "--exec", 'echo "built $SUREHOOK_COMMIT"')
 CONTENTS = ("data", "backup", "imported.git", "detached.git")
 PUSHES = 5
@@ -22,7 +23,8 @@ LISTINGS = (
 
 
 def add_endpoint(site, name, options):
-    site.cli(f"endpoint add {name} --url {site.receiver.url}/{name} --secret {SECRET} --allow-private {options}")
+    secret = OWNED_SECRET if "--owner" in options else SECRET
+    site.cli(f"endpoint add {name} --url {site.receiver.url}/{name} --secret {secret} --allow-private {options}")
 
 
 def git_url(site, address, repository, token="push"):

@@ -41,6 +41,8 @@ pub enum ErrorKind {
     /// The caller has no valid token.
     Unauthenticated,
     Forbidden,
+    /// The caller has exceeded its rate.
+    TooManyRequests,
     /// The database or the storage cannot be used. The same request may succeed later.
     Unavailable,
 }
@@ -58,6 +60,8 @@ pub enum ErrorCode {
     UnknownName,
     /// Each line of the message is one problem in a manifest, and starts with its line number.
     InvalidManifest,
+    /// An owner has as many endpoints as its tokens may add.
+    TooManyEndpoints,
     /// Only the kind is known.
     Other,
 }

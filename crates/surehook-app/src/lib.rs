@@ -5,7 +5,7 @@
 //!
 //! ARCHITECTURE.md lists the subjects. These modules span several of them:
 //!
-//! - Above the subjects, [`manifest`] has `export` and `apply`, [`token_reads`] what restricted tokens may read, and
+//! - Above the subjects, [`manifest`] has `export` and `apply`, [`token_reads`] what restricted tokens may do, and
 //!   [`receiver`] the builds of `surehook receive`.
 //! - Below the subjects that use them, [`health`] rates endpoints and repositories, [`diagnosis`] explains a delivery's
 //!   failure, [`jobs`] runs replays, backfills and purges, and [`lookup`] resolves names and ids.

@@ -116,6 +116,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0251_stack_bases",
     "m0252_recent_refs",
     "m0253_push_pages",
+    "m0281_managing_tokens",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

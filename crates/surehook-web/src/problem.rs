@@ -27,7 +27,7 @@ pub struct Problem {
     /// The next step, for people.
     pub hint: Option<String>,
     /// The cause, for programs: `invalid_setting`, `missing_setting`, `private_address`, `name_taken`, `unknown_name`,
-    /// `invalid_manifest` or `other`. Later releases can add codes.
+    /// `invalid_manifest`, `too_many_endpoints` or `other`. Later releases can add codes.
     pub code: Box<str>,
     /// The setting that is at fault, such as `timeout_ms`, if it is known.
     pub setting: Option<Box<str>>,
@@ -80,6 +80,7 @@ impl IntoResponse for Problem {
         let advice = match status {
             StatusCode::UNAUTHORIZED => Some((WWW_AUTHENTICATE, "Bearer realm=\"surehook\"")),
             StatusCode::SERVICE_UNAVAILABLE => Some((RETRY_AFTER, "1")),
+            StatusCode::TOO_MANY_REQUESTS => Some((RETRY_AFTER, "60")),
             _ => None,
         };
         (status, [(CONTENT_TYPE, MEDIA_TYPE)], AppendHeaders(advice), Json(self)).into_response()

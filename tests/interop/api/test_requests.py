@@ -143,12 +143,12 @@ def test_the_audit_log_names_actors_holds_no_secrets_and_expires(surehook, api, 
     run([*psql, "-c", old + " FROM unnest('{364 days,366 days}'::text[]) AS age"])
     shop.add_endpoint("shop-audited", shop.url)
     secret = surehook("endpoint", "rotate-secret", "shop-audited")["secret"]
-    api.send("POST", "/endpoints/shop-audited/rotate-secret").assert_problem(409)
+    api.send("PATCH", "/endpoints/shop-audited", {"timeout_ms": 1}).assert_problem(422)
 
     entries = surehook("audit", "list", "--action=endpoint", "--target=shop-audited", "--since=1h")
     token_id = api("GET", "/me")["token_id"]
     assert [(entry["action"], entry["channel"], entry["token_id"], entry["outcome"]) for entry in entries] == [
-        ("endpoint.rotate_secret", "api", token_id, "failed"),
+        ("endpoint.update", "api", token_id, "failed"),
         ("endpoint.rotate_secret", "cli", None, "succeeded"),
         ("endpoint.create", "api", token_id, "succeeded"),
     ]

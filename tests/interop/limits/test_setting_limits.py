@@ -3,6 +3,7 @@
 import os
 
 import pytest
+from harness.api import Api
 from harness.installation import stderr_of
 from harness.limits import MEMORY_CAP, MIB, covers, covers_each
 from harness.network import certificate, execute
@@ -72,6 +73,34 @@ def test_owned_endpoints(api, idle, limit, field, value):
         return {"name": f"owned-{field}-{n}", "settings": idle | {"owner": "acme", field: value(n)}}
 
     assert_boundary(api, "POST /endpoints", body, limit)
+
+
+def managing(api: Api, owner: str) -> Api:
+    return Api(api.port, api("POST", "/tokens", {"owner": owner, "manage": True})["token"])
+
+
+def customers_endpoint(name: str) -> dict[str, object]:
+    """Its owner has no events, so nothing is sent."""
+    return {"name": name, "settings": {"url": "https://example.invalid/"}}
+
+
+@covers("Endpoint name from an owner's token")
+def test_names_of_an_owner(api: Api, limit: int) -> None:
+    assert_boundary(managing(api, "names"), "POST /endpoints", lambda n: customers_endpoint("e" * n), limit)
+
+
+@covers("Endpoints that an owner's tokens can add")
+def test_endpoints_of_an_owner(api: Api, limit: int) -> None:
+    owner = managing(api, "many")
+    statuses = [owner.send("POST", "/endpoints", customers_endpoint(name)).status for name in numbered("e", limit + 1)]
+    assert statuses == [201] * limit + [409]
+
+
+@covers("Changes a minute by an owner's tokens")
+def test_rate_of_an_owner(api: Api, limit: int) -> None:
+    owner = managing(api, "hasty")
+    statuses = [owner.send("POST", "/endpoints/none/test").status for _ in range(limit + 1)]
+    assert statuses == [404] * limit + [429]
 
 
 @covers("URL")

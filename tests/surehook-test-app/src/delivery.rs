@@ -16,6 +16,8 @@ use crate::{TestApp, request, view};
 
 /// The secret of an endpoint whose settings have no other.
 pub const SECRET: &str = "s3cret";
+/// Replaces [`SECRET`] at an endpoint with an owner, which needs this form.
+pub const OWNED_SECRET: &str = "whsec_ownedsecretownedsecretownedsecre";
 
 /// A capture or a wait for an SQL condition wakes the worker. It finds other work by polling, which saves the listener's
 /// connection. Each poll costs several queries for as long as the test lasts.
@@ -26,7 +28,8 @@ impl TestApp {
     /// Adds an endpoint that may have a loopback address, and returns its view. `options` has the API's settings, and
     /// may also have `format`, `alerts` and `backfill_since`.
     pub async fn try_add_endpoint(&self, name: &str, url: &str, options: Value) -> Result<Value, AppError> {
-        let mut create = json!({ "name": name, "settings": { "url": url, "secret": SECRET, "allow_private": true } });
+        let secret = if options["owner"].is_string() { OWNED_SECRET } else { SECRET };
+        let mut create = json!({ "name": name, "settings": { "url": url, "secret": secret, "allow_private": true } });
         for (key, value) in options.as_object().expect("the options are an object") {
             match key.as_str() {
                 "format" | "alerts" | "backfill_since" => create[key] = value.clone(),

@@ -31,7 +31,7 @@ use surehook_testkit::postgres::{self, Client, TestDatabase};
 use surehook_testkit::{DEADLINE, try_eventually};
 
 pub use self::builds::DeadlineCheck;
-pub use self::delivery::SECRET;
+pub use self::delivery::{OWNED_SECRET, SECRET};
 pub use self::forge_site::ForgeSite;
 pub use self::http::TestResponse;
 pub use self::listener::TestListener;

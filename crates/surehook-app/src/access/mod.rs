@@ -33,6 +33,12 @@ pub struct Actor {
     pub is_admin: bool,
     /// For an owner token, the owner whose endpoints and deliveries it can read.
     pub owner: Option<String>,
+    /// Whether an owner token can also change them.
+    #[serde(default)]
+    pub manage: bool,
+    /// The event types that it can then select.
+    #[serde(default)]
+    pub event_types: Vec<String>,
     pub channel: Channel,
 }
 
@@ -77,8 +83,7 @@ pub(crate) async fn resume(system: &App, token_id: Uuid) -> Result<Caller, AppEr
 
 /// An administrator who has proved access to the database instead of presenting a token.
 pub(crate) fn operator(system: &App, name: &str) -> Caller {
-    let actor =
-        Actor { name: name.to_owned(), token_id: None, is_admin: true, owner: None, channel: Channel::Dashboard };
+    let actor = Actor::administrator(name.to_owned(), Channel::Dashboard);
     Caller { app: App { actor, ..system.clone() } }
 }
 
@@ -127,7 +132,11 @@ impl Actor {
     /// The account of this process. Its access to the database makes it an administrator.
     pub(super) fn local() -> Self {
         let name = format!("{}@{}", Owner::of_process().name(), surehook_core::config::node_name());
-        Self { name, token_id: None, is_admin: true, owner: None, channel: Channel::Cli }
+        Self::administrator(name, Channel::Cli)
+    }
+
+    fn administrator(name: String, channel: Channel) -> Self {
+        Self { name, token_id: None, is_admin: true, owner: None, manage: false, event_types: Vec::new(), channel }
     }
 }
 
@@ -158,21 +167,25 @@ fn reject_owner(actor: &Actor) -> Result<(), AppError> {
     if actor.owner.is_none() {
         return Ok(());
     }
-    Err(AppError::forbidden("An owner token can only read its owner's endpoints and deliveries, through the API.")
-        .hint("Use an admin token."))
+    Err(AppError::forbidden("An owner token cannot make this request.")
+        .hint("It is only for your own endpoints and deliveries, through the API."))
 }
 
 pub(crate) async fn find_token(system: &App, key: TokenKey<'_>) -> Result<(Actor, TokenAccess), AppError> {
     let found = access::find(&system.database, key).await.map_err(conceal)?;
-    let token = found.ok_or_else(|| {
-        AppError::unauthenticated("The token is unknown, has expired or has been revoked.")
-            .hint("Check that it was copied completely, or create a new one on the server.")
-    })?;
+    let token = found.ok_or_else(invalid_token)?;
     let owner = token.owner.clone();
     // The note is for the operator, so an owner does not see it.
     let name = owner.clone().or_else(|| token.note.clone()).unwrap_or_else(|| format!("token {}", token.token_id));
     let is_admin = token.readable.is_none();
-    Ok((Actor { name, token_id: Some(token.token_id), is_admin, owner, channel: Channel::Api }, token))
+    let (manage, event_types) = (token.manage, token.event_types.clone());
+    let token_id = Some(token.token_id);
+    Ok((Actor { name, token_id, is_admin, owner, manage, event_types, channel: Channel::Api }, token))
+}
+
+pub(crate) fn invalid_token() -> AppError {
+    AppError::unauthenticated("The token is unknown, has expired or has been revoked.")
+        .hint("Check that it was copied completely, or create a new one on the server.")
 }
 
 /// Validates the name of an owner. An empty one is an error, so that a missing value never selects every owner.

@@ -4,7 +4,9 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_core::config::input;
-use surehook_core::model::message::Message;
+use surehook_core::model::message::{Message, Setting};
+use surehook_outbox::model::endpoint::APPLICATION_TYPES;
+use surehook_outbox::model::owner::check_selectable;
 use surehook_store::access::tokens::{self, NewToken, Revoked, Token, TokenError};
 use surehook_store::endpoints::scopes;
 use utoipa::ToSchema;
@@ -36,6 +38,12 @@ pub struct CreateToken {
     /// The owner whose endpoints and deliveries it can read. It can then have no other permission.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
+    /// Lets an owner's token also change that owner's endpoints, and send their deliveries again.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub manage: bool,
+    /// The event types that a managing token can select, as names or `PREFIX*`. The default is `?*`: all of an application's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub event_types: Option<Vec<String>>,
     /// A future time at which it stops working. By default it never expires.
     pub expires_at: Option<Timestamp>,
 }
@@ -61,6 +69,12 @@ row_view! {
         pub status: Vec<String>,
         /// The owner whose endpoints and deliveries it can read.
         pub owner: Option<String>,
+        /// Whether it can also change that owner's endpoints, and send their deliveries again.
+        #[serde(default)]
+        pub manage: bool,
+        /// The event types that it can then select.
+        #[serde(default)]
+        pub event_types: Vec<String>,
         pub created_at: Timestamp,
         /// Updated at most once a minute.
         pub last_used_at: Option<Timestamp>,
@@ -115,7 +129,8 @@ pub struct RevokedToken {
 pub async fn create(app: &App, request: CreateToken) -> Result<CreatedToken, AppError> {
     let details = json!(request);
     check_owner(&request)?;
-    let CreateToken { note, is_admin, push, read, view, status, owner, expires_at } = request;
+    let event_types = selectable_event_types(&request)?;
+    let CreateToken { note, is_admin, push, read, view, status, owner, manage, event_types: _, expires_at } = request;
     if note.as_ref().is_some_and(|note| note.len() > NOTE_BYTES_MAX) {
         let error = AppError::invalid(format!("The note is longer than {NOTE_BYTES_MAX} bytes."));
         return Err(error.hint("Shorten it.").at("note"));
@@ -133,7 +148,7 @@ pub async fn create(app: &App, request: CreateToken) -> Result<CreatedToken, App
         let field = grants.iter().find(|(_, list)| has_pattern(list)).map_or("push", |(field, _)| *field);
         AppError::from(error).at(field)
     };
-    let new = NewToken { note, is_admin, push, read, view, status, owner, expires_at };
+    let new = NewToken { note, is_admin, push, read, view, status, owner, manage, event_types, expires_at };
     let change = async { tokens::create(&app.database, new).await.map_err(locate) };
     let (stored, token) = app.audited_creation("token.create", details, change, |(stored, ..)| stored.token_id).await?;
     // The token exists by now, so a failed check must not keep it from being returned.
@@ -152,7 +167,22 @@ fn check_owner(request: &CreateToken) -> Result<(), AppError> {
             .hint("Create a separate token for them.")
             .at("owner"));
     }
+    if request.manage && request.owner.is_none() {
+        return Err(AppError::invalid("A managing token needs an owner.").hint("Name the owner.").at("owner"));
+    }
     Ok(())
+}
+
+fn selectable_event_types(request: &CreateToken) -> Result<Vec<String>, AppError> {
+    let invalid =
+        |problem: &str| AppError::invalid(format!("Invalid event types: {problem}.")).about(Setting::EventTypes);
+    match (&request.event_types, request.manage) {
+        (None, false) => Ok(Vec::new()),
+        (None, true) => Ok(vec![APPLICATION_TYPES.to_owned()]),
+        (Some(_), false) => Err(invalid("only a managing token selects any")),
+        (Some(types), true) if types.is_empty() => Err(invalid("the list is empty")),
+        (Some(types), true) => check_selectable(types).map(|()| types.clone()).map_err(|problem| invalid(&problem)),
+    }
 }
 
 /// Parses a lifetime such as `90d`, or a date.

@@ -52,14 +52,24 @@ impl EndpointPatch {
         Ok(())
     }
 
-    /// The names of the settings that are given, and the host that will receive the webhooks.
-    pub(super) fn audit_details(&self) -> Value {
+    /// The names of the settings that are given.
+    pub(crate) fn given_settings(&self) -> Vec<String> {
         let given = json!(Self { replace_url: false, ..self.clone() });
         let omitted = json!(Self::default());
         let given = given.as_object().into_iter().flatten().filter(|(name, value)| omitted[name] != **value);
+        given.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Whether it replaces all custom headers, and keeps no stored value.
+    pub(super) fn enters_all_headers(&self) -> bool {
+        self.headers.as_ref().is_some_and(|headers| headers.values().all(|value| value != HIDDEN))
+    }
+
+    /// The names of the settings that are given, and the host that will receive the webhooks.
+    pub(super) fn audit_details(&self) -> Value {
         let url = self.url.as_deref().and_then(|url| Url::parse(url).ok());
         json!({
-            "settings": given.map(|(name, _)| name).collect::<Vec<_>>(),
+            "settings": self.given_settings(),
             "owner": self.owner.as_ref().filter(|owner| check_owner(owner).is_ok()),
             "host": url.as_ref().and_then(Url::host_str),
             "repository": self.repository.clone().or_else(|| self.repositories.as_ref().map(|names| names.join(", "))),

@@ -3,7 +3,7 @@
 //! - A request becomes a `patch`, with `flag_names`, `scopes` and `credentials`, and `save` stores it. `preview` only
 //!   validates it. `errors`, `sending`, `owned`, `pagers`, `mismatches` and `verification` have the errors and advice.
 //! - `alert_only` has the advised settings of an endpoint that only alerts, and `deploying` the rules for a deploy hook.
-//! - `kinds` keeps pushes and an application's events apart.
+//! - `kinds` keeps pushes and an application's events apart. `self_service` limits the changes of an owner's token.
 //! - `read` lists endpoints, with their settings from `record` and their backlog from `status`.
 //! - This file pauses and retries one. `resume` ends a pause, `backfill` sends past events, and `probe` sends a test.
 //! - `removal` removes and erases an endpoint, and `owners` erases everything of one owner.
@@ -25,6 +25,8 @@
 //! 4. Add the form's field to `dashboard/pages/endpoints/fields.rs`. Like the flag's file, it does not compile until it
 //!    names the option.
 //! 5. Act on it. A worker reads it from its `Target`, and a rule about builds from its `BuildPolicy`.
+//!
+//! An owner's token cannot set the option, and cannot change the URL of an endpoint that has it.
 
 pub mod alert_only;
 pub mod backfill;
@@ -47,6 +49,7 @@ mod removal;
 mod resume;
 mod save;
 mod scopes;
+pub(crate) mod self_service;
 pub(crate) mod sending;
 mod sql;
 mod status;

@@ -77,6 +77,9 @@ pub struct TestReport {
 pub struct TestAttempt {
     pub accepted: bool,
     pub error: Option<String>,
+    /// The class of a failure, as in `outbox_dlq.cause`.
+    #[serde(skip)]
+    pub(crate) cause: String,
     pub duration_ms: u64,
     /// Null if the request could not be built.
     pub request: Option<TestRequest>,
@@ -386,11 +389,19 @@ async fn render(database: &Database, endpoint: &Endpoint, subject: TestSubject) 
 
 impl From<Exchange> for TestAttempt {
     fn from(exchange: Exchange) -> Self {
-        let Exchange { request, response_headers, response_truncated, accepted, sent, .. } = exchange;
+        let Exchange { request, response_headers, response_truncated, accepted, sent, cause_code, .. } = exchange;
+        let cause = match (sent.status_code, cause_code.unwrap_or_default()) {
+            (Some(status), _) => format!("http_{status}"),
+            (None, _) if request.is_none() => "not_sent".into(),
+            (None, code @ ("dns" | "timeout" | "private_address")) => code.into(),
+            (None, code) if code.starts_with("certificate") => "certificate".into(),
+            (None, _) => "unreachable".into(),
+        };
         let text = |body: &[u8]| String::from_utf8_lossy(&body[..body.len().min(REPORTED_BYTES_MAX)]).into_owned();
         Self {
             accepted,
             error: sent.error.filter(|_| !accepted),
+            cause,
             duration_ms: sent.duration.as_millis().try_into().unwrap_or(u64::MAX),
             request: request.map(|sent| TestRequest { url: sent.url, headers: sent.headers, body: text(&sent.body) }),
             response: sent.status_code.map(|status_code| TestResponse {

@@ -36,6 +36,9 @@ pub struct EndpointRecord {
     pub headers: BTreeMap<String, String>,
     /// Whether requests are signed with two secrets.
     pub rotating_secret: bool,
+    /// When the old secret stops signing. Null unless a rotation finishes by itself, as one at an owned endpoint does.
+    #[serde(default)]
+    pub rotation_ends_at: Option<Timestamp>,
     /// `active`, `paused` or `removed`.
     #[schema(value_type = String)]
     pub state: EndpointState,
@@ -71,6 +74,7 @@ impl EndpointRecord {
             format: endpoint.format,
             headers: endpoint.headers,
             rotating_secret: endpoint.secret_next.is_some(),
+            rotation_ends_at: endpoint.secret_next.and(endpoint.rotation_ends_at),
             state: endpoint.state,
             state_reason: endpoint.state_reason,
             disabled_at: endpoint.disabled_at,
@@ -105,7 +109,7 @@ macro_rules! define_view {
         }
 
         impl OptionsView {
-            fn new(endpoint: &Endpoint, policy: &BuildPolicy) -> Self {
+            pub(super) fn new(endpoint: &Endpoint, policy: &BuildPolicy) -> Self {
                 Self {
                     $($name: Clone::clone(&endpoint.$name),)*
                     $($build: Clone::clone(&policy.$build),)*

@@ -10,7 +10,7 @@ use surehook_outbox::store::endpoints::endpoint_rows;
 use surehook_outbox::store::jobs::catch_up::{self, CaughtUp, Resumed};
 use utoipa::ToSchema;
 
-use super::{EndpointRecord, find};
+use super::{EndpointRecord, find, self_service};
 use crate::jobs::{self, DEFAULT_RATE, StartedJob};
 use crate::views::mask::HIDDEN;
 use crate::wording::count;
@@ -65,7 +65,14 @@ impl ResumedEndpoint {
 /// Resumes delivery. A disabled endpoint catches up, and one that was only paused does not. May be repeated.
 pub async fn resume(app: &App, name: &str) -> Result<ResumedEndpoint, AppError> {
     let Endpoint { endpoint_id, name, disabled_at, .. } = find_resumable(app, name).await?;
-    let change = Box::pin(catch_up::resume(&app.database, endpoint_id, subject_of, DEFAULT_RATE));
+    let change = Box::pin(async {
+        let mut session = app.database.session().await?;
+        let transaction = session.transaction().await?;
+        self_service::check_pause(app, &transaction, endpoint_id).await?;
+        let resumed = catch_up::resume_in(&transaction, endpoint_id, subject_of, DEFAULT_RATE).await?;
+        transaction.commit().await?;
+        Ok::<_, AppError>(resumed)
+    });
     let resumed = app.audited("endpoint.resume", name, json!({ "catch_up": disabled_at.is_some() }), change).await?;
     app.wake_workers().await;
     match resumed {

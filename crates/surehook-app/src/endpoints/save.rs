@@ -12,7 +12,7 @@ use surehook_core::model::message::{Message, Part, Setting, Warning};
 use surehook_outbox::model::endpoint::{Endpoint, EndpointChange, PAGERDUTY};
 use surehook_outbox::model::scope::{Scope, Selector};
 use surehook_outbox::model::send_mode::SendMode;
-use surehook_outbox::store::endpoints::{endpoint_rows, undelivered};
+use surehook_outbox::store::endpoints::{endpoint_rows, rotations, undelivered};
 use surehook_outbox::store::jobs::Backfill;
 use surehook_outbox::store::jobs::backfill::create_in;
 use surehook_outbox::store::jobs::outdated::OutdatedPushes;
@@ -23,7 +23,7 @@ use utoipa::ToSchema;
 
 use super::patch::EndpointPatch;
 use super::read::{EndpointDetail, detail};
-use super::{context_glob, deploying, find, kinds, owned, pagers, sending};
+use super::{context_glob, deploying, find, kinds, owned, pagers, self_service, sending};
 use crate::jobs::{self, DEFAULT_RATE, StartedJob};
 use crate::time::TimeSpec;
 use crate::wording::count;
@@ -82,6 +82,7 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     // One transaction, so that no event reaches the endpoint without its filter or ahead of its backfill.
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
+    self_service::check_creation(app, &transaction).await?;
     let endpoint = endpoint_rows::add(&transaction, &request.name, format.as_str(), change).await?;
     let policy = build_policies::update(&transaction, endpoint.endpoint_id, request.settings.policy_change()?).await?;
     deploying::check(&endpoint)?;
@@ -112,6 +113,7 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
 /// Changes an endpoint's settings. If the change can fix a failure, waiting deliveries are retried immediately.
 pub async fn update(app: &App, name: &str, mut settings: EndpointPatch) -> Result<SavedEndpoint, AppError> {
     let stored = find(app, name).await?;
+    let enters_headers = settings.enters_all_headers();
     settings.keep_displayed_values(app, &stored).await?;
     // A client may write back a name that a manifest has stored.
     for scope in &stored.scopes {
@@ -122,10 +124,15 @@ pub async fn update(app: &App, name: &str, mut settings: EndpointPatch) -> Resul
     let details = settings.audit_details();
     // The owner decides how the other settings are read.
     settings.owner = settings.owner.or_else(|| stored.owner.clone());
-    app.audited("endpoint.update", stored.name.clone(), details, apply(app, stored, &settings)).await
+    app.audited("endpoint.update", stored.name.clone(), details, apply(app, stored, &settings, enters_headers)).await
 }
 
-async fn apply(app: &App, stored: Endpoint, settings: &EndpointPatch) -> Result<SavedEndpoint, AppError> {
+async fn apply(
+    app: &App,
+    stored: Endpoint,
+    settings: &EndpointPatch,
+    enters_headers: bool,
+) -> Result<SavedEndpoint, AppError> {
     let mut warnings = settings.dropped_headers(&stored);
     let before = stored.clone();
     warnings.extend(sending::first_url_warnings(&stored, settings));
@@ -144,6 +151,7 @@ async fn apply(app: &App, stored: Endpoint, settings: &EndpointPatch) -> Result<
 
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
+    self_service::check_update(app, &transaction, &before, settings, enters_headers).await?;
     let sets_scopes = change.scopes.is_some() || change.use_default_scope;
     let mut endpoint = endpoint_rows::update(&transaction, &endpoint_id.to_string(), change).await?;
     let policy = build_policies::update(&transaction, endpoint_id, settings.policy_change()?).await?;
@@ -198,7 +206,8 @@ async fn apply(app: &App, stored: Endpoint, settings: &EndpointPatch) -> Result<
     Ok(SavedEndpoint { retried, ..saved(app, endpoint, warnings).await? })
 }
 
-/// Starts a rotation with a generated secret. Requests are signed with both until an update sets `end_rotation`.
+/// Starts a rotation with a generated secret. Requests are signed with both until an update sets `end_rotation`, or at
+/// an owned endpoint until `rotation_ends_at`. A repeated call replaces the generated secret, which may have been lost.
 pub async fn rotate_secret(app: &App, name: &str) -> Result<SavedEndpoint, AppError> {
     let stored = find(app, name).await?;
     app.audited("endpoint.rotate_secret", &stored.name, json!({}), add_secret(app, &stored)).await
@@ -209,26 +218,23 @@ async fn add_secret(app: &App, stored: &Endpoint) -> Result<SavedEndpoint, AppEr
     let name = &stored.name;
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
-    // The empty change locks the row, so that concurrent rotations cannot overwrite each other's secret.
-    let current = endpoint_rows::update(&transaction, &id, EndpointChange::default()).await?;
+    let current = endpoint_rows::lock(&transaction, &id).await?;
     if current.format == PAGERDUTY {
         return Err(AppError::invalid("Only PagerDuty can generate a routing key.").hint(Message::either(
             format!("Enter the new key with: surehook endpoint set {name} --secret-file -"),
             message!["Enter the new key in ", Setting::Secret, "."],
         )));
     }
+    let mut warnings = Vec::new();
     if current.secret_next.is_some() {
-        return Err(AppError::conflict(format!("Endpoint {name} already has a second secret.")).hint(message![
-            "When the receiver uses it, ",
-            Message::either(format!("run: surehook endpoint rotate-secret {name} --finish"), "finish the rotation.")
-        ]));
+        warnings.push(format!("Endpoint {name} already had a second secret, which no longer signs.").into());
     }
     let secret = surehook_outbox::model::random::generate_secret()?.expose_text().to_owned();
     let change = EndpointChange { secret_next: Some(Some(secret.clone().into())), ..EndpointChange::default() };
     let endpoint = endpoint_rows::update(&transaction, &id, change).await?;
     transaction.commit().await?;
     drop(session);
-    Ok(SavedEndpoint { secret: Some(secret), ..saved(app, endpoint, Vec::new()).await? })
+    Ok(SavedEndpoint { secret: Some(secret), ..saved(app, endpoint, warnings).await? })
 }
 
 impl CreateEndpoint {
@@ -315,13 +321,12 @@ async fn saved(app: &App, endpoint: Endpoint, warnings: Vec<Warning>) -> Result<
 }
 
 async fn end_rotation(transaction: &Transaction<'_>, endpoint: Endpoint) -> Result<Endpoint, AppError> {
-    let Endpoint { endpoint_id, name, secret_next, .. } = endpoint;
-    if secret_next.is_none() {
+    let name = &endpoint.name;
+    if endpoint.secret_next.is_none() {
         return Err(AppError::conflict(format!("Endpoint {name} has no second secret."))
             .hint(format!("Start a rotation with: surehook endpoint rotate-secret {name}")));
     }
-    let change = EndpointChange { secret: secret_next, secret_next: Some(None), ..EndpointChange::default() };
-    Ok(endpoint_rows::update(transaction, &endpoint_id.to_string(), change).await?)
+    Ok(rotations::finish(transaction, endpoint).await?)
 }
 
 /// Applies the new templates to undelivered webhooks, and says what is left for the operator to do.

@@ -1,8 +1,10 @@
 //! The only use cases that are open to tokens other than an administrator's.
 //!
 //! `repository` has those of repository tokens, and `owner` those of owner tokens. Each calls the ordinary use case,
-//! and then removes what the token may not see, for owners in `owner_views`.
+//! and then removes what the token may not see, for owners in `owner_views`. These only read, except for
+//! `owner_changes`, which has the changes that a managing token of an owner can make.
 
 pub mod owner;
+pub mod owner_changes;
 mod owner_views;
 mod repository;

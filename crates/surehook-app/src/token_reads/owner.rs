@@ -26,10 +26,10 @@ pub enum LogReader {
     Owner(OwnerCaller),
 }
 
-/// The holder of an owner token. Unlike a [`Caller`], it never gives its `App` to another module.
+/// The holder of an owner token. Unlike a [`Caller`], it never lets its `App` leave `token_reads`.
 pub struct OwnerCaller {
-    app: App,
-    owner: String,
+    pub(super) app: App,
+    pub(super) owner: String,
 }
 
 impl LogReader {
@@ -59,7 +59,7 @@ impl LogReader {
     pub async fn endpoint(&self, name: &str) -> Result<EndpointDetail, AppError> {
         match self {
             Self::Caller(caller) => endpoints::show(caller.admin()?, name).await,
-            Self::Owner(owner) => owner.endpoint(name).await,
+            Self::Owner(owner) => owner.endpoint(name).await.map_err(owner_views::error),
         }
     }
 
@@ -73,7 +73,7 @@ impl LogReader {
     pub async fn delivery(&self, id: Uuid) -> Result<DeliveryDetail, AppError> {
         match self {
             Self::Caller(caller) => caller.delivery(id).await,
-            Self::Owner(owner) => owner.delivery(id).await,
+            Self::Owner(owner) => owner.delivery(id).await.map_err(owner_views::error),
         }
     }
 
@@ -81,7 +81,7 @@ impl LogReader {
     pub async fn request(&self, id: Uuid) -> Result<TestRequest, AppError> {
         let detail = match self {
             Self::Caller(caller) => deliveries::show(caller.admin()?, id).await?,
-            Self::Owner(owner) => owner.find_delivery(id).await?,
+            Self::Owner(owner) => owner.find_delivery(id).await.map_err(owner_views::error)?,
         };
         deliveries::request(self.app(), &detail.delivery).await?.ok_or_else(|| {
             AppError::not_found(format!("The request of delivery {id} is not available."))
@@ -107,10 +107,7 @@ impl OwnerCaller {
     }
 
     async fn endpoint(&self, name: &str) -> Result<EndpointDetail, AppError> {
-        let endpoint = endpoints::find(&self.app, name).await?;
-        if !self.owns(&endpoint).await? {
-            return Err(EndpointError::NotFound(name.to_owned()).into());
-        }
+        let endpoint = self.find_endpoint(name).await?;
         Ok(owner_views::endpoint_detail(endpoints::detail(&self.app, endpoint).await?))
     }
 
@@ -136,8 +133,17 @@ impl OwnerCaller {
         })
     }
 
+    /// One of this owner's endpoints.
+    pub(super) async fn find_endpoint(&self, name: &str) -> Result<Endpoint, AppError> {
+        let endpoint = endpoints::find(&self.app, name).await?;
+        if !self.owns(&endpoint).await? {
+            return Err(EndpointError::NotFound(name.to_owned()).into());
+        }
+        Ok(endpoint)
+    }
+
     /// The operator's view of one of this owner's deliveries.
-    async fn find_delivery(&self, id: Uuid) -> Result<DeliveryDetail, AppError> {
+    pub(super) async fn find_delivery(&self, id: Uuid) -> Result<DeliveryDetail, AppError> {
         let detail = deliveries::show(&self.app, id).await?;
         let endpoint = find_by_id(&self.app.database.session().await?, detail.delivery.endpoint_id).await?;
         if !self.owns(&endpoint).await? {

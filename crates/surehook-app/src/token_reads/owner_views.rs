@@ -8,17 +8,23 @@
 use std::collections::HashMap;
 
 use jiff::Timestamp;
+use surehook_core::model::message::{Interface, Setting};
 use surehook_outbox::model::scope::MULTIPLE;
+use surehook_outbox::store::endpoints::owner_pauses::OWNER_REASON;
 use uuid::Uuid;
 
 use crate::deliveries::{AttemptView, DeliveryView};
 use crate::diagnosis::cause::message_and_fix;
 use crate::diagnosis::sql::causes::Failure;
-use crate::endpoints::{BacklogView, EndpointDetail, EndpointRecord, EndpointView, OptionsView, TemplateView};
+use crate::endpoints::probe::{TestAttempt, TestReport};
+use crate::endpoints::{
+    BacklogView, EndpointDetail, EndpointRecord, EndpointView, OptionsView, RemovedEndpoint, ResumedEndpoint,
+    SavedEndpoint, StartedCatchUp, TemplateView,
+};
 use crate::views::mask::{HIDDEN, Mask};
+use crate::{AppError, ErrorCode, ErrorKind};
 
 pub(crate) fn endpoint(view: EndpointView) -> EndpointView {
-    let view = view.masked(Mask::Hide);
     EndpointView {
         record: record(view.record),
         filter: view.filter,
@@ -103,19 +109,96 @@ pub(crate) fn attempt(view: AttemptView, causes: &HashMap<(i64, Timestamp), Stri
     }
 }
 
-fn record(record: EndpointRecord) -> EndpointRecord {
+/// The secret is one that this request has generated.
+pub(crate) fn saved(saved: SavedEndpoint) -> SavedEndpoint {
+    SavedEndpoint {
+        detail: endpoint_detail(saved.detail),
+        secret: saved.secret,
+        backfill: None,
+        retried: saved.retried,
+    }
+}
+
+pub(crate) fn removed(removed: RemovedEndpoint) -> RemovedEndpoint {
+    RemovedEndpoint { record: record(removed.record), cancelled: removed.cancelled, purge: None, warning: None }
+}
+
+pub(crate) fn resumed(resumed: ResumedEndpoint) -> ResumedEndpoint {
+    let catch_up = |started: StartedCatchUp| StartedCatchUp {
+        replayed: started.replayed,
+        backfill: None,
+        warning: started.warning,
+    };
+    ResumedEndpoint { record: record(resumed.record), catch_up: resumed.catch_up.map(catch_up) }
+}
+
+/// The request of a test is left out, because it has a valid signature and can have the output of a template.
+pub(crate) fn test_report(report: TestReport) -> TestReport {
+    let report = report.masked(Mask::Hide);
+    let attempt = |attempt: TestAttempt| TestAttempt {
+        accepted: attempt.accepted,
+        error: (!attempt.accepted).then(|| sentence(&attempt.cause)),
+        cause: attempt.cause,
+        duration_ms: attempt.duration_ms,
+        request: None,
+        response: attempt.response,
+    };
+    TestReport {
+        event_id: report.event_id,
+        accepted: report.accepted,
+        attempts: report.attempts.into_iter().map(attempt).collect(),
+        custom_headers: report.custom_headers,
+        hint: None,
+        paused_notice: report.paused_notice.map(|_| "The endpoint is paused, so its deliveries wait.".into()),
+        caveat: None,
+    }
+}
+
+/// Rewords an error for the owner. Only the refusals of its own rules, and the problems of its own input, keep their text.
+pub(crate) fn error(error: AppError) -> AppError {
+    let own_text = error.message.spell(Interface::Manifest);
+    let setting = error.setting().filter(|setting| *setting != Setting::Owner);
+    let (text, hint) = match (error.kind, error.code) {
+        (ErrorKind::Unauthenticated | ErrorKind::Forbidden | ErrorKind::TooManyRequests, _)
+        | (_, ErrorCode::TooManyEndpoints) => return error,
+        (_, ErrorCode::PrivateAddress) => ("The URL has a private address.", "Enter a URL with a public address."),
+        (_, ErrorCode::NameTaken) => ("You already have an endpoint with this name.", "Choose another name."),
+        (ErrorKind::NotFound, _) => (own_text.as_str(), "Use a name or id from your own list."),
+        (ErrorKind::Invalid, _) if setting.is_some() => (own_text.as_str(), "Correct the value and try again."),
+        (ErrorKind::Invalid, _) => {
+            ("The request cannot be applied.", "Check that no value has the mask ***, and that no two fields conflict.")
+        }
+        (ErrorKind::Conflict, _) => (
+            "The current state of the endpoint or delivery does not allow this.",
+            "Read it again. A delivery cannot be sent if it is outdated, its body has expired or its endpoint was removed.",
+        ),
+        (ErrorKind::Unavailable, _) => {
+            tracing::warn!(%error, "cannot complete the request of an owner token");
+            ("The service is busy or unavailable.", "Try again in a moment.")
+        }
+    };
+    let reworded = AppError::new(error.kind, text).hint(hint).code(error.code);
+    match setting {
+        Some(setting) => reworded.about(setting),
+        None => reworded,
+    }
+}
+
+pub(crate) fn record(record: EndpointRecord) -> EndpointRecord {
+    let hide = |(name, value): (&String, &String)| (name.clone(), Mask::Hide.header(name, value).to_owned());
     EndpointRecord {
         endpoint_id: record.endpoint_id,
         name: record.name,
-        url: record.url,
+        url: Mask::Hide.url(&record.url),
         aggregate_id: record.aggregate_id,
         aggregate_group: record.aggregate_group.map(|group| if is_exclusion(&group) { MULTIPLE.into() } else { group }),
         event_types: record.event_types,
         format: record.format,
-        headers: record.headers,
+        headers: record.headers.iter().map(hide).collect(),
         rotating_secret: record.rotating_secret,
+        rotation_ends_at: record.rotation_ends_at,
         state: record.state,
-        state_reason: None,
+        state_reason: record.state_reason.filter(|reason| reason == OWNER_REASON),
         disabled_at: record.disabled_at,
         options: OptionsView { allowed_ranges: Vec::new(), ..record.options },
         last_success_at: record.last_success_at,

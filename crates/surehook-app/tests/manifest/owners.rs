@@ -24,7 +24,7 @@ async fn a_customers_input_survives_an_export_as_plain_text() {
 
     let references = json!({
         "env:SUREHOOK_ENDPOINT_HOOK_URL": url,
-        "env:SUREHOOK_ENDPOINT_HOOK_SECRET": "secret",
+        "env:SUREHOOK_ENDPOINT_HOOK_SECRET": surehook_test_app::OWNED_SECRET,
         "env:SUREHOOK_ENDPOINT_HOOK_HEADERS_ENV": "HOME",
         "env:SUREHOOK_ENDPOINT_HOOK_HEADERS_FILE": "secret.txt",
     });

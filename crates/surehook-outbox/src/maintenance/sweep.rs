@@ -1,5 +1,5 @@
-//! The periodic sweep: creates upcoming partitions, cancels deliveries to removed endpoints, and corrects times
-//! in the future and lagging sequences. It is idempotent.
+//! The periodic sweep: creates upcoming partitions, cancels deliveries to removed endpoints, finishes the rotations
+//! that are due, and corrects times in the future and lagging sequences. It is idempotent.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use surehook_runtime::supervision::periodic::{NextRun, OnFailure, OnStop, Period
 use surehook_runtime::{Database, DatabaseError};
 use tokio_util::sync::CancellationToken;
 
-use crate::store::endpoints::cancellation;
+use crate::store::endpoints::{cancellation, rotations};
 use crate::store::installation::{clock, sequences};
 use crate::store::lanes::{concurrency, repeats, workers};
 use crate::store::publishing::unmatched;
@@ -87,5 +87,6 @@ pub async fn sweep(database: &Database) -> Result<(), DatabaseError> {
     if cancelled > 0 {
         tracing::info!(deliveries = cancelled, "cancelled pending deliveries to removed endpoints");
     }
+    rotations::finish_due(&mut session).await?;
     corrected
 }

@@ -92,6 +92,8 @@ macro_rules! define_endpoint {
             #[serde(skip)]
             pub secret_next: Option<SecretString>,
             #[serde(skip)]
+            pub rotation_ends_at: Option<Timestamp>,
+            #[serde(skip)]
             pub ca_certificates: Option<String>,
             #[serde(skip)]
             pub client_identity: Option<ClientIdentity>,
@@ -163,6 +165,7 @@ macro_rules! define_endpoint {
                     headers: BTreeMap::new(),
                     secret: SecretString::default(),
                     secret_next: None,
+                    rotation_ends_at: None,
                     ca_certificates: None,
                     client_identity: None,
                     allowed_ranges: AddressRanges::default(),
@@ -212,6 +215,12 @@ impl Endpoint {
     #[doc(hidden)]
     pub fn secrets(&self) -> Result<Vec<Secret>, String> {
         std::iter::once(&self.secret).chain(&self.secret_next).map(parse_secret).collect()
+    }
+
+    /// Whether this is its secret or its second secret.
+    pub(crate) fn signs_with(&self, secret: &SecretString) -> bool {
+        let mut stored = std::iter::once(&self.secret).chain(&self.secret_next);
+        stored.any(|stored| stored.expose_secret() == secret.expose_secret())
     }
 
     /// The defaults of an endpoint with an owner. Its retries take about a day, and it is disabled after five.
@@ -365,6 +374,12 @@ impl EndpointChange {
 
         if let Some(new) = self.client_identity {
             endpoint.client_identity = new.map(|new| new.parse(endpoint.client_identity.as_ref())).transpose()?;
+        }
+        if endpoint.owner.is_some() && [NATIVE, TEMPLATE].contains(&endpoint.format.as_str()) {
+            let next = self.secret_next.as_ref().and_then(Option::as_ref);
+            for (setting, secret) in [("secret", self.secret.as_ref()), ("secret_next", next)] {
+                parsed(setting, secret.filter(|secret| !endpoint.signs_with(secret)), owner::check_new_secret)?;
+            }
         }
         set(&mut endpoint.event_types, self.event_types);
         set(&mut endpoint.headers, self.headers);

@@ -9,7 +9,9 @@ use super::{credentials, mask};
 /// The URL prefix of an in-process subscriber's endpoint. Its name follows.
 pub const SUBSCRIBER_SCHEME: &str = "subscriber:";
 
-pub(super) fn check_name(name: &str) -> Result<(), InvalidSetting> {
+/// Validates the name of an endpoint or a subscriber.
+#[doc(hidden)]
+pub fn check_name(name: &str) -> Result<(), InvalidSetting> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let good = name.len() <= 100 && name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(allowed);
     if good {

@@ -6,6 +6,11 @@
 //! An owner's own events are those whose aggregate name begins with `OWNER/`. A column for that would change every
 //! producer function, and would be empty in stored events.
 
+use jiff::SignedDuration;
+use secrecy::{ExposeSecret as _, SecretString};
+use surehook_webhook::secret::STANDARD_PREFIX;
+
+use super::endpoint::APPLICATION_TYPES;
 use super::endpoint_url::subscriber_name;
 use super::invalid_setting::{InvalidSetting, invalid};
 use super::scope::Selector;
@@ -22,6 +27,11 @@ const EVENT_TYPE_BYTES_MAX: usize = 200;
 /// Globs are compiled during the fan-out, which all owners share. One with a few hundred wildcards takes seconds.
 const WILDCARDS_MAX: usize = 32;
 
+/// How long an owned endpoint signs with both secrets of a rotation.
+pub(crate) const ROTATION_PERIOD: SignedDuration = SignedDuration::from_hours(24);
+
+/// The event types that can select Git pushes.
+const PUSH_TYPES: [&str; 3] = ["*", "push", "RepositoryPushed"];
 /// The types of surehook's own events start with this.
 const RESERVED_TYPES: &str = "surehook.";
 /// These reserved types are about one owner's endpoint, and reach no other owner.
@@ -73,6 +83,48 @@ pub(super) fn check_settings(url: &str, event_types: &[String], scopes: &[Select
     Ok(())
 }
 
+/// A customer verifies with a Standard Webhooks library. Those decode any secret from base64, whereas surehook signs
+/// with the text of a secret that lacks the prefix.
+pub(super) fn check_new_secret(secret: &SecretString) -> Result<(), String> {
+    if secret.expose_secret().starts_with(STANDARD_PREFIX) {
+        return Ok(());
+    }
+    Err(format!(
+        "it must be {STANDARD_PREFIX} followed by 24 to 64 bytes in base64, or the Standard Webhooks libraries would \
+         reject every signature"
+    ))
+}
+
+/// Validates the event types that an owner's token may select, and returns the problem.
+#[doc(hidden)]
+pub fn check_selectable(event_types: &[String]) -> Result<(), String> {
+    if let Some(name) = event_types.iter().find(|name| PUSH_TYPES.contains(&name.as_str())) {
+        return Err(format!("{name} can select Git pushes; {APPLICATION_TYPES} selects every event of an application"));
+    }
+    if event_types.iter().any(String::is_empty) {
+        return Err("one is empty".into());
+    }
+    check_settings("", event_types, &[]).map_err(|error| error.problem)
+}
+
+/// Whether `requested`, a name or a glob, selects only events that one of `selectable` selects.
+///
+/// Globs cannot be compared in general. Only `?*` and `PREFIX*` include anything other than themselves.
+#[doc(hidden)]
+pub fn may_select(selectable: &[String], requested: &str) -> bool {
+    if PUSH_TYPES.contains(&requested) {
+        return false;
+    }
+    let includes = |glob: &String| match glob.strip_suffix('*') {
+        // No glob selects surehook's own events.
+        _ if requested.starts_with(RESERVED_TYPES) => false,
+        _ if glob == APPLICATION_TYPES => true,
+        Some(prefix) => !prefix.contains(['*', '?', '[', '{']) && requested.starts_with(prefix),
+        None => false,
+    };
+    selectable.iter().any(|glob| glob == requested || includes(glob))
+}
+
 fn check_event_types(event_types: &[String]) -> Result<(), String> {
     if event_types.len() > EVENT_TYPES_MAX {
         return Err(format!("there are more than {EVENT_TYPES_MAX}"));
@@ -98,6 +150,25 @@ fn count_wildcards(glob: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_token_selects_nothing_beyond_its_event_types() {
+        let notice = "surehook.endpoint.failing";
+        for (selectable, allowed, refused) in [
+            ("order.paid", &["order.paid"][..], &["order.paid*", "order.*", "order", "?*"][..]),
+            ("order.*", &["order.paid", "order.*", "order.{paid,sent}"], &["order*", "{order.a,b}", "?*", "invoice"]),
+            ("*.paid", &["*.paid"], &["*.paid*", "*.sent"]),
+            ("{a,b}*", &["{a,b}*"], &["{a,b},c}"]),
+            ("?*", &["order.paid", "*.paid", "?*"], &["*", "push", "RepositoryPushed", notice, "surehook.alert"]),
+            ("p*", &["paid"], &["push"]),
+            ("s*", &["sent"], &[notice]),
+            (notice, &[notice], &["surehook.endpoint.disabled"]),
+        ] {
+            let selectable = [selectable.to_owned()];
+            assert!(allowed.iter().all(|name| may_select(&selectable, name)), "{selectable:?}");
+            assert!(!refused.iter().any(|name| may_select(&selectable, name)), "{selectable:?}");
+        }
+    }
 
     #[test]
     fn only_a_final_star_is_free() {

@@ -2,10 +2,11 @@
 //!
 //! This file finds a valid token and the repositories that it can read. `tokens` stores tokens and their grants,
 //! `sessions` the dashboard's sessions, and `audit` each change. `database_roles` serves a health check.
-//! A Git request is authorized in `repositories/permissions`.
+//! `owner_limits` counts what an owner's tokens change. A Git request is authorized in `repositories/permissions`.
 
 pub mod audit;
 pub mod database_roles;
+pub mod owner_limits;
 pub mod sessions;
 pub mod tokens;
 
@@ -28,6 +29,10 @@ pub struct TokenAccess {
     pub is_status_only: bool,
     /// Set for an owner token, which has no grants.
     pub owner: Option<String>,
+    /// Whether an owner token can also change its owner's endpoints.
+    pub manage: bool,
+    /// The event types that it can then select.
+    pub event_types: Vec<String>,
     /// `None` for an admin token.
     pub readable: Option<Readable>,
 }
@@ -62,8 +67,8 @@ pub async fn find(database: &Database, key: TokenKey<'_>) -> Result<Option<Token
         session.run(&RECORD_USE, &[&token_id]).await?;
     }
     let readable = read_row!(row => Readable { ids, names, view_only_ids });
-    let note = row.try_get("note")?;
-    let is_status_only = row.try_get("is_status_only")?;
-    let owner = row.try_get("owner")?;
-    Ok(Some(TokenAccess { token_id, note, is_status_only, owner, readable: (!is_admin).then_some(readable) }))
+    Ok(Some(read_row!(row => TokenAccess {
+        token_id, note, is_status_only, owner, manage, event_types;
+        readable: (!is_admin).then_some(readable),
+    })))
 }

@@ -59,6 +59,8 @@ pub struct Token {
     /// Repositories (or patterns) whose commit statuses it may report.
     pub status: Vec<String>,
     pub owner: Option<String>,
+    pub manage: bool,
+    pub event_types: Vec<String>,
     pub created_at: Timestamp,
     pub last_used_at: Option<Timestamp>,
     pub expires_at: Option<Timestamp>,
@@ -82,6 +84,10 @@ pub struct NewToken {
     pub status: Vec<String>,
     /// The owner whose endpoints and deliveries it may read. Such a token has no other permission.
     pub owner: Option<String>,
+    /// Whether it may also change that owner's endpoints.
+    pub manage: bool,
+    /// The event types that it may select: at least one with `manage`, and otherwise none.
+    pub event_types: Vec<String>,
     /// When it stops working.
     pub expires_at: Option<Timestamp>,
 }
@@ -134,7 +140,7 @@ pub struct ExpiringToken {
 
 /// Creates a token and returns its value, which cannot be retrieved later. On error nothing is stored.
 pub async fn create(database: &Database, new: NewToken) -> Result<(Token, String), TokenError> {
-    let NewToken { note, is_admin, push, read, view, status, owner, expires_at } = new;
+    let NewToken { note, is_admin, push, read, view, status, owner, manage, event_types, expires_at } = new;
     if !is_admin && push.is_empty() && read.is_empty() && view.is_empty() && status.is_empty() && owner.is_none() {
         return Err(TokenError::NoGrant);
     }
@@ -147,10 +153,12 @@ pub async fn create(database: &Database, new: NewToken) -> Result<(Token, String
     let transaction = session.transaction().await?;
     statement!(
         INSERT_TOKEN = "
-        INSERT INTO tokens (token_hash, note, is_admin, expires_at, owner) VALUES ($1, $2, $3, $4, $5)
-        RETURNING token_id, created_at"
+        INSERT INTO tokens (token_hash, note, is_admin, expires_at, owner, manage, event_types)
+        VALUES ($1, $2, $3, $4, $5, $6, $7) RETURNING token_id, created_at"
     );
-    let row = transaction.fetch_one(&INSERT_TOKEN, &[&hash(&text), &note, &is_admin, &expires_at, &owner]).await?;
+    let row = transaction
+        .fetch_one(&INSERT_TOKEN, &[&hash(&text), &note, &is_admin, &expires_at, &owner, &manage, &event_types])
+        .await?;
     let token_id: Uuid = row.try_get(0)?;
     let created_at: Timestamp = row.try_get(1)?;
     for (access, patterns) in [("push", &push), ("read", &read)] {
@@ -176,6 +184,8 @@ pub async fn create(database: &Database, new: NewToken) -> Result<(Token, String
         view,
         status,
         owner,
+        manage,
+        event_types,
         created_at,
         last_used_at: None,
         expires_at,
@@ -190,6 +200,7 @@ pub async fn list(database: &Database, with_revoked: bool) -> Result<Vec<Token>,
     statement!(
         LIST_TOKENS = "
         SELECT t.token_id, t.note, t.is_admin, t.created_at, t.last_used_at, t.revoked_at, t.expires_at, t.owner,
+               t.manage, t.event_types,
                ARRAY(SELECT g.repository FROM token_grants AS g
                       WHERE g.token_id = t.token_id AND g.access = 'push' ORDER BY 1) AS push,
                ARRAY(SELECT g.repository FROM token_grants AS g
@@ -204,7 +215,7 @@ pub async fn list(database: &Database, with_revoked: bool) -> Result<Vec<Token>,
     rows.iter()
         .map(|row| {
             Ok(read_row!(row => Token {
-                token_id, note, is_admin, push, read, view, status, owner,
+                token_id, note, is_admin, push, read, view, status, owner, manage, event_types,
                 created_at, last_used_at, expires_at, revoked_at,
             }))
         })

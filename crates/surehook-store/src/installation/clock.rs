@@ -50,6 +50,11 @@ pub static SCHEDULED_TIMES: LazyLock<[TimeColumns; 4]> = LazyLock::new(|| {
 /// The other rules. A test requires each timestamp column to have one, or to be declared harmless.
 pub const SERVER_TIMES: &[TimeColumns] = &[
     TimeColumns {
+        table: "owner_changes",
+        rows: "true",
+        columns: &[("period_ends_at", Due { longest: "interval '1 minute'", since: None })],
+    },
+    TimeColumns {
         table: "forge_budgets",
         rows: "true",
         columns: &[

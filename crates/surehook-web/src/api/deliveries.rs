@@ -2,12 +2,13 @@
 
 use serde::Deserialize;
 use surehook_app::Page;
-use surehook_app::deliveries::replay::{self, QueuedRedelivery, ReplayOptions};
+use surehook_app::deliveries::replay::{QueuedRedelivery, ReplayOptions};
 use surehook_app::deliveries::{
     self, DeliveryChange, DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView,
 };
 use surehook_app::endpoints::probe::TestRequest;
 use surehook_app::token_reads::owner::LogReader;
+use surehook_app::token_reads::owner_changes::Manager;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -83,12 +84,14 @@ async fn skip(Admin(app): Admin, Path(id): Path<Uuid>, Body(request): Body<SkipD
 }
 
 /// Send a delivered, skipped or failed webhook again
+///
+/// Open to managing owner tokens.
 #[utoipa::path(post, path = "/deliveries/{id}/redeliver", params(("id" = Uuid, Path)), request_body = ReplayOptions,
     responses((status = 200, body = QueuedRedelivery)))]
 async fn redeliver(
-    Admin(app): Admin,
+    caller: Manager,
     Path(id): Path<Uuid>,
     Body(request): Body<ReplayOptions>,
 ) -> Reply<QueuedRedelivery> {
-    ok(replay::redeliver(&app, id, request).await?)
+    ok(caller.redeliver(id, request).await?)
 }

@@ -4,12 +4,13 @@ use serde::Deserialize;
 use surehook_app::Page;
 use surehook_app::builds::{self, BuildCheck, CheckExtent};
 use surehook_app::endpoints::backfill::{self, BackfillPreview, BackfillRequest, StartedBackfill};
-use surehook_app::endpoints::probe::{self, TestReport, TestSubject};
+use surehook_app::endpoints::probe::{TestReport, TestSubject};
 use surehook_app::endpoints::{
-    self, CreateEndpoint, DEFAULT_PAUSE_REASON, EndpointDetail, EndpointPatch, EndpointQuery, EndpointRecord,
-    EndpointView, RemoveEndpoint, RemovedEndpoint, ResumeEndpoint, ResumedEndpoint, RetriedEndpoint, SavedEndpoint,
+    self, CreateEndpoint, EndpointDetail, EndpointPatch, EndpointQuery, EndpointRecord, EndpointView, RemoveEndpoint,
+    RemovedEndpoint, ResumeEndpoint, ResumedEndpoint, RetriedEndpoint, SavedEndpoint,
 };
 use surehook_app::token_reads::owner::LogReader;
+use surehook_app::token_reads::owner_changes::Manager;
 use utoipa::ToSchema;
 
 use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};
@@ -60,11 +61,11 @@ async fn list(caller: LogReader, Paged(query, page): Paged<EndpointQuery>) -> Re
 
 /// Add an endpoint
 ///
-/// Only this response contains a generated secret.
+/// Only this response contains a generated secret. Open to managing owner tokens, whose names get a suffix.
 #[utoipa::path(post, path = "/endpoints", request_body = CreateEndpoint,
     responses((status = 201, body = SavedEndpoint)))]
-async fn create(Admin(app): Admin, Body(request): Body<CreateEndpoint>) -> Created<SavedEndpoint> {
-    created(endpoints::create(&app, request).await?)
+async fn create(caller: Manager, Body(request): Body<CreateEndpoint>) -> Created<SavedEndpoint> {
+    created(caller.create(request).await?)
 }
 
 /// Show an endpoint
@@ -78,59 +79,48 @@ async fn show(caller: LogReader, Path(name): Path<String>) -> Reply<EndpointDeta
 
 /// Change an endpoint's settings
 ///
-/// A URL or header value that is sent back as it was displayed keeps its real value.
+/// A URL or header value that is sent back as it was displayed keeps its real value. Open to managing owner tokens.
 #[utoipa::path(patch, path = "/endpoints/{name}", params(("name" = String, Path)), request_body = EndpointPatch,
     responses((status = 200, body = SavedEndpoint)))]
-async fn update(
-    Admin(app): Admin,
-    Path(name): Path<String>,
-    Body(request): Body<EndpointPatch>,
-) -> Reply<SavedEndpoint> {
-    ok(endpoints::update(&app, &name, request).await?)
+async fn update(caller: Manager, Path(name): Path<String>, Body(request): Body<EndpointPatch>) -> Reply<SavedEndpoint> {
+    ok(caller.update(&name, request).await?)
 }
 
 /// Remove an endpoint and cancel its pending deliveries
 ///
 /// Its credentials are erased. With `purge`, a job also erases its URL, responses and payloads.
+/// Open to managing owner tokens.
 #[utoipa::path(delete, path = "/endpoints/{name}", params(("name" = String, Path), Query<RemoveEndpoint>),
     responses((status = 200, body = RemovedEndpoint)))]
 async fn remove(
-    Admin(app): Admin,
+    caller: Manager,
     Path(name): Path<String>,
     Query(request): Query<RemoveEndpoint>,
 ) -> Reply<RemovedEndpoint> {
-    if request.purge {
-        return ok(endpoints::purge(&app, &name).await?);
-    }
-    ok(endpoints::remove(&app, &name).await?)
+    ok(caller.remove(&name, request).await?)
 }
 
 /// Pause delivery to an endpoint
+///
+/// Open to managing owner tokens.
 #[utoipa::path(post, path = "/endpoints/{name}/pause", params(("name" = String, Path)), request_body = PauseEndpoint,
     responses((status = 200, body = EndpointRecord)))]
-async fn pause(
-    Admin(app): Admin,
-    Path(name): Path<String>,
-    Body(request): Body<PauseEndpoint>,
-) -> Reply<EndpointRecord> {
-    ok(endpoints::pause(&app, &name, request.reason.as_deref().unwrap_or(DEFAULT_PAUSE_REASON)).await?)
+async fn pause(caller: Manager, Path(name): Path<String>, Body(request): Body<PauseEndpoint>) -> Reply<EndpointRecord> {
+    ok(caller.pause(&name, request.reason.as_deref()).await?)
 }
 
 /// Resume delivery to an endpoint
 ///
 /// A disabled endpoint first gets everything that it has missed, unless `catch_up` is false.
+/// Open to managing owner tokens.
 #[utoipa::path(post, path = "/endpoints/{name}/resume", params(("name" = String, Path)),
     request_body = Option<ResumeEndpoint>, responses((status = 200, body = ResumedEndpoint)))]
 async fn resume(
-    Admin(app): Admin,
+    caller: Manager,
     Path(name): Path<String>,
     Body(request): Body<ResumeEndpoint>,
 ) -> Reply<ResumedEndpoint> {
-    ok(match request.catch_up {
-        None => endpoints::resume(&app, &name).await?,
-        Some(true) => endpoints::catch_up(&app, &name).await?,
-        Some(false) => endpoints::resume_without_catch_up(&app, &name).await?,
-    })
+    ok(caller.resume(&name, request).await?)
 }
 
 /// Retry all waiting deliveries now
@@ -144,24 +134,21 @@ async fn retry(Admin(app): Admin, Path(name): Path<String>, _: Body<NoFilter>) -
 
 /// Generate a second signing secret
 ///
-/// Only this response contains it. To drop the old one, update the endpoint with `end_rotation`.
+/// Only this response contains it, and another call replaces it. To drop the old one, update the endpoint with
+/// `end_rotation`. An owned endpoint drops it at `rotation_ends_at`. Open to managing owner tokens.
 #[utoipa::path(post, path = "/endpoints/{name}/rotate-secret", params(("name" = String, Path)),
     responses((status = 200, body = SavedEndpoint)))]
-async fn rotate_secret(Admin(app): Admin, Path(name): Path<String>, _: Body<NoFilter>) -> Reply<SavedEndpoint> {
-    ok(endpoints::rotate_secret(&app, &name).await?)
+async fn rotate_secret(caller: Manager, Path(name): Path<String>, _: Body<NoFilter>) -> Reply<SavedEndpoint> {
+    ok(caller.rotate_secret(&name).await?)
 }
 
 /// Send a test webhook from the server
 ///
-/// If the receiver rejects it, the status is still 200 and `accepted` is false.
+/// If the receiver rejects it, the status is still 200 and `accepted` is false. Open to managing owner tokens.
 #[utoipa::path(post, path = "/endpoints/{name}/test", params(("name" = String, Path)), request_body = TestEndpoint,
     responses((status = 200, body = TestReport)))]
-async fn send_test(
-    Admin(app): Admin,
-    Path(name): Path<String>,
-    Body(request): Body<TestEndpoint>,
-) -> Reply<TestReport> {
-    ok(probe::send(&app, &name, request.subject.unwrap_or(TestSubject::Ping), request.force).await?.masked(mask()))
+async fn send_test(caller: Manager, Path(name): Path<String>, Body(request): Body<TestEndpoint>) -> Reply<TestReport> {
+    ok(caller.test(&name, request.subject.unwrap_or(TestSubject::Ping), request.force).await?.masked(mask()))
 }
 
 #[derive(Default, Deserialize, ToSchema)]

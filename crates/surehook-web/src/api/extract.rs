@@ -11,6 +11,7 @@ use axum::response::Response;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use surehook_app::token_reads::owner::{self, LogReader};
+use surehook_app::token_reads::owner_changes::{self, Manager};
 use surehook_app::{App, AppError, Caller, PageRequest, access};
 use surehook_core::listener::BodyLimit;
 use surehook_runtime::admission;
@@ -85,6 +86,14 @@ impl FromRequestParts<WebState> for LogReader {
 
     async fn from_request_parts(parts: &mut Parts, state: &WebState) -> Result<Self, Problem> {
         Ok(owner::authenticate_log_reader(state.system(), bearer_token(parts)?).await?)
+    }
+}
+
+impl FromRequestParts<WebState> for Manager {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &WebState) -> Result<Self, Problem> {
+        Ok(owner_changes::authenticate_manager(state.system(), bearer_token(parts)?).await?)
     }
 }
 

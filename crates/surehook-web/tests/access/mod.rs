@@ -1,4 +1,5 @@
 //! Tests of access.
 
+mod managing_tokens;
 mod owner_tokens;
 mod view_grants;

@@ -3,7 +3,7 @@
 use axum::body::Body;
 use axum::http::Request;
 use serde_json::{Value, json};
-use surehook_test_app::{SECRET, TestApp};
+use surehook_test_app::{OWNED_SECRET, TestApp};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use uuid::Uuid;
 
@@ -106,7 +106,7 @@ async fn every_other_operation_of_the_document_is_forbidden() {
         .header("content-type", "application/x-www-form-urlencoded");
     let response = shop.test.send(sign_in.body(format!("token={}", shop.acme).into()).unwrap()).await;
     assert_eq!(response.status, 403);
-    assert!(String::from_utf8_lossy(&response.body).contains("An owner token can only read"));
+    assert!(String::from_utf8_lossy(&response.body).contains("An owner token cannot make this request"));
 }
 
 #[tokio::test]
@@ -171,7 +171,7 @@ async fn an_owner_sees_its_log_without_credentials_or_the_operators_text() {
     for path in ["me", "endpoints", "endpoints/acme-hook", "deliveries", &delivery, &request] {
         let text = shop.get(&shop.acme, path).await.to_string();
         assert!(text.contains("acme") || path == request, "{path}: {text}");
-        for hidden in ["globex", "audit", CREDENTIAL, SECRET] {
+        for hidden in ["globex", "audit", CREDENTIAL, OWNED_SECRET] {
             assert!(!text.contains(hidden), "{path} shows {hidden}: {text}");
         }
     }

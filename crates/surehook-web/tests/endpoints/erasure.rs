@@ -10,7 +10,7 @@ use crate::browser::Browser;
 use crate::support::test_app;
 
 /// The texts that a removal erases. In the database, each follows its owner's name.
-const CREDENTIALS: &[&str] = &["-secret", "-next-secret", "-header", "-password", "-query", "-path"];
+const CREDENTIALS: &[&str] = &["Secret", "NextSecret", "-header", "-password", "-query", "-path"];
 /// The texts that only a purge erases.
 const HISTORY: &[&str] = &["-accepted", "-rejected", "-reply-header", "-paid", "-refused"];
 
@@ -50,7 +50,8 @@ impl Application {
         let url = format!("http://user:{owner}-password@{}/{owner}-path?key={owner}-query", receiver.address());
         let settings = json!({
             "owner": owner, "repositories": [format!("{owner}/*"), "news/*"], "max_attempts": 1,
-            "secret": format!("{owner}-secret"), "secret_next": format!("{owner}-next-secret"),
+            "secret": format!("whsec_{:A<32}", format!("{owner}Secret")),
+            "secret_next": format!("whsec_{:A<32}", format!("{owner}NextSecret")),
             "headers": { "Authorization": format!("Bearer {owner}-header") },
         });
         self.test.add_endpoint(owner, &url, settings).await;

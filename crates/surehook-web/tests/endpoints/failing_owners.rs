@@ -14,8 +14,7 @@ const DISABLED: &str = "surehook.endpoint.disabled";
 const RECOVERED: &str = "surehook.endpoint.recovered";
 
 async fn add_customer(test: &TestApp, owner: &str, receiver: &Receiver, settings: Value) -> Value {
-    let mut options =
-        json!({ "owner": owner, "repository": format!("{owner}/*"), "secret": format!("secret of {owner}") });
+    let mut options = json!({ "owner": owner, "repository": format!("{owner}/*"), "secret": null });
     options.as_object_mut().unwrap().extend(settings.as_object().unwrap().clone());
     test.add_endpoint(owner, &receiver.url("/"), options).await
 }

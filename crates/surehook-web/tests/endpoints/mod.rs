@@ -6,3 +6,4 @@ mod failing_owners;
 mod forms;
 mod owned;
 mod owner_erasure;
+mod secrets;

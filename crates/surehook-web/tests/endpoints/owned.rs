@@ -57,15 +57,14 @@ async fn template_and_reference_syntax_is_sent_as_it_was_typed() {
     let app = Application::new().await;
     let _worker = app.test.start_worker();
     let headers = json!({ "X-A": "{{ total }}", "X-B": "env:HOME" });
-    let input =
-        json!({ "url": app.receiver.url("/{{total}}?a={{total}}"), "headers": headers, "secret": "file:secret" });
+    let input = json!({ "url": app.receiver.url("/{{total}}?a={{total}}"), "headers": headers });
     let added = succeeded(app.add("hook", input).await);
     assert_eq!((&added["format"], &added["owner"]), (&json!("native"), &json!("acme")));
     app.publish().await;
     let first = app.receiver.wait_for(1).await.remove(0);
     assert_eq!(first.path, "/%7B%7Btotal%7D%7D?a={{total}}");
     assert_eq!((first.header("x-a"), first.header("x-b")), (Some("{{ total }}"), Some("env:HOME")));
-    assert_eq!(app.test.count("SELECT count(*) FROM endpoints WHERE secret = 'file:secret'").await, 1);
+    assert_rejected(&app.set("hook", json!({ "secret": "file:secret" })).await, "secret");
 
     // A change does not repeat the owner. The application's own body template leaves the URL fixed too.
     succeeded(app.add("chat", json!({ "body_template": "{}" })).await);

@@ -79,7 +79,9 @@ impl Shop {
         ]);
         settings["owner"] = owner.into();
         settings["max_attempts"] = 1.into();
-        settings["secret"] = self.mark(owner, "secret").into();
+        let secret = format!("whsec_{:A>32}", self.marks.len());
+        self.marks.push((owner, secret.clone()));
+        settings["secret"] = secret.into();
         settings["headers"] = json!({ "X-Key": self.mark(owner, "header") });
         let path = format!("/{}", self.mark(owner, "path"));
         let name = format!("hook{}", self.draws);

@@ -154,8 +154,10 @@ async fn a_generated_secret_replaces_the_old_one_when_the_rotation_finishes() {
         (row.get(0), row.get(1))
     };
     world.text(&["endpoint", "add", "ci", "--repo=*", "--url=https://ci.example.com/", "--secret=old"]);
-    let new = text_of(&world.json(&["endpoint", "rotate-secret", "ci"])["secret"]);
-    assert!(world.fails(&["endpoint", "rotate-secret", "ci"]).1.contains("rotate-secret ci --finish"));
+    assert!(world.text(&["endpoint", "rotate-secret", "ci"]).contains("rotate-secret ci --finish"));
+    let again = world.run(&["endpoint", "rotate-secret", "ci", "--json"]);
+    assert!(String::from_utf8_lossy(&again.stderr).contains("which no longer signs"), "{again:?}");
+    let new = text_of(&serde_json::from_slice::<serde_json::Value>(&again.stdout).unwrap()["secret"]);
     assert_eq!(secrets().await, ("old".into(), Some(new.clone())));
     world.text(&["endpoint", "rotate-secret", "ci", "--finish"]);
     assert_eq!(secrets().await, (new, None));

@@ -78,6 +78,8 @@ async fn tokens_and_lists_take_an_owner() {
     let world = world().await;
     assert!(world.text(&["token", "create", "--owner", "acme"]).contains("Authorization: Bearer"));
     assert!(world.text(&["token", "list"]).contains("owner acme"));
+    let managing = world.text(&["token", "create", "--owner=acme", "--manage", "--event-type=order.*"]);
+    assert!(managing.contains("owner acme, manage order.*"), "{managing}");
     for owner in ["acme", "globex"] {
         let receiver = ["--url", "http://127.0.0.1:1/", "--allow-private"];
         let add = ["endpoint", "add", owner, "--owner", owner, "--repo", "*", "--event-type", "order.*"];

@@ -44,6 +44,7 @@ async fn endpoint_add_names_the_source_of_its_secret_without_printing_it() {
 
 #[tokio::test]
 async fn an_owned_endpoint_refuses_the_secret_of_the_environment() {
+    const OWN: &str = "whsec_itsownitsownitsownitsownitsownit";
     let world = world().await;
     let add = |options: &[&str]| {
         let mut command = program();
@@ -55,16 +56,17 @@ async fn an_owned_endpoint_refuses_the_secret_of_the_environment() {
     assert_eq!(refused.status.code(), Some(1), "{refused:?}");
     assert!(String::from_utf8_lossy(&refused.stderr).contains("Unset the variable"), "{refused:?}");
 
-    assert!(add(&["--secret", "its-own"]).status.success());
+    assert!(add(&["--secret", OWN]).status.success());
     let secret: String = world.client.query_one("SELECT secret FROM endpoints", &[]).await.unwrap().get(0);
-    assert_eq!(secret, "its-own");
+    assert_eq!(secret, OWN);
 }
 
 #[tokio::test]
 async fn doctor_fails_for_a_secret_that_an_owner_shares_with_somebody_else() {
     let world = world().await;
-    let add = |name: &str, scope: &str, secret: &str| {
-        let output = world.run(&["endpoint", "add", name, scope, "--secret", secret, "--url", "https://a.invalid/"]);
+    let add = |name: &str, scope: &str, holder: &str| {
+        let secret = format!("whsec_hush{holder:A<28}");
+        let output = world.run(&["endpoint", "add", name, scope, "--secret", &secret, "--url", "https://a.invalid/"]);
         assert!(output.status.success(), "{output:?}");
     };
     let failures = || {
@@ -76,14 +78,14 @@ async fn doctor_fails_for_a_secret_that_an_owner_shares_with_somebody_else() {
             shared.map(|finding| finding["found"].as_str().unwrap().split(" share").next().unwrap().to_owned()),
         )
     };
-    add("acme-1", "--owner=acme", "hush-acme");
-    add("acme-2", "--owner=acme", "hush-acme");
-    add("ci-1", "--repo=*", "hush-ci");
-    add("ci-2", "--repo=*", "hush-ci");
+    add("acme-1", "--owner=acme", "acme");
+    add("acme-2", "--owner=acme", "acme");
+    add("ci-1", "--repo=*", "ci");
+    add("ci-2", "--repo=*", "ci");
     assert_eq!(failures(), [""; 0]);
 
-    add("globex", "--owner=globex", "hush-acme");
-    add("initech", "--owner=initech", "hush-ci");
+    add("globex", "--owner=globex", "acme");
+    add("initech", "--owner=initech", "ci");
     let both = ["the endpoints acme-1, acme-2, globex", "the endpoints ci-1, ci-2, initech"];
     assert_eq!(failures(), both);
 

@@ -389,9 +389,10 @@ impl<'a> Operator<'a> {
         self.profile.has_body_template().then(|| BodyTemplate { label: self.new_value("template"), needs_note })
     }
 
-    /// It has the 32 characters of a routing key.
+    /// It has the 32 characters of a routing key, in the form that an owned endpoint needs if it has an owner.
     fn new_secret(&mut self) -> String {
-        format!("{:x<32}", self.new_value("secret"))
+        let secret = format!("{:x<32}", self.new_value("secret"));
+        if self.profile.owner.is_some() { format!("whsec_{}", secret.replace('-', "+")) } else { secret }
     }
 
     fn new_value(&mut self, kind: &str) -> String {

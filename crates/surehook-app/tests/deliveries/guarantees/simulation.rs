@@ -182,7 +182,7 @@ impl SimulatedEndpoint {
             EndpointAction::ChangeUrl => {
                 change(json!({ "url": self.receiver.server.url(&format!("/{now}")), "allow_private": true })).await;
             }
-            EndpointAction::ChangeSecret => change(json!({ "secret": format!("secret-{now}") })).await,
+            EndpointAction::ChangeSecret => change(json!({ "secret": format!("whsec_{now:0>32}") })).await,
             EndpointAction::SendWithheld => self.send_withheld(test).await,
         }
     }

@@ -20,7 +20,7 @@ use crate::model::path_keys::PathKeys;
 use crate::model::settings_version::SettingsVersion;
 
 /// An [`Endpoint`], to which it dereferences, that is ready for requests. Workers do not load its `scopes`,
-/// `has_default_scope`, `state_reason` and `last_success_at`.
+/// `has_default_scope`, `rotation_ends_at`, `state_reason` and `last_success_at`.
 #[derive(Clone, Debug)]
 pub struct Target {
     endpoint: Endpoint,

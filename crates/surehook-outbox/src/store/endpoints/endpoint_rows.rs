@@ -20,12 +20,13 @@ use crate::model::endpoint::{Endpoint, EndpointChange, EndpointState};
 use crate::model::invalid_setting::{InvalidSetting, invalid};
 use crate::model::option_value::{ColumnValue, OptionValue, UnknownOptions};
 use crate::model::ranges::AddressRanges;
-use crate::model::{credentials, mask, scope};
+use crate::model::{credentials, mask, owner, scope};
 use crate::store::column;
+use crate::store::installation::clock;
 use crate::store::installation::encryption::{Cipher, EndpointSecrets, new_secret};
 
 /// The columns of an [`Endpoint`] that workers do not read. They need `endpoints AS e`.
-pub(super) const OTHER_COLUMNS: &str = "e.state_reason, e.scopes::text AS scopes,
+pub(super) const OTHER_COLUMNS: &str = "e.state_reason, e.rotation_ends_at, e.scopes::text AS scopes,
     e.excluded_scopes::text AS excluded_scopes,
     e.has_default_scope AND (e.aggregate_group = e.owner) IS TRUE AS has_default_scope,
     (SELECT s.last_success_at FROM endpoint_successes AS s WHERE s.endpoint_id = e.endpoint_id) AS last_success_at";
@@ -81,9 +82,13 @@ pub async fn update(
     name_or_id: &str,
     change: EndpointChange,
 ) -> Result<Endpoint, EndpointError> {
+    save(transaction, lock(transaction, name_or_id).await?, change).await
+}
+
+/// Like [`find`], and locks the endpoint until the transaction ends.
+pub async fn lock(transaction: &impl Sql, name_or_id: &str) -> Result<Endpoint, EndpointError> {
     statement!(LOCK_ENDPOINT = BY_NAME_OR_ID, SETTINGS_COLUMNS, OTHER_COLUMNS, LOCK = "FOR UPDATE");
-    let stored = select(transaction, name_or_id, &LOCK_ENDPOINT).await?;
-    save(transaction, stored, change).await
+    select(transaction, name_or_id, &LOCK_ENDPOINT).await
 }
 
 /// Subscribes the endpoints of the aggregates `from` to the aggregate `to` instead, and returns their names. An endpoint
@@ -240,8 +245,15 @@ async fn select(client: &impl Sql, name_or_id: &str, statement: &Statement) -> R
 /// Applies, validates and stores a change.
 async fn save(client: &impl Sql, mut endpoint: Endpoint, change: EndpointChange) -> Result<Endpoint, EndpointError> {
     let old_url = endpoint.url.clone();
+    let starts_rotation = matches!(&change.secret_next, Some(Some(secret)) if !endpoint.signs_with(secret));
     change.apply(&mut endpoint)?;
     endpoint.check()?;
+    if endpoint.secret_next.is_none() {
+        endpoint.rotation_ends_at = None;
+    } else if starts_rotation && endpoint.owner.is_some() {
+        endpoint.rotation_ends_at = Some(clock::now(client).await? + owner::ROTATION_PERIOD);
+    }
+
     let is_new_url = credentials::split(&endpoint.url).0 != old_url;
     let Endpoint { endpoint_id, name, format, .. } = &endpoint;
     if let Some(owner) = &endpoint.owner {
@@ -325,6 +337,7 @@ pub(crate) fn from_row(client: &impl Sql, row: &Row) -> Result<Endpoint, Databas
         scopes,
         has_default_scope: row.try_get("has_default_scope")?,
         state_reason: row.try_get("state_reason")?,
+        rotation_ends_at: row.try_get("rotation_ends_at")?,
         last_success_at: row.try_get("last_success_at")?,
         ..read_settings(EndpointSecrets::from_row(client, row)?, row)?
     })
@@ -352,6 +365,7 @@ const BASE_COLUMNS: &[Column] = &[
     ("headers", "::text::jsonb", |_, derived| Box::new(derived.secrets.headers.clone())),
     ("secret", "", |_, derived| Box::new(derived.secrets.secret.clone())),
     ("secret_next", "", |_, derived| Box::new(derived.secrets.secret_next.clone())),
+    ("rotation_ends_at", "", |endpoint, _| Box::new(endpoint.rotation_ends_at)),
     ("key_id", "", |_, derived| Box::new(derived.key_id.clone())),
     ("ciphertext", "", |_, derived| Box::new(derived.ciphertext.clone())),
     ("aggregate_id", "", |endpoint, _| Box::new(endpoint.aggregate_id.clone())),
@@ -418,6 +432,7 @@ macro_rules! define_columns {
                 scopes: Vec::new(),
                 has_default_scope: false,
                 state_reason: None,
+                rotation_ends_at: None,
                 last_success_at: None,
             };
             Ok(Endpoint { timeout_ms: row.try_get("timeout_in_force_ms")?, ..stored })

@@ -2,7 +2,8 @@
 //!
 //! - `endpoint_rows` reads and writes them, with the `endpoint_columns`. `endpoint_lists` reads many at once.
 //! - `undelivered` applies a changed setting to pending work, and `cancellation` ends the work of a removed endpoint.
-//! - `endpoint_failures` tracks failing endpoints, and can disable them.
+//! - `endpoint_failures` tracks failing endpoints, and can disable them. `owner_pauses` has an owner's own pause.
+//! - `rotations` finishes the rotation of a secret.
 //! - `scoped_events` finds the events in an endpoint's scopes, `overlaps` the scopes that two owners share, and
 //!   `purge_conditions` the events that a purge may erase.
 //!
@@ -20,7 +21,11 @@ pub mod endpoint_rows;
 pub mod event_kinds;
 #[doc(hidden)]
 pub mod overlaps;
+#[doc(hidden)]
+pub mod owner_pauses;
 pub(super) mod purge_conditions;
+#[doc(hidden)]
+pub mod rotations;
 pub(super) mod scoped_events;
 pub mod undelivered;
 

@@ -77,16 +77,26 @@ pub async fn resume(
 ) -> Result<Resumed, BackfillError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let gaps = lock_endpoint(&transaction, endpoint_id).await?;
-    let resumed = if gaps.disabled_at.is_some() {
-        let caught_up = catch_up_since(&transaction, endpoint_id, gaps.disabled_at, subject_of, rate).await?;
-        transaction.run(&SET_MISSED_SINCE, &[&endpoint_id, &gaps.declined_since]).await?;
-        Resumed::CaughtUp(Box::new(caught_up))
-    } else {
-        Resumed::Unpaused(Box::new(activate(&transaction, endpoint_id).await?))
-    };
+    let resumed = resume_in(&transaction, endpoint_id, subject_of, rate).await?;
     transaction.commit().await?;
     Ok(resumed)
+}
+
+/// Like [`resume`], in a transaction that the caller commits.
+#[doc(hidden)]
+pub async fn resume_in(
+    transaction: &Transaction<'_>,
+    endpoint_id: Uuid,
+    subject_of: SubjectOf,
+    rate: i32,
+) -> Result<Resumed, BackfillError> {
+    let gaps = lock_endpoint(transaction, endpoint_id).await?;
+    if gaps.disabled_at.is_none() {
+        return Ok(Resumed::Unpaused(Box::new(activate(transaction, endpoint_id).await?)));
+    }
+    let caught_up = catch_up_since(transaction, endpoint_id, gaps.disabled_at, subject_of, rate).await?;
+    transaction.run(&SET_MISSED_SINCE, &[&endpoint_id, &gaps.declined_since]).await?;
+    Ok(Resumed::CaughtUp(Box::new(caught_up)))
 }
 
 /// Resumes an endpoint, replays its dead letters, and backfills the time for which it was disabled at `rate` events per

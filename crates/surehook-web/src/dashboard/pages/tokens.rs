@@ -57,6 +57,7 @@ async fn create(visit: Visit) -> PageResult {
         status: form.lines("status"),
         owner: form.optional("owner"),
         expires_at: expires_at.transpose().map_err(ui::or_at("expires"))?,
+        ..CreateToken::default()
     };
     let created = tokens::create(visit.admin()?, request).await?;
     Ok(Screen::new("Token created").show(html! {
@@ -85,6 +86,7 @@ fn row(visit: &Visit, token: &TokenView) -> Markup {
                     @for grant in &token.view { code.chip { "view " (grant) } }
                     @for grant in &token.status { code.chip { "status " (grant) } }
                     @if let Some(owner) = &token.owner { code.chip { "owner " (owner) } }
+                    @for event_type in &token.event_types { code.chip { "manage " (event_type) } }
                 }
             }
             td { (ui::time(token.created_at)) }

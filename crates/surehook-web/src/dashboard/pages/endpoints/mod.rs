@@ -321,7 +321,11 @@ fn rotation(visit: &Visit, EndpointView { record, .. }: &EndpointView) -> Markup
     html! {
         @if record.rotating_secret {
             p { "A rotation is in progress. Finish it once the receiver has the new secret." }
-            div.row { (visit.danger_button(&format!("{path}/end-rotation"), "Finish rotation", question)) }
+            @if let Some(ends_at) = record.rotation_ends_at { p { "It finishes by itself " (ui::time(ends_at)) "." } }
+            div.row {
+                (visit.danger_button(&format!("{path}/end-rotation"), "Finish rotation", question))
+                (visit.danger_button(&format!("{path}/rotate"), "Rotate again", "Replace the new secret with another?"))
+            }
         } @else {
             p.muted { "A rotation generates a new secret. The old one stays in use until you finish the rotation." }
             div.row { (visit.button(&format!("{path}/rotate"), "Rotate secret")) }

@@ -19,6 +19,7 @@ pub(crate) enum TokenCommand {
         surehook token create --view 'team/*' --note developers\n  \
         surehook token create --status 'team/*' --note jenkins\n  \
         surehook token create --owner acme\n  \
+        surehook token create --owner acme --manage --event-type 'order.*'\n  \
         surehook token create --admin --expires 90d\n\n\
         Use the token as the Git password, with any user name.")]
     Create {
@@ -37,6 +38,12 @@ pub(crate) enum TokenCommand {
         /// Allow only reading this owner's endpoints and deliveries, through the API
         #[arg(long, value_name = "OWNER", conflicts_with_all = ["push", "read", "view", "status", "admin"])]
         owner: Option<String>,
+        /// Also allow changing that owner's endpoints, and sending their deliveries again
+        #[arg(long, requires = "owner")]
+        manage: bool,
+        /// An event type or PREFIX* that --manage may select. May be repeated [default: all of an application's]
+        #[arg(long = "event-type", value_name = "TYPE", requires = "manage")]
+        event_types: Option<Vec<String>>,
         /// Grant every permission
         #[arg(long)]
         admin: bool,
@@ -65,12 +72,13 @@ pub(crate) enum TokenCommand {
 
 pub(crate) async fn run(globals: &Globals, command: TokenCommand, out: Out) -> Result<(), CliError> {
     with_client(globals, async |client| match command {
-        TokenCommand::Create { push, read, view, status, owner, admin, note, expires } => {
+        TokenCommand::Create { push, read, view, status, owner, manage, event_types, admin, note, expires } => {
             let expires_at = match expires {
                 Some(text) => Some(parse_expiry(&text, client.now().await?)?),
                 None => None,
             };
-            let request = CreateToken { note, is_admin: admin, push, read, view, status, owner, expires_at };
+            let request =
+                CreateToken { note, is_admin: admin, push, read, view, status, owner, manage, event_types, expires_at };
             print_created(&client.create_token(request).await?, out)
         }
         TokenCommand::List { revoked } => print_list(&client.list_tokens(revoked).await?, out),
@@ -132,7 +140,8 @@ fn permissions(token: &TokenView) -> String {
         .chain(token.read.iter().map(|name| format!("read {name}")))
         .chain(token.view.iter().map(|name| format!("view {name}")))
         .chain(token.status.iter().map(|name| format!("status {name}")))
-        .chain(token.owner.iter().map(|name| format!("owner {name}")));
+        .chain(token.owner.iter().map(|name| format!("owner {name}")))
+        .chain(token.event_types.iter().map(|name| format!("manage {name}")));
     let listed = grants.collect::<Vec<_>>().join(", ");
     // Grants end with their repositories.
     if listed.is_empty() { "none".into() } else { listed }

@@ -146,7 +146,8 @@ pub(crate) enum EndpointCommand {
         surehook endpoint rotate-secret ci\n  \
         surehook endpoint rotate-secret ci --finish\n\n\
         The webhook-signature header carries both signatures. Headers with a single value, such as X-Hub-Signature-256, \
-        use the old secret until --finish.")]
+        use the old secret until --finish.\n\
+        If the new secret is lost, rotate again. The rotation of an owned endpoint finishes by itself after 24 hours.")]
     RotateSecret {
         /// The endpoint's name or id
         name: String,

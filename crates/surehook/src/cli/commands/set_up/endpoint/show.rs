@@ -110,8 +110,12 @@ pub(super) fn rotated(saved: &SavedEndpoint, out: Out) -> Result<(), CliError> {
     print_warnings(&saved.detail);
     out.one(saved, || {
         let name = &saved.detail.endpoint.record.name;
+        let until = match saved.detail.endpoint.record.rotation_ends_at {
+            Some(ends_at) => format!("{ends_at:.0}, or until you finish it"),
+            None => "you finish it".into(),
+        };
         let mut parts =
-            vec![format!("Started a rotation of endpoint {name}. The old secret stays in use until you finish it.")];
+            vec![format!("Started a rotation of endpoint {name}. The old secret stays in use until {until}.")];
         parts.extend(generated_secret(saved));
         parts.push(format!("To finish the rotation, run: surehook endpoint rotate-secret {name} --finish"));
         with_consequences(parts, saved)
@@ -269,6 +273,9 @@ fn backlog_rows(detail: &EndpointDetail) -> Rows {
     }
     if endpoint.record.rotating_secret {
         rows.push(("rotation", format!("in progress; end it with: surehook endpoint rotate-secret {name} --finish")));
+    }
+    if let Some(ends_at) = endpoint.record.rotation_ends_at {
+        rows.push(("rotation ends", format!("{ends_at:.0}")));
     }
     for updates in &detail.excused_updates {
         rows.push(("not built", format!("{}: {}", updates.repository, updates.description)));
