@@ -1,5 +1,7 @@
 """The Django example, and the guide that consists of its API calls, against a worker with the guide's privileges."""
 
+import base64
+import hmac
 import http.cookiejar
 import itertools
 import json
@@ -23,6 +25,8 @@ pytestmark = pytest.mark.django
 ROOT = Path(__file__).parents[2]
 EXAMPLE = ROOT / "examples/django"
 NUMBERS = itertools.count(1)
+# Customers can enter only public URLs. Each is replaced by a recorder's before anything is sent.
+PUBLIC_URL = "https://example.invalid/"
 
 
 def blocks(page: str, language: str) -> list[str]:
@@ -53,6 +57,9 @@ class Site:
 
     def wait_for_fan_out(self) -> None:
         wait_for("the fan-out", lambda: self.as_surehook("SELECT count(*) FROM outbox_staged_events") == "0")
+
+    def point_at(self, endpoint: str, url: str) -> None:
+        self.shell(f"surehook endpoint set {endpoint} --url {url} --allow-private")
 
     def dump(self) -> str:
         return run(["pg_dump", "--data-only", "--schema=surehook", self.variables["SUREHOOK_DATABASE_URL"]])
@@ -111,6 +118,12 @@ class Browser:
         [token] = [cookie.value for cookie in self.cookies if cookie.name == "csrftoken"]
         return self.page(path, urllib.parse.urlencode({**fields, "csrfmiddlewaretoken": token}).encode())
 
+    def add_endpoint(self, name: str) -> tuple[str, str]:
+        """Returns its id and its secret."""
+        page = self.submit("/endpoints", name=name, url=PUBLIC_URL)
+        [endpoint_id] = re.findall(rf'<h2>{name}\.\w+</h2>\s*<form method="post" action="/endpoints/([^/]+)/', page)
+        return endpoint_id, secret_in(page)
+
     def wait_for_log(self, expected: list[tuple[str, str]]) -> None:
         """Waits until the page lists exactly these aggregates and statuses."""
         row = r"<td>(customer-\d+/order-\d+)</td>\s*<td>(\w+)</td>"
@@ -126,6 +139,17 @@ def running_shop(site: Site) -> Iterator[tuple[int, Path]]:
     command = ["bash", "-c", f"source {site.directory}/state; exec {start}"]
     with server(command, port, log, env=site.variables, cwd=EXAMPLE):
         yield port, log
+
+
+def secret_in(page: str) -> str:
+    [secret] = re.findall(r"<code>(whsec_\S+)</code>", page)
+    return str(secret)
+
+
+def verifies(request: Request, secret: str) -> bool:
+    signed = f"{request.headers['webhook-id']}.{request.headers['webhook-timestamp']}.".encode() + request.body
+    digest = hmac.digest(base64.b64decode(secret.removeprefix("whsec_")), signed, "sha256")
+    return base64.b64encode(digest).decode() in request.headers["webhook-signature"]
 
 
 def orders(requests: list[Request]) -> list[int]:
@@ -149,9 +173,12 @@ def test_a_customer_of_the_example_from_sign_up_to_erasure(site: Site) -> None:
     ):
         ada, bob = Browser(port, "ada@example.com"), Browser(port, "bob@example.com")
         for invalid in ("", "no URL", "subscriber:cache"):
-            assert "Enter a complete http or https URL" in ada.submit("/url", url=invalid), invalid
-        assert "whsec_" in ada.submit("/url", url=gone_url)
-        assert "whsec_" in bob.submit("/url", url=bob_url)
+            assert 'role="alert">url: ' in ada.submit("/endpoints", name="erp", url=invalid), invalid
+        assert "Enter a URL with a public address" in ada.submit("/endpoints", name="erp", url=gone_url)
+        (ada_id, _), (bob_id, _) = ada.add_endpoint("erp"), bob.add_endpoint("erp")
+        assert f'value="{PUBLIC_URL}v2"' in ada.submit(f"/endpoints/{ada_id}/url", url=f"{PUBLIC_URL}v2")
+        site.point_at(ada_id, gone_url)
+        site.point_at(bob_id, bob_url)
         ada.submit("/orders", number="1")
         bob.submit("/orders", number="1")
         bob.wait_for_log([("customer-2/order-1", "delivered")])
@@ -161,8 +188,8 @@ def test_a_customer_of_the_example_from_sign_up_to_erasure(site: Site) -> None:
         site.wait_for_fan_out()
         ada.wait_for_log([("customer-1/order-1", "pending")])
 
-        assert "whsec_" not in ada.submit("/url", url=f"{ada_url}ada-hook")
-        assert "Enable and send missed events" not in ada.submit("/enable")
+        site.point_at(ada_id, f"{ada_url}ada-hook")
+        assert "Enable and send missed events" not in ada.submit(f"/endpoints/{ada_id}/resume")
         ada.wait_for_log([("customer-1/order-1", "delivered"), ("customer-1/order-2", "delivered")])
         wait_for("the second email", lambda: "Subject: Your webhooks work again" in log.read_text())
         assert (orders(ada_requests), orders(bob_requests)) == ([1, 2], [1])
@@ -177,23 +204,53 @@ def test_a_customer_of_the_example_from_sign_up_to_erasure(site: Site) -> None:
         bob.wait_for_log([("customer-2/order-1", "delivered")])
 
         # This customer has a token but no endpoint.
-        eve = Browser(port, "eve@example.com")
-        eve.submit("/url", url="no URL")
-        assert "Sign up" in eve.submit("/erase")
+        assert "Sign up" in Browser(port, "eve@example.com").submit("/erase")
+
+
+def test_a_customer_of_the_example_has_several_endpoints_retries_and_rotates(site: Site) -> None:
+    with running_shop(site) as (port, _), recorder() as (erp_url, erp_requests), recorder() as (crm_url, crm_requests):
+        ada, bob = Browser(port, "ada@example.com"), Browser(port, "bob@example.com")
+        (erp, old_secret), (crm, _) = ada.add_endpoint("erp"), ada.add_endpoint("crm")
+        site.point_at(erp, erp_url)
+        site.point_at(crm, crm_url)
+        order = "customer-1/order-1"
+        assert ">Resume<" in ada.submit(f"/endpoints/{crm}/pause")
+        ada.submit("/orders", number="1")
+        ada.wait_for_log([(order, "delivered"), (order, "pending")])
+        ada.submit(f"/endpoints/{crm}/resume")
+        ada.wait_for_log([(order, "delivered")] * 2)
+
+        ada.submit(f"/endpoints/{erp}/rotate")
+        page = ada.submit(f"/endpoints/{erp}/rotate")
+        assert re.search(r"The old secret also signs until \d{4}-", page)
+        secrets = (old_secret, secret_in(page))
+        retry = f"/deliveries/{erp_requests[0].headers['webhook-id']}/retry"
+        assert "There is no delivery" in bob.submit(retry)
+        assert "There is no endpoint" in bob.submit(f"/endpoints/{erp}/remove")
+        ada.submit(retry)
+        wait_for("the retry", lambda: orders(erp_requests) == [1, 1])
+        assert [verifies(erp_requests[-1], secret) for secret in secrets] == [True, True]
+
+        assert "The old secret also signs" not in ada.submit(f"/endpoints/{erp}/finish-rotation")
+        assert "The test was accepted" in ada.submit(f"/endpoints/{erp}/test")
+        assert [verifies(erp_requests[-1], secret) for secret in secrets] == [False, True]
+        assert f"/endpoints/{crm}/" not in ada.submit(f"/endpoints/{crm}/remove")
+        assert orders(crm_requests) == [1]
 
 
 def test_the_calls_in_the_guide_run_unchanged(site: Site) -> None:
     guide = "docs/guides/customers.md"
-    _, set_up, register, show_log, enable, erase = blocks(guide, "sh")
+    _, set_up, register, show_log, retry, rotate, enable, erase = blocks(guide, "sh")
     [publish], [documented_notice] = blocks(guide, "sql"), map(json.loads, blocks(guide, "json"))
-    assert [block.count('api "$') for block in (register, enable, erase)] == [1, 1, 1]
+    assert not any('"$admin"' in block for block in (show_log, retry, rotate, enable))
     customer_port = free_port()
 
     with recorder() as (notices_url, notices):
         site.shell(f"server=http://127.0.0.1:{site.port} allow_private=true")
-        site.shell(f"notices_url={notices_url} customer_url=http://127.0.0.1:{customer_port}/")
+        site.shell(f"notices_url={notices_url} customer_url={PUBLIC_URL}")
         assert site.shell(set_up).startswith("whsec_")
         assert site.shell(register).startswith("whsec_")
+        site.point_at("$endpoint", f"http://127.0.0.1:{customer_port}/")
         with recorder(customer_port, status=410):
             sql(site.variables["DATABASE_URL"], publish)
             wait_for("the notice", lambda: notices)
@@ -206,7 +263,10 @@ def test_the_calls_in_the_guide_run_unchanged(site: Site) -> None:
         with recorder(customer_port) as (_, requests):
             assert site.shell(enable).split()[0] == "active"
             wait_for("both deliveries", lambda: site.shell(show_log).count('"status":"published"') == 2)
-        assert [request.payload["order"] for request in requests] == [17, 18]
+            site.shell(retry)
+            wait_for("the retry", lambda: len(requests) == 3)
+        assert [request.payload["order"] for request in requests] == [17, 18, 18]
+        assert None not in json.loads(site.shell(rotate)).values()
 
         purge = json.loads(site.shell(erase))
         state = f'api "$admin" GET jobs/{purge["job_id"]} | jq -r .state'

@@ -13,8 +13,8 @@ TIMEOUT_S = 30
 class ApiError(Exception):
     """A response with an error status."""
 
-    def __init__(self, status: int, code: str, detail: str) -> None:
-        super().__init__(detail)
+    def __init__(self, status: int, code: str, message: str) -> None:
+        super().__init__(message)
         self.status = status
         self.code = code
 
@@ -31,7 +31,7 @@ def call(token: str, method: str, route: str, body: dict[str, Any] | None = None
         if error.headers.get_content_type() != "application/problem+json":
             raise
         problem = json.load(error)
-        raise ApiError(error.code, problem["code"], problem["detail"]) from error
+        raise ApiError(error.code, problem["code"], f"{problem['detail']} {problem['hint'] or ''}") from error
 
 
 def call_as_admin(method: str, route: str, body: dict[str, Any] | None = None) -> Any:

@@ -6,7 +6,7 @@ from django.db import models
 
 class Customer(AbstractBaseUser):
     email = models.EmailField(unique=True)
-    # An owner token, which reads only this customer's endpoints and log.
+    # An owner token, which manages only this customer's endpoints and log.
     token = models.TextField(default="")
 
     objects = BaseUserManager["Customer"]()

@@ -8,8 +8,6 @@ SUREHOOK_API_URL = os.environ.get("SHOP_API_URL", "http://127.0.0.1:8080/api/v1"
 SUREHOOK_ADMIN_TOKEN = os.environ.get("SHOP_ADMIN_TOKEN", "")
 # The signing secret of the endpoint that sends notices to this application.
 SUREHOOK_NOTICE_SECRET = os.environ.get("SHOP_NOTICE_SECRET", "")
-# Only for a trial: it lets customers send requests into your network.
-SUREHOOK_ALLOW_PRIVATE = os.environ.get("SHOP_ALLOW_PRIVATE") == "true"
 
 TEST_RUNNER = "shop.tests.runner.Runner"
 

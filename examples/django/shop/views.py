@@ -1,21 +1,27 @@
 """The customer's pages."""
 
 from http import HTTPStatus
+from typing import Any
+from uuid import UUID
 
 from django import forms
 from django.contrib.auth import login, logout
 from django.contrib.auth.decorators import login_not_required
-from django.http import HttpRequest, HttpResponse
+from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.views.decorators.http import require_POST
 
 from . import api, orders, webhooks
 from .models import Customer
 
-# The API's own texts are written for operators.
-URL_ERRORS = {
-    "private_address": "The URL must have a public address.",
-    "invalid_setting": "Enter a complete http or https URL.",
+# The request of each button: its method, the end of the endpoint's route, and its body.
+BUTTONS: dict[str, tuple[str, str, dict[str, Any] | None]] = {
+    "test": ("POST", "/test", None),
+    "pause": ("POST", "/pause", None),
+    "resume": ("POST", "/resume", None),
+    "rotate": ("POST", "/rotate-secret", None),
+    "finish-rotation": ("PATCH", "", {"end_rotation": True}),
+    "remove": ("DELETE", "", None),
 }
 
 
@@ -43,33 +49,54 @@ def sign_up(request: HttpRequest) -> HttpResponse:
     return render(request, "sign_up.html", {"form": form})
 
 
-def home(request: HttpRequest, secret: str | None = None, error: str | None = None) -> HttpResponse:
+def home(request: HttpRequest, result: dict[str, Any] | None = None, error: str | None = None) -> HttpResponse:
     customer = current_customer(request)
     context = {
         "customer": customer,
-        "endpoint": webhooks.endpoint(customer),
-        "deliveries": webhooks.deliveries(customer),
-        "secret": secret,
+        "endpoints": webhooks.call(customer, "GET", "endpoints")["items"],
+        "deliveries": webhooks.call(customer, "GET", "deliveries?limit=20")["items"],
+        "result": result,
         "error": error,
     }
     return render(request, "home.html", context, status=HTTPStatus.BAD_REQUEST if error else HTTPStatus.OK)
 
 
-@require_POST
-def set_url(request: HttpRequest) -> HttpResponse:
+def change(request: HttpRequest, method: str, route: str, body: dict[str, Any] | None = None) -> HttpResponse:
+    """Makes a change, and shows its result. surehook words its refusals of an owner's token for the customer."""
     try:
-        secret = webhooks.set_url(current_customer(request), request.POST.get("url", ""))
+        result = webhooks.call(current_customer(request), method, route, body)
     except api.ApiError as error:
-        if error.code not in URL_ERRORS:
+        if error.status == HTTPStatus.UNAUTHORIZED:
             raise
-        return home(request, error=URL_ERRORS[error.code])
-    return home(request, secret=secret)
+        return home(request, error=str(error))
+    # A new secret and the report of a test are only in this response.
+    if "secret" in result or "attempts" in result:
+        return home(request, result)
+    return redirect("home")
 
 
 @require_POST
-def enable(request: HttpRequest) -> HttpResponse:
-    webhooks.enable(current_customer(request))
-    return redirect("home")
+def add_endpoint(request: HttpRequest) -> HttpResponse:
+    body = {"name": request.POST.get("name", ""), "settings": {"url": request.POST.get("url", "")}}
+    return change(request, "POST", "endpoints", body)
+
+
+@require_POST
+def set_url(request: HttpRequest, endpoint_id: UUID) -> HttpResponse:
+    return change(request, "PATCH", f"endpoints/{endpoint_id}", {"url": request.POST.get("url", "")})
+
+
+@require_POST
+def press_button(request: HttpRequest, endpoint_id: UUID, action: str) -> HttpResponse:
+    if action not in BUTTONS:
+        raise Http404
+    method, ending, body = BUTTONS[action]
+    return change(request, method, f"endpoints/{endpoint_id}{ending}", body)
+
+
+@require_POST
+def retry(request: HttpRequest, delivery_id: UUID) -> HttpResponse:
+    return change(request, "POST", f"deliveries/{delivery_id}/redeliver")
 
 
 @require_POST
