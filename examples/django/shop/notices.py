@@ -18,6 +18,7 @@ EMAILS = {
     "surehook.endpoint.failing": ("Your webhooks are failing", "We keep retrying. See the log at"),
     "surehook.endpoint.disabled": ("Your webhooks are disabled", "Enable them and get the missed events at"),
     "surehook.endpoint.recovered": ("Your webhooks work again", "See the log at"),
+    "surehook.endpoint.dead_letters": ("Some webhooks were not delivered", "Retry them at"),
 }
 
 
