@@ -108,6 +108,8 @@
 --  93. crates/surehook-outbox/migrations/m0244_enqueue_as_owner.sql
 --  94. crates/surehook-outbox/migrations/m0245_secret_tables.sql
 --  95. crates/surehook-outbox/migrations/m0262_gated_endpoints.sql
+--  96. crates/surehook-outbox/migrations/m0270_event_positions.sql
+--  97. crates/surehook-outbox/migrations/m0272_pending_notices.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -129,6 +131,43 @@ CREATE TABLE endpoint_failures (
     CONSTRAINT endpoint_failures_counted_s_check CHECK (counted_s >= 0::double precision),
     CONSTRAINT endpoint_failures_reported_check CHECK (reported = ANY (ARRAY['failing'::text, 'disabled'::text]))
 ) WITH (fillfactor=50);
+
+-- The endpoints that have had a notice about dead letters within the last hour.
+CREATE TABLE endpoint_letter_notices (
+    -- The endpoint.
+    endpoint_id uuid NOT NULL,
+    -- The earliest time of its next notice.
+    due_at timestamp with time zone NOT NULL,
+    -- When the first dead letter after the last notice failed. NULL: there is none.
+    unreported_since timestamp with time zone,
+    CONSTRAINT endpoint_letter_notices_pkey PRIMARY KEY (endpoint_id)
+);
+
+-- The latest dead letters of endpoints with an owner, until a worker notes them in endpoint_letter_notices. Recorders
+-- only insert here, so they never wait for each other.
+CREATE TABLE endpoint_new_letters (
+    -- The dead letter.
+    delivery_id uuid NOT NULL,
+    -- When it failed.
+    failed_at timestamp with time zone NOT NULL,
+    -- Its endpoint.
+    endpoint_id uuid NOT NULL,
+    CONSTRAINT endpoint_new_letters_pkey PRIMARY KEY (delivery_id, failed_at)
+);
+
+-- The endpoints that have had a success since their reported failure, and whose recovery is not published yet.
+CREATE TABLE endpoint_recoveries (
+    -- The endpoint.
+    endpoint_id uuid NOT NULL,
+    -- As in endpoint_failures.
+    began_at timestamp with time zone NOT NULL,
+    -- As in endpoint_failures.
+    cause text NOT NULL,
+    -- As in endpoint_failures.
+    reported text NOT NULL,
+    CONSTRAINT endpoint_recoveries_pkey PRIMARY KEY (endpoint_id),
+    CONSTRAINT endpoint_recoveries_reported_check CHECK (reported = ANY (ARRAY['failing'::text, 'disabled'::text]))
+);
 
 -- The last successful delivery of each endpoint that has had one.
 CREATE TABLE endpoint_successes (
@@ -542,6 +581,9 @@ CREATE TABLE outbox_dlq (
     -- A release before 0.9.0 has removed the history that shows whether it is outdated, so only a forced replay sends
     -- it.
     may_be_outdated boolean NOT NULL DEFAULT false,
+    -- The event's position_in_call, or 0 if it had expired. Set by a trigger. NULL until the state of a row from before
+    -- 0.12.0 changes.
+    event_position integer,
     CONSTRAINT outbox_dlq_pkey PRIMARY KEY (delivery_id),
     CONSTRAINT outbox_dlq_attempts_check CHECK (attempts >= 0),
     CONSTRAINT outbox_dlq_body CHECK (body IS NOT NULL OR reason = 'row_missing'::text OR is_erased),
@@ -570,6 +612,11 @@ ALTER TABLE outbox_dlq ADD CONSTRAINT outbox_dlq_reason_check CHECK (reason = AN
     'max_unanswered'::text, 'max_age'::text, 'row_missing'::text, 'crashed_worker'::text, 'outdated'::text])) NOT VALID;
 CREATE TRIGGER outbox_dlq_describe BEFORE INSERT OR UPDATE OF failed_at, reason, last_status_code,
     last_error ON outbox_dlq FOR EACH ROW EXECUTE FUNCTION outbox_describe_dead_letter();
+CREATE TRIGGER outbox_dlq_notice AFTER INSERT OR UPDATE OF attempts ON outbox_dlq FOR EACH ROW
+    WHEN (new.state = 'dead'::text AND new.reason <> 'outdated'::text AND NOT starts_with(new.event_type,
+    'surehook.endpoint.'::text)) EXECUTE FUNCTION outbox_note_new_letter();
+CREATE TRIGGER outbox_dlq_position BEFORE INSERT OR UPDATE OF state ON outbox_dlq FOR EACH ROW
+    WHEN (new.event_position IS NULL) EXECUTE FUNCTION outbox_keep_event_position();
 
 -- Immutable events, each committed or staged together with the change that it describes. Partitioned by week for
 -- storage only.
@@ -1988,14 +2035,70 @@ BEGIN
                         unnest(r.ids, r.done) WITH ORDINALITY AS u (id, done, i);
 END $function$;
 
--- Internal. Fans out all staged events and claims their idle lanes, unless they are too many. See
--- outbox_fan_out_staged.
+-- Fans out one batch of published events. Internal: workers call it.
+CREATE OR REPLACE FUNCTION outbox_fan_out_batch(from_id bigint, until_id bigint, only_keys text[], skipped_keys text[],
+    events_max integer, lock_timeout_ms integer, worker uuid, claim_events_max integer, offered_endpoints uuid[],
+    offered_versions timestamp with time zone[], offered_leases_ms integer[])
+ RETURNS TABLE(outcome text, events integer, last_id bigint, has_unclaimed boolean, needs_router boolean,
+    lane_id bigint, endpoint_id uuid, epoch bigint, done_seq bigint, last_seq bigint, others boolean, delivery_id uuid,
+    event_id uuid, event_type text, aggregate_id text, aggregate_name text, payload bytea,
+    created_at timestamp with time zone, event_position integer)
+ LANGUAGE plpgsql
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET enable_seqscan TO 'off'
+ SET enable_bitmapscan TO 'off'
+ SET jit TO 'off'
+ SET lock_timeout TO '0'
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+DECLARE
+    batch record;
+    unused text;
+BEGIN
+    IF only_keys IS NULL AND NOT pg_try_advisory_xact_lock(1936223003, 'outbox_staged_events'::regclass::integer) THEN
+        outcome := 'busy';
+        events := 0;
+        RETURN NEXT;
+        RETURN;
+    END IF;
+    unused := set_config('lock_timeout', lock_timeout_ms::text, true);
+
+    IF only_keys IS NULL AND skipped_keys IS NULL THEN
+        BEGIN
+            RETURN QUERY SELECT 'done', s.* FROM outbox_fan_out_short(from_id, until_id, least(events_max, 400), worker,
+                claim_events_max, offered_endpoints, offered_versions, offered_leases_ms) AS s;
+            IF FOUND THEN
+                RETURN;
+            END IF;
+        -- The general path ends its batch before a repeated event id.
+        EXCEPTION WHEN SQLSTATE 'SH020' OR unique_violation THEN
+            NULL;
+        END;
+    END IF;
+
+    batch := outbox_choose_staged(from_id, until_id, only_keys, skipped_keys, events_max);
+    outcome := CASE WHEN batch.has_more THEN 'more' ELSE 'done' END;
+    events := 0;
+    -- An empty DELETE would still lock the table, and the floor waits for every transaction that has.
+    IF batch.chosen IS NOT NULL THEN
+        SELECT m.events, m.last_id, m.has_unclaimed, m.needs_router INTO events, last_id, has_unclaimed, needs_router
+          FROM outbox_move_staged(batch.chosen) AS m;
+    END IF;
+    RETURN NEXT;
+EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+    outcome := 'locked';
+    events := 0;
+    RETURN NEXT;
+END $function$;
+
+-- Internal. Fans out all staged events and claims their idle lanes, unless they are too many. See outbox_fan_out_batch.
 CREATE OR REPLACE FUNCTION outbox_fan_out_short(from_id bigint, until_id bigint, events_max integer, worker uuid,
     lanes_max integer, offered_endpoints uuid[], offered_versions timestamp with time zone[],
     offered_leases_ms integer[])
  RETURNS TABLE(events integer, last_id bigint, has_unclaimed boolean, needs_router boolean, lane_id bigint,
     endpoint_id uuid, epoch bigint, done_seq bigint, last_seq bigint, others boolean, delivery_id uuid, event_id uuid,
-    event_type text, aggregate_id text, aggregate_name text, payload bytea, created_at timestamp with time zone)
+    event_type text, aggregate_id text, aggregate_name text, payload bytea, created_at timestamp with time zone,
+    event_position integer)
  LANGUAGE plpgsql
  SET search_path TO 'public', 'pg_temp'
 AS $function$
@@ -2216,11 +2319,12 @@ BEGIN
         aggregate_id := aggregates[nth];
         aggregate_name := names[nth];
         payload := payloads[nth];
+        event_position := nth;
         RETURN NEXT;
     END LOOP;
 END $function$;
 
--- Fans out one batch of published events. Internal: workers call it.
+-- Unused. Release 0.11.0 still calls it.
 CREATE OR REPLACE FUNCTION outbox_fan_out_staged(from_id bigint, until_id bigint, only_keys text[],
     skipped_keys text[], events_max integer, lock_timeout_ms integer, worker uuid, claim_events_max integer,
     offered_endpoints uuid[], offered_versions timestamp with time zone[], offered_leases_ms integer[])
@@ -2228,53 +2332,13 @@ CREATE OR REPLACE FUNCTION outbox_fan_out_staged(from_id bigint, until_id bigint
     lane_id bigint, endpoint_id uuid, epoch bigint, done_seq bigint, last_seq bigint, others boolean, delivery_id uuid,
     event_id uuid, event_type text, aggregate_id text, aggregate_name text, payload bytea,
     created_at timestamp with time zone)
- LANGUAGE plpgsql
- SET plan_cache_mode TO 'force_generic_plan'
- SET enable_seqscan TO 'off'
- SET enable_bitmapscan TO 'off'
- SET jit TO 'off'
- SET lock_timeout TO '0'
+ LANGUAGE sql
  SET search_path TO 'public', 'pg_temp'
 AS $function$
-DECLARE
-    batch record;
-    unused text;
-BEGIN
-    IF only_keys IS NULL AND NOT pg_try_advisory_xact_lock(1936223003, 'outbox_staged_events'::regclass::integer) THEN
-        outcome := 'busy';
-        events := 0;
-        RETURN NEXT;
-        RETURN;
-    END IF;
-    unused := set_config('lock_timeout', lock_timeout_ms::text, true);
-
-    IF only_keys IS NULL AND skipped_keys IS NULL THEN
-        BEGIN
-            RETURN QUERY SELECT 'done', s.* FROM outbox_fan_out_short(from_id, until_id, least(events_max, 400), worker,
-                claim_events_max, offered_endpoints, offered_versions, offered_leases_ms) AS s;
-            IF FOUND THEN
-                RETURN;
-            END IF;
-        -- The general path ends its batch before a repeated event id.
-        EXCEPTION WHEN SQLSTATE 'SH020' OR unique_violation THEN
-            NULL;
-        END;
-    END IF;
-
-    batch := outbox_choose_staged(from_id, until_id, only_keys, skipped_keys, events_max);
-    outcome := CASE WHEN batch.has_more THEN 'more' ELSE 'done' END;
-    events := 0;
-    -- An empty DELETE would still lock the table, and the floor waits for every transaction that has.
-    IF batch.chosen IS NOT NULL THEN
-        SELECT m.events, m.last_id, m.has_unclaimed, m.needs_router INTO events, last_id, has_unclaimed, needs_router
-          FROM outbox_move_staged(batch.chosen) AS m;
-    END IF;
-    RETURN NEXT;
-EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
-    outcome := 'locked';
-    events := 0;
-    RETURN NEXT;
-END $function$;
+    SELECT outcome, events, last_id, has_unclaimed, needs_router, lane_id, endpoint_id, epoch, done_seq, last_seq, others,
+           delivery_id, event_id, event_type, aggregate_id, aggregate_name, payload, created_at
+      FROM outbox_fan_out_batch($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)
+$function$;
 
 -- The endpoints whose scopes include an aggregate, each once, with or without those that have the scope *. Internal.
 CREATE OR REPLACE FUNCTION outbox_find_by_scope(aggregate_id text, aggregate_name text, includes_unscoped boolean)
@@ -2404,6 +2468,16 @@ BEGIN
     RETURN keys;
 END $function$;
 
+-- Whether an endpoint is failing, or may need a notice. Internal.
+CREATE OR REPLACE FUNCTION outbox_has_failures()
+ RETURNS boolean
+ LANGUAGE sql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+    SELECT EXISTS (SELECT FROM endpoint_failures) OR EXISTS (SELECT FROM endpoint_recoveries)
+        OR EXISTS (SELECT FROM endpoint_new_letters) OR EXISTS (SELECT FROM endpoint_letter_notices)
+$function$;
+
 -- True only if the scopes of at most this many endpoints can include any of these aggregates. Internal.
 CREATE OR REPLACE FUNCTION outbox_has_few_endpoints(aggregate_ids text[], aggregate_names text[],
     endpoints_max integer)
@@ -2463,19 +2537,22 @@ CREATE OR REPLACE FUNCTION outbox_insert_events(ids uuid[], event_types text[], 
  SET search_path TO 'public', 'pg_temp'
 AS $function$
 DECLARE
-    positions integer[];
     inserted_at tid[];
+    inserted integer := 0;
 BEGIN
-    WITH inserted AS (
+    -- A known event takes no position, because X-Event-Order needs positions that count inserted rows.
+    WITH added AS (
         INSERT INTO outbox_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, position_in_call, created_at, routes)
         SELECT ids[i], event_types[i], aggregate_ids[i], coalesce(aggregate_names[i], aggregate_ids[i]),
-               coalesce(ordering_keys[i], aggregate_ids[i]), payloads[i], i, at, decisions -> (i - 1)
+               coalesce(ordering_keys[i], aggregate_ids[i]), payloads[i], row_number() OVER (), at, decisions -> (i - 1)
           FROM generate_subscripts(ids, 1) AS i WHERE is_known[i] IS NOT TRUE
         RETURNING position_in_call, ctid AS place
     )
-    SELECT array_agg(position_in_call), array_agg(place) INTO positions, inserted_at FROM inserted;
-    FOR r IN 1..coalesce(cardinality(positions), 0) LOOP
-        places[positions[r]] := inserted_at[r];
+    SELECT array_agg(place ORDER BY position_in_call) INTO inserted_at FROM added;
+    FOR i IN 1..cardinality(ids) LOOP
+        CONTINUE WHEN is_known[i];
+        inserted := inserted + 1;
+        places[i] := inserted_at[inserted];
     END LOOP;
 END $function$;
 
@@ -2541,6 +2618,20 @@ AS $function$
     -- 0.6.0 stores no code. Its workers skip for no other reason, and an operator's skip has no worker.
     SELECT (ends = 'skipped' AND coalesce(cause_code = 'withheld', worker IS NOT NULL)) IS TRUE
 $function$;
+
+-- Sets outbox_dlq.event_position, also in rows that older workers write.
+CREATE OR REPLACE FUNCTION outbox_keep_event_position()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET enable_seqscan TO 'off'
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+BEGIN
+    NEW.event_position := coalesce((SELECT e.position_in_call FROM outbox_events AS e
+                                     WHERE e.event_id = NEW.event_id AND e.created_at = NEW.event_created_at), 0);
+    RETURN NEW;
+END $function$;
 
 -- Internal. The subject of an alert or an application's event, as a surehook server names it, or NULL.
 CREATE OR REPLACE FUNCTION outbox_lane_subject(payload bytea)
@@ -2906,6 +2997,20 @@ BEGIN
     events := coalesce(events, 0);
 END $function$;
 
+-- Fills endpoint_new_letters, also for older workers.
+CREATE OR REPLACE FUNCTION outbox_note_new_letter()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+BEGIN
+    IF EXISTS (SELECT FROM endpoints WHERE endpoint_id = NEW.endpoint_id AND owner IS NOT NULL) THEN
+        INSERT INTO endpoint_new_letters (delivery_id, failed_at, endpoint_id)
+        VALUES (NEW.delivery_id, NEW.failed_at, NEW.endpoint_id) ON CONFLICT DO NOTHING;
+    END IF;
+    RETURN NULL;
+END $function$;
+
 -- Internal. When the oldest of the next deliveries of these lanes was created.
 CREATE OR REPLACE FUNCTION outbox_oldest_head(lane_ids bigint[], done_seqs bigint[])
  RETURNS timestamp with time zone
@@ -2984,7 +3089,9 @@ CREATE OR REPLACE FUNCTION outbox_publish(event_type text, aggregate_id text, pa
  SET search_path TO 'public', 'pg_temp'
 AS $function$
 DECLARE
-    body bytea := convert_to(payload::text, 'UTF8');
+    -- outbox_publish_json passes its text as a JSON string. The cast to `json` validates it, and changes nothing.
+    body bytea := convert_to(CASE WHEN current_setting('surehook.payload_is_text', true) = 'on'
+                                  THEN (payload #>> '{}')::json::text ELSE payload::text END, 'UTF8');
     id uuid := coalesce(event_id, outbox_uuid_v7());
     first_id uuid;
     scope bigint;
@@ -3037,6 +3144,44 @@ BEGIN
 END $function$;
 REVOKE EXECUTE ON FUNCTION outbox_publish(text,text,jsonb,uuid,text,text,text) FROM PUBLIC;
 
+-- Like outbox_publish, for JSON text, which is sent unchanged. The caller needs EXECUTE on outbox_publish.
+CREATE OR REPLACE FUNCTION outbox_publish_json(event_type text, aggregate_id text, payload text,
+    event_id uuid DEFAULT NULL::uuid, ordering_key text DEFAULT NULL::text, idempotency_key text DEFAULT NULL::text,
+    aggregate_name text DEFAULT NULL::text)
+ RETURNS uuid
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+DECLARE
+    id uuid;
+    unused text;
+BEGIN
+    unused := set_config('surehook.payload_is_text', 'on', true);
+    id := outbox_publish(event_type, aggregate_id, to_jsonb(payload), event_id, ordering_key, idempotency_key, aggregate_name);
+    unused := set_config('surehook.payload_is_text', 'off', true);
+    RETURN id;
+END $function$;
+
+-- Publishes an event about an endpoint with an owner. Internal.
+CREATE OR REPLACE FUNCTION outbox_publish_notice(kind text, endpoint_id uuid, name text, owner text, cause text,
+    began_at timestamp with time zone, own_fields jsonb)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+DECLARE
+    type text := 'surehook.endpoint.' || kind;
+    key text := 'surehook.alerts/endpoint/' || endpoint_id;
+    rfc_3339 text := 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"';
+BEGIN
+    INSERT INTO outbox_staged_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload)
+    VALUES (outbox_uuid_v7(), type, key, key, key, convert_to((own_fields || jsonb_build_object(
+        'event_type', type, 'owner', owner, 'endpoint_id', endpoint_id, 'endpoint', name, 'cause', cause,
+        'failing_since', to_char(began_at AT TIME ZONE 'UTC', rfc_3339),
+        'occurred_at', to_char(clock_timestamp() AT TIME ZONE 'UTC', rfc_3339)))::text, 'UTF8'));
+    NOTIFY surehook_publish;
+END $function$;
+
 -- Publishes that an endpoint with an owner is failing, was disabled or has recovered. Internal.
 CREATE OR REPLACE FUNCTION outbox_publish_transition(transition text, endpoint_id uuid, name text, owner text,
     cause text, began_at timestamp with time zone)
@@ -3045,9 +3190,7 @@ CREATE OR REPLACE FUNCTION outbox_publish_transition(transition text, endpoint_i
  SET search_path TO 'public', 'pg_temp'
 AS $function$
 DECLARE
-    type text := 'surehook.endpoint.' || transition;
-    key text := 'surehook.alerts/endpoint/' || endpoint_id;
-    rfc_3339 text := 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"';
+    previous text;
     message text := CASE transition
         WHEN 'failing' THEN format('Webhooks to the endpoint %s are failing because %s.', name, outbox_describe_cause(cause))
         WHEN 'disabled' THEN format('The endpoint %s was disabled because %s.', name, outbox_describe_cause(cause))
@@ -3056,12 +3199,12 @@ BEGIN
     IF owner IS NULL THEN
         RETURN;
     END IF;
-    INSERT INTO outbox_staged_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload)
-    VALUES (outbox_uuid_v7(), type, key, key, key, convert_to(jsonb_build_object(
-        'event_type', type, 'owner', owner, 'endpoint_id', endpoint_id, 'endpoint', name, 'cause', cause, 'message', message,
-        'failing_since', to_char(began_at AT TIME ZONE 'UTC', rfc_3339),
-        'occurred_at', to_char(clock_timestamp() AT TIME ZONE 'UTC', rfc_3339))::text, 'UTF8'));
-    NOTIFY surehook_publish;
+    -- A new failure cancels a recovery that is not published yet. The owner may then already know that it is failing.
+    DELETE FROM endpoint_recoveries AS r WHERE r.endpoint_id = outbox_publish_transition.endpoint_id RETURNING r.reported INTO previous;
+    IF transition = 'failing' AND previous = 'failing' THEN
+        RETURN;
+    END IF;
+    PERFORM outbox_publish_notice(transition, endpoint_id, name, owner, cause, began_at, jsonb_build_object('message', message));
 END $function$;
 
 -- The ref of a push payload, or NULL if the payload is not valid. Internal.
@@ -3189,6 +3332,63 @@ BEGIN
     RETURN NULL;
 END $function$;
 
+-- Publishes the new dead letters of endpoints with an owner, at most once an hour for each. Internal.
+CREATE OR REPLACE FUNCTION outbox_report_dead_letters()
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+DECLARE
+    due record;
+    newest record;
+BEGIN
+    WITH taken AS (DELETE FROM endpoint_new_letters RETURNING endpoint_id, failed_at)
+    INSERT INTO endpoint_letter_notices AS n (endpoint_id, due_at, unreported_since)
+    SELECT endpoint_id, now(), min(failed_at) FROM taken GROUP BY endpoint_id
+        ON CONFLICT (endpoint_id) DO UPDATE SET unreported_since = least(n.unreported_since, excluded.unreported_since);
+
+    FOR due IN DELETE FROM endpoint_letter_notices WHERE due_at <= now() RETURNING endpoint_id, unreported_since LOOP
+        -- Those that were replayed or dismissed meanwhile need no notice.
+        SELECT count(*) OVER () AS letters, q.delivery_id, q.event_id, q.cause, e.name, e.owner INTO newest
+          FROM outbox_dlq AS q JOIN endpoints AS e USING (endpoint_id)
+         WHERE q.endpoint_id = due.endpoint_id AND q.state = 'dead' AND q.failed_at >= due.unreported_since
+           AND q.reason <> 'outdated' AND NOT starts_with(q.event_type, 'surehook.endpoint.') AND e.state <> 'removed'
+         ORDER BY q.failed_at DESC LIMIT 1;
+        CONTINUE WHEN NOT FOUND;
+
+        PERFORM outbox_publish_notice('dead_letters', due.endpoint_id, newest.name, newest.owner, newest.cause, due.unreported_since,
+            jsonb_build_object('dead_letters', newest.letters, 'delivery_id', newest.delivery_id, 'event_id', newest.event_id,
+                'message', format('%s to the endpoint %s could not be delivered, and will not be retried automatically.',
+                                  CASE newest.letters WHEN 1 THEN 'A webhook' ELSE newest.letters || ' webhooks' END, newest.name)));
+        INSERT INTO endpoint_letter_notices (endpoint_id, due_at) VALUES (due.endpoint_id, now() + interval '1 hour');
+    END LOOP;
+END $function$;
+
+-- Publishes the recovery of each endpoint at which no failed delivery holds a lane any more. Internal.
+CREATE OR REPLACE FUNCTION outbox_report_recoveries()
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+DECLARE
+    recovered record;
+BEGIN
+    FOR recovered IN
+        DELETE FROM endpoint_recoveries AS r USING endpoints AS e
+         WHERE e.endpoint_id = r.endpoint_id
+           AND (e.state = 'removed'
+                OR e.state = 'active' AND NOT EXISTS (SELECT FROM endpoint_failures AS f WHERE f.endpoint_id = r.endpoint_id)
+                   -- The lanes that wait for a retry or are blocked come last in outbox_lanes_ready.
+                   AND (SELECT l.lane_id FROM outbox_lanes AS l
+                         WHERE l.endpoint_id = r.endpoint_id AND l.ready_at IS NOT NULL AND (l.attempts > 0 OR l.ready_at = 'infinity')
+                         ORDER BY l.ready_at DESC LIMIT 1) IS NULL)
+        RETURNING r.endpoint_id, r.cause, r.began_at, e.name, e.owner, e.state
+    LOOP
+        CONTINUE WHEN recovered.state = 'removed';
+        PERFORM outbox_publish_transition('recovered', recovered.endpoint_id, recovered.name, recovered.owner, recovered.cause, recovered.began_at);
+    END LOOP;
+END $function$;
+
 -- The endpoints that may receive an alert or an event about an endpoint. One with an owner gets only the events about
 -- that owner's endpoints, whatever its scope. Internal.
 CREATE OR REPLACE FUNCTION outbox_reserved_event_endpoints(event_type text, aggregate_id text, aggregate_name text)
@@ -3255,6 +3455,9 @@ BEGIN
     DELETE FROM outbox_attempts;
     DELETE FROM outbox_dlq;
     DELETE FROM endpoint_failures;
+    DELETE FROM endpoint_recoveries;
+    DELETE FROM endpoint_new_letters;
+    DELETE FROM endpoint_letter_notices;
     DELETE FROM outbox_statistics;
     DELETE FROM outbox_unmatched_events;
     DELETE FROM outbox_idempotency_keys;
@@ -3427,7 +3630,8 @@ BEGIN
         IF settled.has_recovered OR settled.state = 'removed' OR settled.owner IS NULL THEN
             DELETE FROM endpoint_failures WHERE endpoint_id = settled.endpoint_id;
             CONTINUE WHEN settled.reported IS NULL OR settled.state = 'removed' OR settled.owner IS NULL;
-            PERFORM outbox_publish_transition('recovered', settled.endpoint_id, settled.name, settled.owner, settled.cause, settled.began_at);
+            INSERT INTO endpoint_recoveries (endpoint_id, began_at, cause, reported)
+            VALUES (settled.endpoint_id, settled.began_at, settled.cause, settled.reported) ON CONFLICT DO NOTHING;
             PERFORM outbox_end_backoff(settled.endpoint_id);
         ELSE
             UPDATE endpoint_failures SET reported = 'failing' WHERE endpoint_id = settled.endpoint_id;
@@ -3648,7 +3852,7 @@ BEGIN
              CROSS JOIN LATERAL (SELECT endpoint_id FROM endpoint_successes WHERE endpoint_id = u.id AND last_success_at < u.at
                                     FOR UPDATE SKIP LOCKED) AS x) AS later
      WHERE s.endpoint_id = later.endpoint_id;
-    IF num_nonnulls(VARIADIC causes) = 0 AND NOT EXISTS (SELECT FROM endpoint_failures) THEN
+    IF num_nonnulls(VARIADIC causes) = 0 AND NOT outbox_has_failures() THEN
         RETURN false;
     END IF;
 
@@ -3664,7 +3868,9 @@ BEGIN
     PERFORM outbox_settle_failures(uptime);
     PERFORM outbox_count_failure(u.id, u.started, least(u.failed, clock_timestamp()), u.cause, uptime, is_widespread)
        FROM unnest(ids, started_at, failed_at, causes) AS u (id, started, failed, cause) WHERE u.cause IS NOT NULL;
-    RETURN EXISTS (SELECT FROM endpoint_failures);
+    PERFORM outbox_report_dead_letters();
+    PERFORM outbox_report_recoveries();
+    RETURN outbox_has_failures();
 END $function$;
 
 -- For each event type or glob, > and the text that its matches start with, or < and the text that they end with if that
@@ -6040,6 +6246,7 @@ END $function$;
 --  12. crates/surehook-store/migrations/m0234_page_recipients.sql
 --  13. crates/surehook-store/migrations/m0246_secret_tables.sql
 --  14. crates/surehook-store/migrations/m0263_deployments.sql
+--  15. crates/surehook-store/migrations/m0271_push_positions.sql
 
 -- Internal. The first request for each push that had passed. A context that first reports afterwards is the
 -- deployment's own, and no part of the build.

@@ -7,6 +7,7 @@ import os
 import re
 from collections.abc import Callable
 from functools import partial
+from typing import Any
 
 import behavior
 import formats
@@ -16,7 +17,7 @@ import rows
 import scenario_1
 from comparison import differences
 from conversions import CONVERSIONS
-from corrections import NEW_DOCTOR_FAILURE, corrected, corrected_listings, unmasked
+from corrections import NEW_DOCTOR_FAILURE, corrected, corrected_listings, in_order_of_delivery, unmasked
 from fixture import Fixture
 from installation import Installation, concurrently, http, wait_for
 from scenario_1 import git_url
@@ -170,7 +171,13 @@ class SinceFormat1:
                 self.assert_listing_is_the_same(line)
 
     def assert_listing_is_the_same(self, line: str) -> None:
-        self.assert_contains(self.site.cli(unmasked(line)), self.listings[line], line)
+        self.assert_contains(self.site.cli(unmasked(line)), self.listing(line), line)
+
+    def listing(self, line: str) -> Any:
+        if line != "event list":
+            return self.listings[line]
+        positions = json.loads(self.site.sql("SELECT json_object_agg(event_id, position_in_call) FROM outbox_events"))
+        return in_order_of_delivery(self.listings[line], positions)
 
     def assert_only_migrate_upgrades(self, before: rows.Tables) -> None:
         site = self.site
@@ -258,7 +265,7 @@ class SinceFormat1:
         # The listings were recorded after encryption had hidden the paths of URLs.
         for line in ("event list", "delivery list", "dlq list"):
             expected = [
-                {field: row[field] for field in row if not field.endswith("url")} for row in self.listings[line]
+                {field: row[field] for field in row if not field.endswith("url")} for row in self.listing(line)
             ]
             for row in expected:
                 if "next_attempt_at" in row and row["delivery_id"] in waiting:

@@ -7,6 +7,7 @@ CORRECTIONS change the requests that receivers get, and LISTING_CORRECTIONS what
 import copy
 import re
 from collections.abc import Callable, Iterator
+from itertools import groupby
 from typing import Any
 
 from scenario_4 import PUSHER
@@ -167,6 +168,12 @@ def corrected_listings(number: int, released: dict[str, Any]) -> dict[str, Any]:
         if number in numbers:
             correction(listings)
     return listings
+
+
+def in_order_of_delivery(events: list[dict[str, Any]], positions: dict[str, int]) -> list[dict[str, Any]]:
+    """Events of one time were listed by id. They now follow their stored positions, the last one first."""
+    batches = groupby(events, lambda event: event["created_at"])
+    return [event for _, batch in batches for event in sorted(batch, key=lambda event: -positions[event["event_id"]])]
 
 
 def unmasked(line: str) -> str:

@@ -159,9 +159,11 @@ class Clients:
 
     def publish(self, number):
         """It also repeats an earlier event, whose key can be from before the migration."""
+        is_migrated = self.site.sql("SELECT to_regproc('outbox_publish_json') IS NOT NULL") == "t"
+        function, text = ("outbox_publish_json", "a\0b") if is_migrated else ("outbox_publish", "")
         for each in (number, number // 2):
-            payload = json.dumps({"number": each})
-            self.site.sql(f"SELECT outbox_publish('Counted', 'counter', '{payload}', idempotency_key => 'key-{each}')")
+            payload = json.dumps({"number": each, "text": text})
+            self.site.sql(f"SELECT {function}('Counted', 'counter', '{payload}', idempotency_key => 'key-{each}')")
         time.sleep(PAUSE_S)
 
     def read(self, _number):

@@ -112,6 +112,9 @@ pub struct StartedJob {
     pub job: JobView,
     /// The number of running workers. Without one, the job waits.
     pub workers: i64,
+    /// For a replay: the matching dead letters that a newer event with their ordering key has overtaken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overtaken: Option<i64>,
 }
 
 /// Lists jobs, newest first.
@@ -162,7 +165,7 @@ pub async fn advance(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
 }
 
 pub(crate) async fn started(app: &App, job: Job) -> Result<StartedJob, AppError> {
-    Ok(StartedJob { job: job.into(), workers: workers_alive(&app.database).await? })
+    Ok(StartedJob { job: job.into(), workers: workers_alive(&app.database).await?, overtaken: None })
 }
 
 /// Validates a requested rate, or returns the default.

@@ -20,7 +20,7 @@ BEGIN
              CROSS JOIN LATERAL (SELECT endpoint_id FROM endpoint_successes WHERE endpoint_id = u.id AND last_success_at < u.at
                                     FOR UPDATE SKIP LOCKED) AS x) AS later
      WHERE s.endpoint_id = later.endpoint_id;
-    IF num_nonnulls(VARIADIC causes) = 0 AND NOT EXISTS (SELECT FROM endpoint_failures) THEN
+    IF num_nonnulls(VARIADIC causes) = 0 AND NOT outbox_has_failures() THEN
         RETURN false;
     END IF;
 
@@ -36,11 +36,23 @@ BEGIN
     PERFORM outbox_settle_failures(uptime);
     PERFORM outbox_count_failure(u.id, u.started, least(u.failed, clock_timestamp()), u.cause, uptime, is_widespread)
        FROM unnest(ids, started_at, failed_at, causes) AS u (id, started, failed, cause) WHERE u.cause IS NOT NULL;
-    RETURN EXISTS (SELECT FROM endpoint_failures);
+    PERFORM outbox_report_dead_letters();
+    PERFORM outbox_report_recoveries();
+    RETURN outbox_has_failures();
 END $$;
 COMMENT ON FUNCTION outbox_track_failures IS
     'Applies the latest results of endpoints, and publishes their transitions. Returns whether any is failing. '
     'Internal: workers call it.';
+
+CREATE OR REPLACE FUNCTION outbox_has_failures()
+RETURNS boolean
+LANGUAGE sql
+SET search_path FROM CURRENT
+AS $$
+    SELECT EXISTS (SELECT FROM endpoint_failures) OR EXISTS (SELECT FROM endpoint_recoveries)
+        OR EXISTS (SELECT FROM endpoint_new_letters) OR EXISTS (SELECT FROM endpoint_letter_notices)
+$$;
+COMMENT ON FUNCTION outbox_has_failures IS 'Whether an endpoint is failing, or may need a notice. Internal.';
 
 CREATE OR REPLACE FUNCTION outbox_count_failure(endpoint uuid, request_started_at timestamptz,
     request_failed_at timestamptz, request_cause text, uptime_s double precision, is_widespread boolean)
@@ -116,7 +128,8 @@ BEGIN
         IF settled.has_recovered OR settled.state = 'removed' OR settled.owner IS NULL THEN
             DELETE FROM endpoint_failures WHERE endpoint_id = settled.endpoint_id;
             CONTINUE WHEN settled.reported IS NULL OR settled.state = 'removed' OR settled.owner IS NULL;
-            PERFORM outbox_publish_transition('recovered', settled.endpoint_id, settled.name, settled.owner, settled.cause, settled.began_at);
+            INSERT INTO endpoint_recoveries (endpoint_id, began_at, cause, reported)
+            VALUES (settled.endpoint_id, settled.began_at, settled.cause, settled.reported) ON CONFLICT DO NOTHING;
             PERFORM outbox_end_backoff(settled.endpoint_id);
         ELSE
             UPDATE endpoint_failures SET reported = 'failing' WHERE endpoint_id = settled.endpoint_id;
@@ -127,6 +140,82 @@ END $$;
 COMMENT ON FUNCTION outbox_settle_failures IS
     'Ends the failures of endpoints that have recovered, and reports those that last without further requests. '
     'Internal.';
+
+-- A success ends the failures, so that a working endpoint is never disabled. But a rejected event can still hold the
+-- later ones of its lane, and the owner must not read that all is well.
+CREATE OR REPLACE FUNCTION outbox_report_recoveries()
+RETURNS void
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+DECLARE
+    recovered record;
+BEGIN
+    FOR recovered IN
+        DELETE FROM endpoint_recoveries AS r USING endpoints AS e
+         WHERE e.endpoint_id = r.endpoint_id
+           AND (e.state = 'removed'
+                OR e.state = 'active' AND NOT EXISTS (SELECT FROM endpoint_failures AS f WHERE f.endpoint_id = r.endpoint_id)
+                   -- The lanes that wait for a retry or are blocked come last in outbox_lanes_ready.
+                   AND (SELECT l.lane_id FROM outbox_lanes AS l
+                         WHERE l.endpoint_id = r.endpoint_id AND l.ready_at IS NOT NULL AND (l.attempts > 0 OR l.ready_at = 'infinity')
+                         ORDER BY l.ready_at DESC LIMIT 1) IS NULL)
+        RETURNING r.endpoint_id, r.cause, r.began_at, e.name, e.owner, e.state
+    LOOP
+        CONTINUE WHEN recovered.state = 'removed';
+        PERFORM outbox_publish_transition('recovered', recovered.endpoint_id, recovered.name, recovered.owner, recovered.cause, recovered.began_at);
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION outbox_report_recoveries IS
+    'Publishes the recovery of each endpoint at which no failed delivery holds a lane any more. Internal.';
+
+CREATE OR REPLACE FUNCTION outbox_note_new_letter()
+RETURNS trigger
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    IF EXISTS (SELECT FROM endpoints WHERE endpoint_id = NEW.endpoint_id AND owner IS NOT NULL) THEN
+        INSERT INTO endpoint_new_letters (delivery_id, failed_at, endpoint_id)
+        VALUES (NEW.delivery_id, NEW.failed_at, NEW.endpoint_id) ON CONFLICT DO NOTHING;
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION outbox_note_new_letter IS 'Fills endpoint_new_letters, also for older workers.';
+
+-- An endpoint's first dead letter is reported at once, and those of the following hour share one notice.
+CREATE OR REPLACE FUNCTION outbox_report_dead_letters()
+RETURNS void
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+DECLARE
+    due record;
+    newest record;
+BEGIN
+    WITH taken AS (DELETE FROM endpoint_new_letters RETURNING endpoint_id, failed_at)
+    INSERT INTO endpoint_letter_notices AS n (endpoint_id, due_at, unreported_since)
+    SELECT endpoint_id, now(), min(failed_at) FROM taken GROUP BY endpoint_id
+        ON CONFLICT (endpoint_id) DO UPDATE SET unreported_since = least(n.unreported_since, excluded.unreported_since);
+
+    FOR due IN DELETE FROM endpoint_letter_notices WHERE due_at <= now() RETURNING endpoint_id, unreported_since LOOP
+        -- Those that were replayed or dismissed meanwhile need no notice.
+        SELECT count(*) OVER () AS letters, q.delivery_id, q.event_id, q.cause, e.name, e.owner INTO newest
+          FROM outbox_dlq AS q JOIN endpoints AS e USING (endpoint_id)
+         WHERE q.endpoint_id = due.endpoint_id AND q.state = 'dead' AND q.failed_at >= due.unreported_since
+           AND q.reason <> 'outdated' AND NOT starts_with(q.event_type, 'surehook.endpoint.') AND e.state <> 'removed'
+         ORDER BY q.failed_at DESC LIMIT 1;
+        CONTINUE WHEN NOT FOUND;
+
+        PERFORM outbox_publish_notice('dead_letters', due.endpoint_id, newest.name, newest.owner, newest.cause, due.unreported_since,
+            jsonb_build_object('dead_letters', newest.letters, 'delivery_id', newest.delivery_id, 'event_id', newest.event_id,
+                'message', format('%s to the endpoint %s could not be delivered, and will not be retried automatically.',
+                                  CASE newest.letters WHEN 1 THEN 'A webhook' ELSE newest.letters || ' webhooks' END, newest.name)));
+        INSERT INTO endpoint_letter_notices (endpoint_id, due_at) VALUES (due.endpoint_id, now() + interval '1 hour');
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION outbox_report_dead_letters IS
+    'Publishes the new dead letters of endpoints with an owner, at most once an hour for each. Internal.';
 
 CREATE OR REPLACE FUNCTION outbox_end_backoff(endpoint uuid)
 RETURNS void
@@ -173,7 +262,6 @@ END $$;
 COMMENT ON FUNCTION outbox_follow_state_change IS
     'Enables an endpoint that is resumed, and disables one with an owner that is paused for 410 Gone.';
 
--- It stages the event itself, because a worker's role need not be allowed to call outbox_publish.
 CREATE OR REPLACE FUNCTION outbox_publish_transition(transition text, endpoint_id uuid, name text, owner text,
     cause text, began_at timestamptz)
 RETURNS void
@@ -181,9 +269,7 @@ LANGUAGE plpgsql
 SET search_path FROM CURRENT
 AS $$
 DECLARE
-    type text := 'surehook.endpoint.' || transition;
-    key text := 'surehook.alerts/endpoint/' || endpoint_id;
-    rfc_3339 text := 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"';
+    previous text;
     message text := CASE transition
         WHEN 'failing' THEN format('Webhooks to the endpoint %s are failing because %s.', name, outbox_describe_cause(cause))
         WHEN 'disabled' THEN format('The endpoint %s was disabled because %s.', name, outbox_describe_cause(cause))
@@ -192,15 +278,36 @@ BEGIN
     IF owner IS NULL THEN
         RETURN;
     END IF;
-    INSERT INTO outbox_staged_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload)
-    VALUES (outbox_uuid_v7(), type, key, key, key, convert_to(jsonb_build_object(
-        'event_type', type, 'owner', owner, 'endpoint_id', endpoint_id, 'endpoint', name, 'cause', cause, 'message', message,
-        'failing_since', to_char(began_at AT TIME ZONE 'UTC', rfc_3339),
-        'occurred_at', to_char(clock_timestamp() AT TIME ZONE 'UTC', rfc_3339))::text, 'UTF8'));
-    NOTIFY surehook_publish;
+    -- A new failure cancels a recovery that is not published yet. The owner may then already know that it is failing.
+    DELETE FROM endpoint_recoveries AS r WHERE r.endpoint_id = outbox_publish_transition.endpoint_id RETURNING r.reported INTO previous;
+    IF transition = 'failing' AND previous = 'failing' THEN
+        RETURN;
+    END IF;
+    PERFORM outbox_publish_notice(transition, endpoint_id, name, owner, cause, began_at, jsonb_build_object('message', message));
 END $$;
 COMMENT ON FUNCTION outbox_publish_transition IS
     'Publishes that an endpoint with an owner is failing, was disabled or has recovered. Internal.';
+
+-- It stages the event itself, because a worker's role need not be allowed to call outbox_publish.
+CREATE OR REPLACE FUNCTION outbox_publish_notice(kind text, endpoint_id uuid, name text, owner text, cause text,
+    began_at timestamptz, own_fields jsonb)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+DECLARE
+    type text := 'surehook.endpoint.' || kind;
+    key text := 'surehook.alerts/endpoint/' || endpoint_id;
+    rfc_3339 text := 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"';
+BEGIN
+    INSERT INTO outbox_staged_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload)
+    VALUES (outbox_uuid_v7(), type, key, key, key, convert_to((own_fields || jsonb_build_object(
+        'event_type', type, 'owner', owner, 'endpoint_id', endpoint_id, 'endpoint', name, 'cause', cause,
+        'failing_since', to_char(began_at AT TIME ZONE 'UTC', rfc_3339),
+        'occurred_at', to_char(clock_timestamp() AT TIME ZONE 'UTC', rfc_3339)))::text, 'UTF8'));
+    NOTIFY surehook_publish;
+END $$;
+COMMENT ON FUNCTION outbox_publish_notice IS 'Publishes an event about an endpoint with an owner. Internal.';
 
 CREATE OR REPLACE FUNCTION outbox_blank_credentials()
 RETURNS trigger
@@ -309,3 +416,18 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION outbox_describe_dead_letter IS
     'Sets the derived columns of outbox_dlq, also in rows that older workers write.';
+
+CREATE OR REPLACE FUNCTION outbox_keep_event_position()
+RETURNS trigger
+LANGUAGE plpgsql
+SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    NEW.event_position := coalesce((SELECT e.position_in_call FROM outbox_events AS e
+                                     WHERE e.event_id = NEW.event_id AND e.created_at = NEW.event_created_at), 0);
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION outbox_keep_event_position IS
+    'Sets outbox_dlq.event_position, also in rows that older workers write.';

@@ -11,12 +11,13 @@
 -- Returns one row per claimed lane, or one row with a NULL lane_id. `outcome` is one of:
 --   done    all selected events were fanned out        more    further events are waiting
 --   busy    another worker is running a batch          locked  a lock was not granted in time, and nothing was changed
-CREATE OR REPLACE FUNCTION outbox_fan_out_staged(from_id bigint, until_id bigint, only_keys text[],
+CREATE OR REPLACE FUNCTION outbox_fan_out_batch(from_id bigint, until_id bigint, only_keys text[],
     skipped_keys text[], events_max integer, lock_timeout_ms integer, worker uuid, claim_events_max integer,
     offered_endpoints uuid[], offered_versions timestamptz[], offered_leases_ms integer[])
 RETURNS TABLE(outcome text, events integer, last_id bigint, has_unclaimed boolean, needs_router boolean,
     lane_id bigint, endpoint_id uuid, epoch bigint, done_seq bigint, last_seq bigint, others boolean, delivery_id uuid,
-    event_id uuid, event_type text, aggregate_id text, aggregate_name text, payload bytea, created_at timestamptz)
+    event_id uuid, event_type text, aggregate_id text, aggregate_name text, payload bytea, created_at timestamptz,
+    event_position integer)
 LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan
 SET enable_seqscan = off
@@ -64,7 +65,22 @@ EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
     events := 0;
     RETURN NEXT;
 END $$;
-COMMENT ON FUNCTION outbox_fan_out_staged IS 'Fans out one batch of published events. Internal: workers call it.';
+COMMENT ON FUNCTION outbox_fan_out_batch IS 'Fans out one batch of published events. Internal: workers call it.';
+
+CREATE OR REPLACE FUNCTION outbox_fan_out_staged(from_id bigint, until_id bigint, only_keys text[],
+    skipped_keys text[], events_max integer, lock_timeout_ms integer, worker uuid, claim_events_max integer,
+    offered_endpoints uuid[], offered_versions timestamptz[], offered_leases_ms integer[])
+RETURNS TABLE(outcome text, events integer, last_id bigint, has_unclaimed boolean, needs_router boolean,
+    lane_id bigint, endpoint_id uuid, epoch bigint, done_seq bigint, last_seq bigint, others boolean, delivery_id uuid,
+    event_id uuid, event_type text, aggregate_id text, aggregate_name text, payload bytea, created_at timestamptz)
+LANGUAGE sql
+SET search_path FROM CURRENT
+AS $$
+    SELECT outcome, events, last_id, has_unclaimed, needs_router, lane_id, endpoint_id, epoch, done_seq, last_seq, others,
+           delivery_id, event_id, event_type, aggregate_id, aggregate_name, payload, created_at
+      FROM outbox_fan_out_batch($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)
+$$;
+COMMENT ON FUNCTION outbox_fan_out_staged IS 'Unused. Release 0.11.0 still calls it.';
 
 -- Fans out all staged events between from_id and until_id, and claims up to lanes_max idle lanes of each offered
 -- endpoint. The caller holds the fan-out's lock, and has the planner settings of a worker.
@@ -75,7 +91,8 @@ CREATE OR REPLACE FUNCTION outbox_fan_out_short(from_id bigint, until_id bigint,
     lanes_max integer, offered_endpoints uuid[], offered_versions timestamptz[], offered_leases_ms integer[])
 RETURNS TABLE(events integer, last_id bigint, has_unclaimed boolean, needs_router boolean, lane_id bigint,
     endpoint_id uuid, epoch bigint, done_seq bigint, last_seq bigint, others boolean, delivery_id uuid, event_id uuid,
-    event_type text, aggregate_id text, aggregate_name text, payload bytea, created_at timestamptz)
+    event_type text, aggregate_id text, aggregate_name text, payload bytea, created_at timestamptz,
+    event_position integer)
 LANGUAGE plpgsql
 SET search_path FROM CURRENT
 AS $$
@@ -296,12 +313,13 @@ BEGIN
         aggregate_id := aggregates[nth];
         aggregate_name := names[nth];
         payload := payloads[nth];
+        event_position := nth;
         RETURN NEXT;
     END LOOP;
 END $$;
 COMMENT ON FUNCTION outbox_fan_out_short IS
     'Internal. Fans out all staged events and claims their idle lanes, unless they are too many. See '
-    'outbox_fan_out_staged.';
+    'outbox_fan_out_batch.';
 
 -- Has the effect of outbox_insert_events and the other steps, for a batch that claims no lanes. Each part of the
 -- statement needs the result of the one before it, which fixes their order: events are locked before lanes, and `at` is

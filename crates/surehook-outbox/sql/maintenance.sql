@@ -404,6 +404,9 @@ BEGIN
     DELETE FROM outbox_attempts;
     DELETE FROM outbox_dlq;
     DELETE FROM endpoint_failures;
+    DELETE FROM endpoint_recoveries;
+    DELETE FROM endpoint_new_letters;
+    DELETE FROM endpoint_letter_notices;
     DELETE FROM outbox_statistics;
     DELETE FROM outbox_unmatched_events;
     DELETE FROM outbox_idempotency_keys;

@@ -15,7 +15,9 @@ SET enable_seqscan = off
 SET search_path FROM CURRENT
 AS $$
 DECLARE
-    body bytea := convert_to(payload::text, 'UTF8');
+    -- outbox_publish_json passes its text as a JSON string. The cast to `json` validates it, and changes nothing.
+    body bytea := convert_to(CASE WHEN current_setting('surehook.payload_is_text', true) = 'on'
+                                  THEN (payload #>> '{}')::json::text ELSE payload::text END, 'UTF8');
     id uuid := coalesce(event_id, outbox_uuid_v7());
     first_id uuid;
     scope bigint;
@@ -70,6 +72,29 @@ COMMENT ON FUNCTION outbox_publish(text, text, jsonb, uuid, text, text, text) IS
     'Publishes an event in the caller''s transaction and returns its id. It is delivered if and only if the '
     'transaction commits.';
 REVOKE EXECUTE ON FUNCTION outbox_publish(text, text, jsonb, uuid, text, text, text) FROM PUBLIC;
+
+-- This function runs as its caller, so EXECUTE on outbox_publish is the one privilege for both, whenever it is granted or
+-- revoked. Every jsonb value is a valid payload, so only a setting can mark this one as text. An error rolls it back.
+CREATE OR REPLACE FUNCTION outbox_publish_json(event_type text, aggregate_id text, payload text,
+    event_id uuid DEFAULT NULL, ordering_key text DEFAULT NULL, idempotency_key text DEFAULT NULL,
+    aggregate_name text DEFAULT NULL)
+RETURNS uuid
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+DECLARE
+    id uuid;
+    unused text;
+BEGIN
+    unused := set_config('surehook.payload_is_text', 'on', true);
+    id := outbox_publish(event_type, aggregate_id, to_jsonb(payload), event_id, ordering_key, idempotency_key, aggregate_name);
+    unused := set_config('surehook.payload_is_text', 'off', true);
+    RETURN id;
+END $$;
+COMMENT ON FUNCTION outbox_publish_json IS
+    'Like outbox_publish, for JSON text, which is sent unchanged. The caller needs EXECUTE on outbox_publish.';
+-- Default privileges can withhold it.
+GRANT EXECUTE ON FUNCTION outbox_publish_json TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION outbox_enqueue(event_type text, aggregate_id text, payload bytea,
     event_id uuid DEFAULT NULL, ordering_key text DEFAULT NULL, idempotency_key text DEFAULT NULL)
@@ -212,19 +237,22 @@ LANGUAGE plpgsql
 SET search_path FROM CURRENT
 AS $$
 DECLARE
-    positions integer[];
     inserted_at tid[];
+    inserted integer := 0;
 BEGIN
-    WITH inserted AS (
+    -- A known event takes no position, because X-Event-Order needs positions that count inserted rows.
+    WITH added AS (
         INSERT INTO outbox_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, position_in_call, created_at, routes)
         SELECT ids[i], event_types[i], aggregate_ids[i], coalesce(aggregate_names[i], aggregate_ids[i]),
-               coalesce(ordering_keys[i], aggregate_ids[i]), payloads[i], i, at, decisions -> (i - 1)
+               coalesce(ordering_keys[i], aggregate_ids[i]), payloads[i], row_number() OVER (), at, decisions -> (i - 1)
           FROM generate_subscripts(ids, 1) AS i WHERE is_known[i] IS NOT TRUE
         RETURNING position_in_call, ctid AS place
     )
-    SELECT array_agg(position_in_call), array_agg(place) INTO positions, inserted_at FROM inserted;
-    FOR r IN 1..coalesce(cardinality(positions), 0) LOOP
-        places[positions[r]] := inserted_at[r];
+    SELECT array_agg(place ORDER BY position_in_call) INTO inserted_at FROM added;
+    FOR i IN 1..cardinality(ids) LOOP
+        CONTINUE WHEN is_known[i];
+        inserted := inserted + 1;
+        places[i] := inserted_at[inserted];
     END LOOP;
 END $$;
 COMMENT ON FUNCTION outbox_insert_events IS 'Inserts events, and returns their ctids by position. Internal.';

@@ -135,6 +135,7 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "m0234_page_recipients",
     "m0246_secret_tables",
     "m0263_deployments",
+    "m0271_push_positions",
 ];
 
 /// The tables of a server or worker. `surehook_server` must stay last: the migrations of the other sets read it to find

@@ -157,7 +157,7 @@ fn require_done(id: Uuid, outcome: HeadOutcome, if_in_flight: String) -> Result<
             (
                 format!("is queued behind {}{first}", count(ahead, "earlier delivery", "earlier deliveries")),
                 format!(
-                    "Only the first can be retried or skipped. To retry them all, use `surehook endpoint retry NAME`. \
+                    "Only the first can be skipped. To retry them in order, use `surehook delivery redeliver {id}`. \
                      See: surehook delivery explain {}",
                     head.unwrap_or(id)
                 ),
@@ -169,7 +169,7 @@ fn require_done(id: Uuid, outcome: HeadOutcome, if_in_flight: String) -> Result<
             "Start `surehook serve`. If it is running, check the repository with: surehook doctor".into(),
         ),
         HeadOutcome::Ended(DeliveryStatus::Failed) => {
-            ("is a dead letter".into(), format!("Send it again with: surehook dlq replay {id}"))
+            ("is a dead letter".into(), format!("Send it again with: surehook delivery redeliver {id}"))
         }
         HeadOutcome::Ended(DeliveryStatus::Cancelled) => {
             ("was cancelled".into(), format!("Its endpoint was removed. {REMOVED_ENDPOINT_HINT}"))

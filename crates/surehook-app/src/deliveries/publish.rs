@@ -27,7 +27,7 @@ pub struct PublishEvent {
     aggregate_name: Option<String>,
     /// Events with the same key reach each endpoint in order. Defaults to `aggregate_id`.
     ordering_key: Option<String>,
-    /// The body of the webhooks: any JSON value of up to 1 MiB.
+    /// The body of the webhooks: any JSON value of up to 1 MiB, which is sent as it is written.
     #[schema(value_type = Value)]
     payload: Box<RawValue>,
 }

@@ -49,10 +49,11 @@ impl Action {
     pub fn command(&self) -> String {
         let arguments = match self {
             Self::Explain { delivery_id } => format!("delivery explain {delivery_id}"),
-            Self::Retry { delivery_id } => format!("delivery retry {delivery_id}"),
             Self::Skip { delivery_id } => format!("delivery skip {delivery_id}"),
-            Self::Replay { delivery_id, force: false } => format!("dlq replay {delivery_id}"),
-            Self::Replay { delivery_id, force: true } => format!("dlq replay {delivery_id} --force"),
+            Self::Retry { delivery_id } | Self::Replay { delivery_id, force: false } => {
+                format!("delivery redeliver {delivery_id}")
+            }
+            Self::Replay { delivery_id, force: true } => format!("delivery redeliver {delivery_id} --force"),
             Self::Dismiss { delivery_id } => format!("dlq dismiss {delivery_id}"),
             Self::ShowEndpoint { endpoint } => format!("endpoint show {endpoint}"),
             Self::TestEndpoint { endpoint } => format!("endpoint test {endpoint}"),

@@ -17,7 +17,7 @@ use surehook_outbox::model::endpoint::{Endpoint, PAGERDUTY};
 use surehook_outbox::model::retry::AttemptResponse;
 use surehook_outbox::model::routing::{Decision, Webhook};
 use surehook_outbox::store::lanes::claim::target_of;
-use surehook_outbox::store::operate::events::find_by_key;
+use surehook_outbox::store::operate::events::{self, find_by_key};
 use surehook_outbox::store::operate::head::retry_recovered;
 use surehook_outbox::store::operate::lists::list_subscribed_keys;
 use surehook_outbox::store::operate::outdated::rule::outdating_event;
@@ -160,6 +160,11 @@ async fn send_to(app: &App, endpoint: &Endpoint, subject: TestSubject, force: bo
         Box::pin(refuse_outdated(database, endpoint, event_id)).await?;
     }
 
+    let event_created_at = event.as_ref().map(|event| event.created_at).unwrap_or_default();
+    let event_position = match &event {
+        Some(event) => events::position(database, event).await?,
+        None => 0,
+    };
     // A ping has no event, and gets no event headers.
     let (event_type, aggregate_id) = event.map(|event| (event.event_type, event.aggregate_id)).unwrap_or_default();
     let sender = Sender::new();
@@ -178,9 +183,10 @@ async fn send_to(app: &App, endpoint: &Endpoint, subject: TestSubject, force: bo
             event_id: event_id.unwrap_or_default(),
             event_type: event_type.clone(),
             aggregate_id: aggregate_id.clone(),
+            event_created_at,
+            event_position,
             // The remaining fields do not affect the request.
             seq: 0,
-            event_created_at: now,
             aggregate_name: String::new(),
             body: None,
         };

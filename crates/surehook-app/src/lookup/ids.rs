@@ -9,8 +9,7 @@ use crate::{App, AppError};
 /// Candidates listed for an ambiguous prefix.
 const CANDIDATES_MAX: i64 = 5;
 /// The hint for an id that names no dead letter. It is often that of a delivery in another state.
-pub(crate) const NO_DEAD_LETTER_HINT: &str = "To send a pending delivery now, use `surehook delivery retry ID`. \
-    To send a delivered or skipped one again, use `surehook delivery redeliver ID`. \
+pub(crate) const NO_DEAD_LETTER_HINT: &str = "To send a delivery in any state, use `surehook delivery redeliver ID`. \
     List dead letters with: surehook dlq list";
 
 /// Returns the only id that begins with `text`. A complete id is returned without checking that it exists.

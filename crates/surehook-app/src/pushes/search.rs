@@ -1,7 +1,5 @@
 //! Finds events, repositories and endpoints from one search term.
 
-use std::cmp::Reverse;
-
 use serde::{Deserialize, Serialize};
 use surehook_outbox::store::operate::history;
 use surehook_store::pushes::search::{self, PushFilter};
@@ -65,8 +63,7 @@ pub(crate) async fn events(app: &App, query: SearchQuery, page: PageRequest) -> 
     {
         keys.extend(history::event_keys_by_id(&app.database, &selection, id.first, id.last).await?);
     }
-    keys.sort_unstable_by_key(|&(created_at, event_id)| (Reverse(created_at), event_id));
-    keys.dedup();
+    let keys = history::merge_keys(&app.database, &keys).await?;
     events::read_page(app, keys, &page, query.outcomes).await
 }
 

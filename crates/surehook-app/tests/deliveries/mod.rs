@@ -1,6 +1,7 @@
 //! Tests of deliveries.
 
 mod deleted_repositories;
+mod event_order;
 mod guarantees;
 mod history;
 mod lane_states;

@@ -96,6 +96,66 @@ async fn a_rejected_redelivery_becomes_a_dead_letter_that_can_be_redelivered() {
 }
 
 #[tokio::test]
+async fn a_pending_delivery_is_retried_now_and_so_is_the_one_ahead_of_it() {
+    let fixture = Fixture::new(json!({})).await;
+    let test = &fixture.test;
+    fixture.receiver.respond_to_all(MockResponse::with_header(429, "retry-after", "3600"));
+    let head = fixture.enqueue("main").await;
+    test.until("EXISTS (SELECT FROM outbox_lanes WHERE attempts = 1 AND owner IS NULL)").await;
+    let behind = fixture.enqueue("topic").await;
+
+    let due = fixture.try_redeliver(&head, json!({})).await.unwrap();
+    assert_eq!((due.result.as_str(), due.ahead), ("due", 0));
+    test.until("EXISTS (SELECT FROM outbox_lanes WHERE attempts = 2 AND owner IS NULL)").await;
+
+    fixture.receiver.respond_to_all(MockResponse::status(200));
+    let due = fixture.try_redeliver(&behind, json!({})).await.unwrap();
+    assert_eq!((due.result.as_str(), due.ahead), ("due", 1));
+    test.drained().await;
+    assert_eq!(fixture.received_ids(), [head.as_str(), &head, &head, &behind]);
+}
+
+#[tokio::test]
+async fn a_delivery_in_flight_is_sent_once() {
+    let fixture = Fixture::new(json!({})).await;
+    let release = tokio_util::sync::CancellationToken::new();
+    fixture.receiver.respond_to_all(MockResponse::status(200).held_until(&release));
+    let id = fixture.enqueue("main").await;
+    fixture.receiver.wait_for(1).await;
+
+    assert_eq!(fixture.try_redeliver(&id, json!({})).await.unwrap().result, "due");
+    release.cancel();
+    fixture.test.drained().await;
+    assert_eq!(fixture.received_ids(), [id]);
+}
+
+#[tokio::test]
+async fn a_blocking_dead_letter_is_retried_for_the_delivery_behind_it() {
+    let fixture = Fixture::new(json!({ "on_dead": "block" })).await;
+    fixture.receiver.respond_to_all(MockResponse::status(400));
+    let head = fixture.enqueue("main").await;
+    fixture.test.until("EXISTS (SELECT FROM outbox_dlq)").await;
+    let behind = fixture.enqueue("topic").await;
+
+    fixture.receiver.respond_to_all(MockResponse::status(200));
+    assert_eq!(fixture.redeliver(&behind, json!({})).await, "published");
+    assert_eq!(fixture.received_ids(), [head.as_str(), &head, &behind]);
+}
+
+#[tokio::test]
+async fn a_dead_letter_that_got_a_new_id_is_sent_under_that_id() {
+    let fixture = Fixture::new(json!({})).await;
+    fixture.receiver.respond_to_all(MockResponse::status(400));
+    let id = fixture.deliver("main").await;
+    assert_eq!(fixture.redeliver(&id, json!({ "new_id": true })).await, "failed");
+
+    fixture.receiver.respond_to_all(MockResponse::status(200));
+    assert_eq!(fixture.redeliver(&id, json!({})).await, "published");
+    let received = fixture.received_ids();
+    assert!(received[1] != id && received[2] == received[1], "{received:?}");
+}
+
+#[tokio::test]
 async fn an_older_push_of_the_same_ref_needs_anyway() {
     let fixture = Fixture::new(json!({})).await;
     let old = fixture.deliver("main").await;
@@ -116,10 +176,11 @@ async fn concurrent_redeliveries_queue_one_copy_that_survives_a_table_rewrite() 
     // The dead row makes VACUUM FULL move the next event.
     test.execute("BEGIN; SELECT outbox_enqueue('Unused', 'app', 'x'::bytea); ROLLBACK").await;
     let id = fixture.enqueue("main").await;
-    fixture.assert_refused(&id, "still pending").await;
     deliveries::skip(&test.app, id.parse().unwrap(), false).await.unwrap();
     let results = join_all([(); 4].map(|()| fixture.try_redeliver(&id, json!({})))).await;
-    assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 1);
+    let mut results = results.into_iter().map(|queued| queued.unwrap().result).collect::<Vec<_>>();
+    results.sort_unstable();
+    assert_eq!(results, ["due", "due", "due", "queued"]);
     test.execute("VACUUM FULL outbox_events").await;
     endpoints::resume(&test.app, "ci").await.unwrap();
     test.drained().await;

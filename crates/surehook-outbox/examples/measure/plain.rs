@@ -70,6 +70,7 @@ fn delivery() -> Delivery {
         replay: false,
         has_new_id: false,
         event_created_at: jiff::Timestamp::UNIX_EPOCH,
+        event_position: 0,
         headers: "{}".into(),
         body: None,
     }

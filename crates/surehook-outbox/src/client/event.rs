@@ -64,8 +64,7 @@ impl Event {
         Ok(Self::from_json(event_type, aggregate_id, serde_json::to_string(&payload).map_err(Error::Payload)?))
     }
 
-    /// Like [`Self::new`], for text that is already JSON. Publishing validates it, and keeps its values but not its
-    /// whitespace or key order.
+    /// Like [`Self::new`], for text that is already JSON. Publishing validates it, and it is sent unchanged.
     pub fn from_json(event_type: impl Into<String>, aggregate_id: impl Into<String>, json: impl Into<String>) -> Self {
         Self {
             event_type: event_type.into(),

@@ -77,6 +77,7 @@ impl Sender {
             replay: false,
             has_new_id: false,
             event_created_at: now,
+            event_position: 0,
             headers: "{}".into(),
             body: None,
         };

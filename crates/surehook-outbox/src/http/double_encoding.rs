@@ -21,7 +21,7 @@ pub(super) fn warn_once(event_type: &str, body: &[u8]) {
         tracing::warn!(
             event_type,
             "a payload is a string that contains JSON, so it was probably encoded twice; if the application passes JSON \
-             text, cast that parameter with ::text::jsonb"
+             text, call outbox_publish_json"
         );
     }
 }

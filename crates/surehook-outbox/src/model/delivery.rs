@@ -31,6 +31,8 @@ pub struct Delivery {
     pub has_new_id: bool,
     /// When the event was created.
     pub event_created_at: Timestamp,
+    /// The event's position among those with that time.
+    pub event_position: i32,
     /// Headers of the format, a JSON object.
     pub headers: String,
     /// The exact bytes, or `None` if they are no longer stored.
@@ -38,6 +40,17 @@ pub struct Delivery {
 }
 
 impl Delivery {
+    /// A number that grows within the event's ordering key, and that a JavaScript number holds exactly.
+    ///
+    /// A batch reads its time while it has locked its lanes, and then inserts its events. Each insert takes longer than a
+    /// microsecond, so a lane's next batch starts above all of these numbers, unless the clock is set back.
+    ///
+    /// A `staged_id` would follow the calls instead of the commits. A sequence would repeat its numbers after a restore,
+    /// and the events of earlier releases would have none.
+    pub(crate) fn event_order(&self) -> i64 {
+        self.event_created_at.as_microsecond() + i64::from(self.event_position)
+    }
+
     /// Whether its read has left out a large body, or has not found its event or its rendering. The headers are then not
     /// known either.
     pub(crate) fn is_incomplete(&self) -> bool {

@@ -6,6 +6,7 @@ mod direct_inserts;
 mod dropped;
 mod fan_out;
 mod keys;
+mod order;
 mod producers;
 mod sharing;
 mod short_path;

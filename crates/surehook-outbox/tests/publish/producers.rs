@@ -30,6 +30,43 @@ async fn json_values_arrive_unchanged() {
 }
 
 #[tokio::test]
+async fn json_text_arrives_byte_for_byte() {
+    let (outbox, receiver) = outbox_with_receiver().await;
+    // As `jsonb`, these 800 kB would be 1.2 MB.
+    let compact = format!("[{}1]", "1,".repeat(400_000));
+    let texts = [r#"{"log": "a\u0000b"}"#, "{\"zz\":1e2, \"a\":\"\\u00e9é\",\n\"a\":1.50} ", r#""text""#, &compact];
+
+    let mut session = outbox.database.session().await.unwrap();
+    let transaction = session.transaction().await.unwrap();
+    for text in texts {
+        surehook_outbox::publish(&transaction, &Event::from_json("Happened", "a", text)).await.unwrap();
+    }
+    transaction.commit().await.unwrap();
+    let _worker = outbox.worker();
+    assert!(bodies(&receiver, texts.len()).await == texts);
+}
+
+#[tokio::test]
+async fn invalid_json_text_is_rejected_and_no_call_affects_the_next() {
+    let (outbox, receiver) = outbox_with_receiver().await;
+    outbox.sql.batch_execute("BEGIN; SAVEPOINT start").await.unwrap();
+    for (payload, state) in
+        [("'{'", "22P02"), ("''", "22P02"), ("NULL", "22023"), ("'1' || repeat(' ', 1048576)", "54000")]
+    {
+        let call = format!("SELECT outbox_publish_json('T', 'a', {payload})");
+        let error = outbox.sql.batch_execute(&call).await.unwrap_err();
+        assert_eq!(error.code().unwrap().code(), state, "{payload}");
+        outbox.sql.batch_execute("ROLLBACK TO start").await.unwrap();
+    }
+
+    let calls = r#"SELECT outbox_publish('T', 'a', '"1"'); SELECT outbox_publish_json('T', 'a', '2');
+                   SELECT outbox_publish('T', 'a', '"3"'); COMMIT"#;
+    outbox.sql.batch_execute(calls).await.unwrap();
+    let _worker = outbox.worker();
+    assert_eq!(bodies(&receiver, 3).await, [r#""1""#, "2", r#""3""#]);
+}
+
+#[tokio::test]
 async fn opposite_orders_neither_wait_nor_abort_at_any_isolation_level() {
     let (outbox, receiver) = outbox_with_receiver().await;
     let _worker = outbox.worker();

@@ -36,7 +36,7 @@ const LANE_CHANGES: &[&str] = &[
 ];
 
 /// A list of skipped keys, even an empty one, selects the general path.
-const GENERAL: &str = "outbox_fan_out_staged(0, 1000000, NULL, '{}', 2000, 30000, NULL, 0, NULL, NULL, NULL)";
+const GENERAL: &str = "outbox_fan_out_batch(0, 1000000, NULL, '{}', 2000, 30000, NULL, 0, NULL, NULL, NULL)";
 const WORKER: &str = "'00000000-0000-0000-0000-000000000001'::uuid";
 /// The worker does not know `e0`, and has old settings of `e1`.
 const OFFER: &str = "
@@ -54,7 +54,7 @@ const CLAIM: &str = "
            AND d.lane_id = l.lane_id AND d.seq = l.done_seq + 1 AND d.created_at >= now()
            AND e.event_id = d.event_id AND octet_length(e.payload) <= 65536
         RETURNING l.endpoint_id, l.lane_id, l.epoch, l.done_seq, l.last_seq, d.delivery_id, e.event_id, e.event_type,
-                  e.aggregate_id, e.aggregate_name, e.payload, e.created_at,
+                  e.aggregate_id, e.aggregate_name, e.payload, e.created_at, e.position_in_call AS event_position,
                   EXISTS (SELECT FROM endpoint_successes AS s
                            WHERE s.endpoint_id = l.endpoint_id AND s.last_success_at > l.updated_at) AS others)
     INSERT INTO claims SELECT to_jsonb(claimed) FROM claimed";
@@ -129,7 +129,7 @@ async fn a_batch_claims_no_more_than_four_mebibytes_of_payloads() {
 #[tokio::test]
 async fn a_concurrent_change_loses_and_repeats_nothing() {
     let release = "UPDATE outbox_lanes SET held_since = NULL";
-    let take_first = "SELECT outbox_fan_out_staged(0, 100, '{a}', NULL, 1, 30000, NULL, 0, NULL, NULL, NULL)";
+    let take_first = "SELECT outbox_fan_out_batch(0, 100, '{a}', NULL, 1, 30000, NULL, 0, NULL, NULL, NULL)";
     for (before, concurrent, deliveries) in [
         ("", "SELECT outbox_enqueue('Happened', 'a', '0')", 4),
         ("", take_first, 3),
@@ -162,7 +162,7 @@ async fn a_concurrent_change_loses_and_repeats_nothing() {
 
 fn offered_batch(lanes_max: u32) -> String {
     format!(
-        "{OFFER}, outbox_fan_out_staged(0, 1000000, NULL, NULL, 2000, 600000, {WORKER}, {lanes_max}, ids, versions, leases)"
+        "{OFFER}, outbox_fan_out_batch(0, 1000000, NULL, NULL, 2000, 600000, {WORKER}, {lanes_max}, ids, versions, leases)"
     )
 }
 

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use jiff::Timestamp;
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_core::model::repositories::cursor::HighWater;
-use surehook_outbox::store::operate::history::{EventKey, EventSelection};
+use surehook_outbox::store::operate::history::{EventKey, EventSelection, IN_RANGE, LIST_ORDER};
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::postgres::session::Params;
 use surehook_runtime::{
@@ -24,7 +24,7 @@ const REF_NAMES: &str = "SELECT DISTINCT left(prefix || convert_from($7::bytea, 
 const IS_TO_REF: Fragment = fragment!("($7::bytea IS NULL OR e.ref IN ({REF_NAMES}))", REF_NAMES);
 
 /// The pushes `e` that meet every condition of a search except the ref. The file lists the parameters.
-const CANDIDATES: Fragment = fragment!(include_str!("sql/search_candidates.sql"));
+const CANDIDATES: Fragment = fragment!(include_str!("sql/search_candidates.sql"), IN_RANGE);
 
 /// Conditions on a push's payload. All that are set must match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,7 +70,8 @@ fn choose_search(filter: &PushFilter, selection: &EventSelection) -> (Plan, &'st
         SEARCH_BY_COMMIT = "
         SELECT e.created_at, e.event_id
           FROM ({CANDIDATES} AND e.short_commits @> ARRAY[left($6, 7)] AND {IS_TO_REF} OFFSET 0) AS e
-         ORDER BY 1 DESC, 2 LIMIT $1",
+         ORDER BY {LIST_ORDER} LIMIT $1",
+        LIST_ORDER,
         CANDIDATES,
         IS_TO_REF
     );
@@ -81,7 +82,8 @@ fn choose_search(filter: &PushFilter, selection: &EventSelection) -> (Plan, &'st
           FROM unnest($5::text[]) AS id,
                LATERAL ({CANDIDATES} AND e.event_type = '{EVENT_TYPE}' AND e.aggregate_id = id
                            AND e.padded_sequence BETWEEN $8 AND $9 AND {IS_TO_REF} OFFSET 0) AS e
-         ORDER BY 1 DESC, 2 LIMIT $1",
+         ORDER BY {LIST_ORDER} LIMIT $1",
+        LIST_ORDER,
         CANDIDATES,
         EVENT_TYPE,
         IS_TO_REF
@@ -94,7 +96,8 @@ fn choose_search(filter: &PushFilter, selection: &EventSelection) -> (Plan, &'st
           FROM ({REF_NAMES}) AS r, unnest($5::text[]) AS id,
                LATERAL ({CANDIDATES} AND e.event_type = '{EVENT_TYPE}' AND e.repository_ref = id || ' ' || r.name
                          ORDER BY e.created_at DESC FETCH FIRST ($1::bigint) ROWS WITH TIES) AS e
-         ORDER BY 1 DESC, 2 LIMIT $1",
+         ORDER BY {LIST_ORDER} LIMIT $1",
+        LIST_ORDER,
         REF_NAMES,
         CANDIDATES,
         EVENT_TYPE
@@ -106,7 +109,8 @@ fn choose_search(filter: &PushFilter, selection: &EventSelection) -> (Plan, &'st
           FROM ({REF_NAMES}) AS r,
                LATERAL ({CANDIDATES} AND e.event_type = '{EVENT_TYPE}' AND e.ref = r.name
                          ORDER BY e.created_at DESC FETCH FIRST ($1::bigint) ROWS WITH TIES) AS e
-         ORDER BY 1 DESC, 2 LIMIT $1",
+         ORDER BY {LIST_ORDER} LIMIT $1",
+        LIST_ORDER,
         REF_NAMES,
         CANDIDATES,
         EVENT_TYPE

@@ -82,7 +82,7 @@ async fn skip(Admin(app): Admin, Path(id): Path<Uuid>, Body(request): Body<SkipD
     ok(deliveries::skip(&app, id, request.force).await?)
 }
 
-/// Send a delivered, skipped or failed webhook again
+/// Send a webhook again, whatever its state
 #[utoipa::path(post, path = "/deliveries/{id}/redeliver", params(("id" = Uuid, Path)), request_body = ReplayOptions,
     responses((status = 200, body = QueuedRedelivery)))]
 async fn redeliver(

@@ -12,6 +12,7 @@ use crate::support::test_app;
 const FAILING: &str = "surehook.endpoint.failing";
 const DISABLED: &str = "surehook.endpoint.disabled";
 const RECOVERED: &str = "surehook.endpoint.recovered";
+const DEAD_LETTERS: &str = "surehook.endpoint.dead_letters";
 
 async fn add_customer(test: &TestApp, owner: &str, receiver: &Receiver, settings: Value) -> Value {
     let mut options =
@@ -20,10 +21,10 @@ async fn add_customer(test: &TestApp, owner: &str, receiver: &Receiver, settings
     test.add_endpoint(owner, &receiver.url("/"), options).await
 }
 
-/// Adds the application's endpoint, which selects the three events by name.
+/// Adds the application's endpoint, which selects the notices by name.
 async fn add_application(test: &TestApp) -> Receiver {
     let receiver = Receiver::accepting().await;
-    let options = json!({ "repository": "*", "event_types": [FAILING, DISABLED, RECOVERED] });
+    let options = json!({ "repository": "*", "event_types": [FAILING, DISABLED, RECOVERED, DEAD_LETTERS] });
     test.add_endpoint("application", &receiver.url("/"), options).await;
     receiver
 }
@@ -57,6 +58,11 @@ async fn age_failures(test: &TestApp, count: usize) {
     )
     .await;
     test.execute("UPDATE outbox_lanes SET first_tried_at = first_tried_at - interval '10 minutes'").await;
+}
+
+/// Does what a worker does every few seconds.
+async fn track_failures(test: &TestApp) {
+    test.execute("SELECT outbox_track_failures('{}', '{}', '{}', '{}', '{}', false)").await;
 }
 
 async fn open_alerts(test: &TestApp) -> Vec<Value> {
@@ -95,6 +101,73 @@ async fn a_dead_endpoint_is_reported_and_disabled_and_gets_its_events_when_it_is
     test.drained().await;
     assert_eq!(test.count("SELECT count(*) FROM outbox_dlq").await, 0);
     assert_eq!(customer.requests().iter().filter(|request| request.text() == "2").count(), 1);
+}
+
+#[tokio::test]
+async fn a_recovery_is_published_only_when_no_rejected_event_holds_others() {
+    let test = test_app().await;
+    let application = add_application(&test).await;
+    let customer = Receiver::start(|sent| MockResponse::status(if sent.text() == "1" { 500 } else { 200 })).await;
+    add_customer(&test, "acme", &customer, json!({ "max_attempts": 1000 })).await;
+    let _worker = test.start_worker();
+    publish(&test, "acme", 1).await;
+    test.execute("SELECT outbox_publish('order.sent', 'acme/1', '11')").await;
+    age_failures(&test, 1).await;
+
+    // Another order gets through, which ends the failures.
+    publish(&test, "acme", 2).await;
+    test.until("NOT EXISTS (SELECT FROM endpoint_failures WHERE reported IS NOT NULL)").await;
+    track_failures(&test).await;
+    assert_eq!(deliveries_to(&test, "application").await, 0);
+
+    // The rejected event keeps failing, which the owner already knows.
+    test.until("EXISTS (SELECT FROM endpoint_failures)").await;
+    test.execute("UPDATE endpoint_failures SET counted_s = 600").await;
+    test.until("EXISTS (SELECT FROM endpoint_failures WHERE reported = 'failing')").await;
+    assert_eq!(deliveries_to(&test, "application").await, 0);
+
+    customer.respond_to_all(MockResponse::status(200));
+    test.execute("SELECT outbox_end_backoff(endpoint_id) FROM endpoints").await;
+    assert_eq!(notices(&application, 1).await[0]["event_type"], RECOVERED);
+    test.drained().await;
+    assert_eq!(customer.requests().last().unwrap().text(), "11");
+}
+
+#[tokio::test]
+async fn the_first_dead_letter_is_published_at_once_and_those_of_the_next_hour_together() {
+    let test = test_app().await;
+    let application = add_application(&test).await;
+    let customer = responding_with(400).await;
+    add_customer(&test, "acme", &customer, json!({ "max_attempts": 1 })).await;
+    test.add_endpoint("unowned", &customer.url("/"), json!({ "aggregate_id": "acme/0", "max_attempts": 1 })).await;
+    let _worker = test.start_worker();
+    publish(&test, "acme", 0).await;
+
+    let first = notices(&application, 1).await.remove(0);
+    let letter = "SELECT delivery_id::text, event_id::text FROM outbox_dlq WHERE endpoint_name = 'acme'";
+    let letter = test.sql.query_one(letter, &[]).await.unwrap();
+    let fields = ["event_type", "owner", "cause", "dead_letters", "delivery_id", "event_id"].map(|name| &first[name]);
+    let ids: [&str; 2] = [letter.get(0), letter.get(1)];
+    assert_eq!(json!(fields), json!([DEAD_LETTERS, "acme", "http_400", 1, ids[0], ids[1]]));
+
+    test.execute("SELECT outbox_publish('order.paid', 'acme/' || n % 5 + 1, '1') FROM generate_series(1, 50) AS n")
+        .await;
+    test.until("(SELECT count(*) FROM outbox_dlq) = 52").await;
+    track_failures(&test).await;
+    assert_eq!(deliveries_to(&test, "application").await, 1);
+
+    test.execute("UPDATE outbox_dlq SET state = 'dismissed' WHERE aggregate_id = 'acme/1'").await;
+    let end_the_hour = "UPDATE endpoint_letter_notices SET due_at = due_at - interval '1 hour'";
+    test.execute(end_the_hour).await;
+    track_failures(&test).await;
+    assert_eq!(
+        notices(&application, 2).await[1]["message"],
+        "40 webhooks to the endpoint acme could not be delivered, and will not be retried automatically."
+    );
+
+    test.execute(end_the_hour).await;
+    track_failures(&test).await;
+    assert_eq!(deliveries_to(&test, "application").await, 2);
 }
 
 #[tokio::test]

@@ -41,12 +41,12 @@ async fn events_and_deliveries_can_be_searched_explained_retried_and_skipped() {
     );
     let (problem, advice) = world.fails(&["delivery", "retry", &behind]);
     assert!(problem.contains(&head) && advice.contains(&head), "{problem} {advice}");
-    assert!(advice.contains("endpoint retry"), "{advice}");
+    assert!(advice.contains(&format!("delivery redeliver {behind}")), "{advice}");
     for id in [head.as_str(), &head[..8]] {
         let advice = world.fails(&["dlq", "replay", id]).1;
-        assert!(advice.contains("delivery retry") && advice.contains("delivery redeliver"), "{advice}");
+        assert!(advice.contains("delivery redeliver"), "{advice}");
     }
-    assert!(world.fails(&["delivery", "redeliver", &head]).1.contains(&format!("delivery retry {head}")));
+    assert!(world.text(&["delivery", "redeliver", &behind]).contains("behind 1 delivery, and the first is due now"));
     assert_eq!(world.json(&["delivery", "retry", &head])["result"], "due");
     world.text(&["endpoint", "pause", "ci", "--reason", "moving"]);
     let printed = world.text(&["delivery", "explain", &head]);
@@ -95,9 +95,9 @@ async fn dead_letters_can_be_listed_replayed_and_dismissed() {
         (&shown["body"]["ref"], &shown["attempt_list"][0]["response_body"]),
         (&"refs/heads/main".into(), &"oh no".into())
     );
-    assert!(world.text(&["delivery", "explain", &dead[0]]).contains("surehook dlq replay"));
+    assert!(world.text(&["delivery", "explain", &dead[0]]).contains("surehook delivery redeliver"));
 
-    assert!(world.fails(&["delivery", "retry", &dead[0]]).1.contains(&format!("dlq replay {}", dead[0])));
+    assert!(world.fails(&["delivery", "retry", &dead[0]]).1.contains(&format!("delivery redeliver {}", dead[0])));
     let printed = world.text(&["dlq", "replay", &dead[0]]);
     assert!(printed.contains("409") && printed.contains("same id"), "{printed}");
     assert!(world.fails(&["dlq", "replay", &dead[0]]).0.contains("still pending"));

@@ -311,11 +311,12 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Returns whether it was queued.
+    /// Returns whether it is queued now.
     async fn try_to_redeliver(&mut self, original_id: String, is_forced: bool) -> bool {
         let options = json!({ "force": is_forced, "new_id": self.rng.one_in(2) });
         let reply = self.site.try_call("POST", &format!("deliveries/{original_id}/redeliver"), options).await;
-        if reply.is_done {
+        // A pending delivery is only retried, which permits no further request.
+        if reply.is_done && reply.body["result"] == "queued" {
             let id = reply.body["delivery_id"].as_str().unwrap().to_owned();
             let redelivery = Redelivery { endpoint: self.index, original_id, id, command: reply.span, is_forced };
             self.site.record.borrow_mut().redeliveries.push(redelivery);

@@ -135,6 +135,7 @@ impl Channel {
             replay: false,
             has_new_id: false,
             event_created_at: now,
+            event_position: 0,
             body: None,
         };
         Some(sender.send(target, &delivery, webhook.body, now.as_second()).await)

@@ -12,6 +12,8 @@ use crate::model::delivery::Delivery;
 const EVENT_TYPE: HeaderName = HeaderName::from_static("x-event-type");
 const EVENT_ID: HeaderName = HeaderName::from_static("x-event-id");
 const AGGREGATE_ID: HeaderName = HeaderName::from_static("x-aggregate-id");
+const EVENT_TIME: HeaderName = HeaderName::from_static("x-event-time");
+const EVENT_ORDER: HeaderName = HeaderName::from_static("x-event-order");
 
 /// Besides non-ASCII bytes. HTTP trims spaces and joins values with commas, and form decoders read `+` as a space.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'+').add(b',');
@@ -28,5 +30,9 @@ pub(super) fn add(headers: &mut HeaderMap, delivery: &Delivery) -> Result<(), In
             entry.insert(HeaderValue::from_str(&Cow::from(utf8_percent_encode(text, ESCAPED)))?);
         }
     }
+
+    let time = HeaderValue::try_from(format!("{:.6}", delivery.event_created_at))?;
+    headers.entry(EVENT_TIME).or_insert(time);
+    headers.entry(EVENT_ORDER).or_insert(delivery.event_order().into());
     Ok(())
 }

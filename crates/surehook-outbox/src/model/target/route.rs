@@ -31,7 +31,7 @@ pub(crate) const PATH: &str = ":path";
 const ERROR: &str = ":error";
 
 /// The headers that a native delivery adds to those of its endpoint. Reserving them avoids reallocations.
-const HEADERS_PER_DELIVERY: usize = 9;
+const HEADERS_PER_DELIVERY: usize = 11;
 
 /// Why the delivery's event could not be rendered, if it could not.
 pub(crate) fn rendering_error(delivery: &Delivery) -> Option<String> {

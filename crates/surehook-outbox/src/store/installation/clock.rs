@@ -124,6 +124,16 @@ pub const OUTBOX_TIMES: &[TimeColumns] = &[
         rows: "true",
         columns: &[("began_at", TimeRule::Past), ("failed_at", TimeRule::Past)],
     },
+    TimeColumns { table: "endpoint_recoveries", rows: "true", columns: &[("began_at", TimeRule::Past)] },
+    TimeColumns { table: "endpoint_new_letters", rows: "true", columns: &[("failed_at", TimeRule::Past)] },
+    TimeColumns {
+        table: "endpoint_letter_notices",
+        rows: "true",
+        columns: &[
+            ("due_at", TimeRule::Due { longest: "interval '1 hour'", since: None }),
+            ("unreported_since", TimeRule::Past),
+        ],
+    },
     TimeColumns { table: "outbox_uptime", rows: "true", columns: &[("checked_at", TimeRule::Past)] },
     TimeColumns { table: "endpoint_successes", rows: "true", columns: &[("last_success_at", TimeRule::Past)] },
     TimeColumns { table: "outbox_dlq", rows: "t.state = 'dead'", columns: &[("failed_at", TimeRule::Past)] },

@@ -101,4 +101,6 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0244_enqueue_as_owner",
     "m0245_secret_tables",
     "m0262_gated_endpoints",
+    "m0270_event_positions",
+    "m0272_pending_notices",
 ];

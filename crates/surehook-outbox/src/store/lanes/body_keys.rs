@@ -26,6 +26,7 @@ const WEBHOOK_OF_KEY: Fragment = fragment!(
 pub(crate) struct StoredWebhook {
     event_type: String,
     aggregate_name: String,
+    event_position: i32,
     headers: String,
     body: Bytes,
 }
@@ -35,6 +36,7 @@ impl StoredWebhook {
     pub(crate) fn fill(self, delivery: &mut Delivery) {
         delivery.event_type = self.event_type;
         delivery.aggregate_name = self.aggregate_name;
+        delivery.event_position = self.event_position;
         delivery.headers = self.headers;
         delivery.body = Some(self.body);
     }
@@ -94,7 +96,7 @@ impl BodyKey {
         let bytes_max = i32::try_from(bytes_max).unwrap_or(i32::MAX - 1);
         statement!(
             LOAD_WEBHOOK = "
-            SELECT w.event_type, w.aggregate_name, w.headers::text, substr(w.body, 1, $6) AS body
+            SELECT w.event_type, w.aggregate_name, w.event_position, w.headers::text, substr(w.body, 1, $6) AS body
               FROM ({WEBHOOK_OF_KEY}) AS w",
             WEBHOOK_OF_KEY
         );
@@ -103,7 +105,7 @@ impl BodyKey {
             .await?;
         let Some(row) = row else { return Ok(None) };
         let body = Bytes::from(row.try_get::<_, Vec<u8>>("body")?);
-        Ok(Some(read_row!(row => StoredWebhook { event_type, aggregate_name, headers; body })))
+        Ok(Some(read_row!(row => StoredWebhook { event_type, aggregate_name, event_position, headers; body })))
     }
 }
 

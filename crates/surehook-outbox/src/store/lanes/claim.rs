@@ -355,6 +355,7 @@ fn delivery(row: &Row) -> Option<delivery::Delivery> {
         replay: row.get("replay"),
         has_new_id: row.get("has_new_id"),
         event_created_at: row.get("event_created_at"),
+        event_position: row.get("event_position"),
         headers: row.get("headers"),
         body: row.get::<_, Option<Vec<u8>>>("body").map(Bytes::from),
     })

@@ -95,6 +95,16 @@ pub(super) async fn payload_by_key(database: &Database, key: EventKey) -> Result
     row.map(|row| Ok(row.try_get("payload")?)).transpose()
 }
 
+/// The event's position among those with its time, or 0 if it is staged or has expired.
+pub async fn position(database: &Database, event: &Event) -> Result<i32, DatabaseError> {
+    statement!(
+        READ_POSITION =
+            "SELECT coalesce(max(position_in_call), 0) FROM outbox_events WHERE event_id = $1 AND created_at = $2"
+    );
+    let row = database.session().await?.fetch_one(&READ_POSITION, &[&event.event_id, &event.created_at]).await?;
+    Ok(row.try_get(0)?)
+}
+
 /// The newest push or forge's event with this id. An application's event can have the same id, but not such a type.
 pub async fn find_built_in(database: &Database, event_id: Uuid) -> Result<Option<Event>, DatabaseError> {
     statement!(

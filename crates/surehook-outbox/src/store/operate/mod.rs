@@ -34,6 +34,8 @@ pub mod new_paths;
 #[doc(hidden)]
 pub mod outdated;
 #[doc(hidden)]
+pub mod overtaken;
+#[doc(hidden)]
 pub mod parking;
 mod preview;
 #[doc(hidden)]

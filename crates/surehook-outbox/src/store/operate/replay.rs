@@ -362,10 +362,11 @@ async fn replace(transaction: &Transaction<'_>, delivery_ids: &[Uuid]) -> Result
         INSERT INTO outbox_dlq
                (delivery_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id,
                 aggregate_name, webhook_name, format, headers, body, reason, attempts, last_status_code, last_error,
-                lane_id, seq, event_created_at, failed_at, state, replays, updated_at, may_be_outdated)
+                lane_id, seq, event_created_at, failed_at, state, replays, updated_at, may_be_outdated, event_position)
         SELECT new_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id,
                aggregate_name, webhook_name, format, headers, body, reason, 0, last_status_code, last_error,
-               lane_id, seq, event_created_at, failed_at, 'replaying', 1, clock_timestamp(), may_be_outdated
+               lane_id, seq, event_created_at, failed_at, 'replaying', 1, clock_timestamp(), may_be_outdated,
+               event_position
           FROM unnest($1::uuid[], $2::uuid[]) AS copied (delivery_id, new_id) JOIN outbox_dlq USING (delivery_id)"
     );
     transaction.run(&COPY_LETTERS, &[&delivery_ids, &new_ids]).await?;

@@ -1,4 +1,4 @@
-//! Stages an event in the caller's transaction with `outbox_publish`, whose definition is in `schema.sql`.
+//! Stages an event in the caller's transaction with `outbox_publish_json`, whose definition is in `schema.sql`.
 //!
 //! # Why producers do not block each other
 //!
@@ -51,7 +51,7 @@ pub(crate) async fn stage_sqlx(
 
 statement! {
     fn publish_event(schema: Option<&Schema>)
-        = "SELECT {prefix}outbox_publish($1, $2, convert_from($3, 'UTF8')::jsonb, $4, $5, $6, $7)",
+        = "SELECT {prefix}outbox_publish_json($1, $2, convert_from($3, 'UTF8'), $4, $5, $6, $7)",
         prefix = schema.map(|schema| schema.quoted() + ".").unwrap_or_default();
     shapes = with_and_without_schema(publish_event);
 }

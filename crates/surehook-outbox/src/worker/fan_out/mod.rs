@@ -2,7 +2,7 @@
 //!
 //! While it keeps up it waits for notifications. Under load it polls, so that producers do not pay for NOTIFY.
 //!
-//! `outbox_fan_out_staged` has two paths, which write the same rows. Both select endpoints with
+//! `outbox_fan_out_batch` has two paths, which write the same rows. Both select endpoints with
 //! `outbox_subscribed_endpoints`.
 //!
 //! - The short path, `outbox_fan_out_short`, takes all staged events if they are at most 400, and claims their idle

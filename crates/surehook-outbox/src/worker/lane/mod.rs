@@ -393,6 +393,7 @@ fn missing(seq: i64) -> Delivery {
         replay: false,
         has_new_id: false,
         event_created_at: jiff::Timestamp::UNIX_EPOCH,
+        event_position: 0,
         headers: "{}".into(),
         body: None,
     }

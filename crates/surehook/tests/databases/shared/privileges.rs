@@ -33,13 +33,16 @@ async fn assert_producer_needs_only_usage_and_execute(schema: Option<&str>) {
         ("outbox_enqueue_many", "'{T}', '{a}', '{2}'"),
         ("outbox_publish", "'T', 'a', '3'"),
     ];
+    let as_text = format!("SELECT {schema}.outbox_publish_json('T', 'a', '4')");
     for (function, arguments) in calls {
+        assert_denied(&app, &as_text).await;
         let call = format!("SELECT {schema}.{function}({arguments})");
         assert_denied(&app, &call).await;
         execute(&world, &format!("GRANT EXECUTE ON FUNCTION {schema}.{function} TO {role}")).await;
         app.batch_execute(&call).await.unwrap();
     }
-    assert_eq!(payloads(&receiver.wait_for(calls.len()).await), [1, 2, 3]);
+    app.batch_execute(&as_text).await.unwrap();
+    assert_eq!(payloads(&receiver.wait_for(4).await), [1, 2, 3, 4]);
 
     execute(&world, &format!("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA {schema} TO {role}")).await;
     let relations = "SELECT format('%I.%I', $1::text, relname) FROM pg_class
@@ -70,7 +73,7 @@ async fn a_producer_cannot_forge_alerts_or_pushes() {
         format!(r#"'RepositoryPushed', 'a', '{{"repository": {{"id": "{respelled}"}}}}'"#),
         r#"'RepositoryPushed', 'a', '{"repository": {"name": "team/app"}}'"#.to_owned(),
     ];
-    for function in ["outbox_publish", "outbox_enqueue"] {
+    for function in ["outbox_publish", "outbox_publish_json", "outbox_enqueue"] {
         for arguments in &forged {
             assert_denied(&app, &format!("SELECT hooks.{function}({arguments})")).await;
         }

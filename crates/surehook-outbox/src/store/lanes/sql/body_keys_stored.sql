@@ -7,12 +7,14 @@
 -- These values cannot use the aliases `q`, `v`, `b` and `found`.
 --
 -- Returns one row, or none if the event or its rendering has expired or was erased.
-SELECT found.event_type, found.aggregate_name, found.headers, found.body
-  FROM (SELECT true AS is_letter, q.event_type, q.aggregate_name, q.headers, q.body
+SELECT found.event_type, found.aggregate_name, found.event_position, found.headers, found.body
+  FROM (SELECT true AS is_letter, q.event_type, q.aggregate_name, coalesce(q.event_position, 0) AS event_position,
+               q.headers, q.body
           FROM outbox_dlq AS q
          WHERE q.delivery_id = {LETTER} AND q.body IS NOT NULL
         UNION ALL
-        SELECT false, v.event_type, v.aggregate_name, coalesce(b.headers, '{}'), coalesce(b.body, v.payload)
+        SELECT false, v.event_type, v.aggregate_name, v.position_in_call,
+               coalesce(b.headers, '{}'), coalesce(b.body, v.payload)
           FROM outbox_events AS v
           LEFT JOIN outbox_bodies AS b
             ON b.event_id = {EVENT} AND b.created_at = {CREATED_AT} AND b.format = {FORMAT} AND b.webhook_name = {NAME}

@@ -25,7 +25,7 @@
 -- Returns the first deliveries whose bodies fit in {BYTES_MAX} together, and at least one, in no order. The steps are
 -- numbered from the innermost query.
 SELECT t.seq, t.delivery_id, t.event_id, t.event_type, t.aggregate_id, t.aggregate_name, t.webhook_name, t.replay,
-       t.has_new_id, t.event_created_at, t.headers,
+       t.has_new_id, t.event_created_at, t.event_position, t.headers,
        -- A body that alone exceeds the limit is NULL. So is one that is erased or was not found. The worker then
        -- discards `headers`, and loads both once it has reserved the memory.
        CASE WHEN octet_length(t.body) <= {BYTES_MAX}::bigint THEN t.body END AS body,
@@ -38,7 +38,7 @@ SELECT t.seq, t.delivery_id, t.event_id, t.event_type, t.aggregate_id, t.aggrega
         -- 1. Read the deliveries. Dead letters (outbox_dlq) are subqueries rather than joins, so that they run only
         -- for replays.
         SELECT d.seq, d.delivery_id, d.event_id,
-               -- A replay can outlive its event, whose type and name then come from the dead letter.
+               -- A replay can outlive its event, whose type, name and position then come from the dead letter.
                coalesce(e.event_type,
                         CASE WHEN d.replay
                              THEN (SELECT q.event_type FROM outbox_dlq AS q WHERE q.delivery_id = d.delivery_id) END,
@@ -50,6 +50,11 @@ SELECT t.seq, t.delivery_id, t.event_id, t.event_type, t.aggregate_id, t.aggrega
                                     WHERE q.delivery_id = d.delivery_id) END,
                         '') AS aggregate_name,
                d.webhook_name, d.replay, d.has_new_id, d.event_created_at,
+               coalesce(e.position_in_call,
+                        CASE WHEN d.replay
+                             THEN (SELECT q.event_position FROM outbox_dlq AS q
+                                    WHERE q.delivery_id = d.delivery_id) END,
+                        0) AS event_position,
                -- A replay prefers the headers and the body of its dead letter, but never takes only one of them.
                coalesce(CASE WHEN d.replay
                              THEN (SELECT q.headers::text FROM outbox_dlq AS q

@@ -14,7 +14,9 @@ use surehook_runtime::{Fragment, fragment};
 
 pub use deliveries::{DeliveryKey, DeliverySelection, deliveries};
 pub(super) use events::filtered_keys;
-pub use events::{EventKey, EventSelection, count_statuses, event_keys, event_keys_by_id, events};
+pub use events::{EventKey, EventSelection, count_statuses, event_keys, event_keys_by_id, events, merge_keys};
+#[doc(hidden)]
+pub use events::{IN_RANGE, LIST_ORDER};
 
 /// A query for the newest `$1` of the `{ROWS}` of several `{STREAMS}`. It also needs `{ROW_COLUMNS}` and
 /// `{STREAM_COLUMNS}`.

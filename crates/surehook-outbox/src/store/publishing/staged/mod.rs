@@ -1,4 +1,4 @@
-//! Fanning out staged events: the Rust side of `outbox_fan_out_staged`.
+//! Fanning out staged events: the Rust side of `outbox_fan_out_batch`.
 //!
 //! Producers only insert staged rows; see `publish`. A worker takes the locks that they avoid. In one short transaction,
 //! it deletes a batch of those rows, locks their lanes, and appends the deliveries in the order of `staged_id`.
@@ -37,9 +37,9 @@ statement!(
     FAN_OUT = "
     SELECT outcome, events, last_id, has_unclaimed, needs_router,
            lane_id, endpoint_id, epoch, done_seq, last_seq, others,
-           delivery_id, event_id, event_type, aggregate_id, aggregate_name, payload, created_at,
+           delivery_id, event_id, event_type, aggregate_id, aggregate_name, payload, created_at, event_position,
            pg_postmaster_start_time() AS server
-      FROM outbox_fan_out_staged(CASE WHEN pg_postmaster_start_time() = $12::timestamptz THEN $1::bigint ELSE 0 END,
+      FROM outbox_fan_out_batch(CASE WHEN pg_postmaster_start_time() = $12::timestamptz THEN $1::bigint ELSE 0 END,
                                  $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
 );
 
@@ -165,8 +165,7 @@ pub(crate) async fn fan_out(
 }
 
 fn read_batch(rows: &[Row], offer: Offer<'_>) -> Result<Batch, DatabaseError> {
-    let first =
-        rows.first().ok_or_else(|| DatabaseError::Unsuitable("outbox_fan_out_staged returned no row".into()))?;
+    let first = rows.first().ok_or_else(|| DatabaseError::Unsuitable("outbox_fan_out_batch returned no row".into()))?;
     Ok(Batch {
         outcome: match first.get("outcome") {
             "more" => BatchOutcome::More,
@@ -210,6 +209,7 @@ fn claimed(row: &Row, offer: Offer<'_>) -> Option<ClaimedLane> {
         replay: false,
         has_new_id: false,
         event_created_at: row.get("created_at"),
+        event_position: row.get("event_position"),
         headers: "{}".into(),
         body: Some(Bytes::copy_from_slice(row.get("payload"))),
     };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Subcommand;
 use jiff::Timestamp;
-use surehook_app::deliveries::replay::ReplayOptions;
+use surehook_app::deliveries::replay::{QueuedRedelivery, ReplayOptions};
 use surehook_app::deliveries::{DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView};
 use surehook_app::pushes::progress::CommitQuery;
 use surehook_app::views::mask::Mask;
@@ -21,7 +21,7 @@ use crate::cli::globals::Globals;
 use crate::cli::output::explain::{
     LINE_CHARS_MAX, attempts_text, commit_cell, error_cell, last_response, ref_cell, report, source_text,
 };
-use crate::cli::output::{CliError, Out, Row, cell, page_request, properties, suggestions, when, when_or};
+use crate::cli::output::{CliError, Out, Row, cell, count, page_request, properties, suggestions, when, when_or};
 
 /// The deliveries that are named when a commit has several.
 const CHOICES_SHOWN: usize = 3;
@@ -108,11 +108,12 @@ pub(crate) enum DeliveryCommand {
         #[arg(long)]
         force: bool,
     },
-    /// Send a webhook again that was delivered, was skipped or is a dead letter
+    /// Send a webhook again, whatever its state
     #[command(after_help = "Examples:\n  \
         surehook delivery redeliver 0d9bd7e6\n  \
         surehook delivery redeliver HEAD --new-id\n\n\
-        The original body is queued behind pending deliveries and signed with the endpoint's current secret. \
+        A pending delivery keeps its id and its place, and is retried now, after any that are ahead of it. \
+        Otherwise the original body is queued behind pending deliveries and signed with the endpoint's current secret. \
         The push of a missing build gets the repository's current name, except in the native format.")]
     Redeliver {
         /// Delivery id (X-Webhook-Id), a unique prefix, or a commit that has exactly one delivery
@@ -182,10 +183,24 @@ pub(crate) async fn run(globals: &Globals, mut command: DeliveryCommand, out: Ou
         }
         DeliveryCommand::Redeliver { delivery_id, new_id, anyway } => {
             let queued = client.redeliver(delivery_id, ReplayOptions { force: anyway, new_id }).await?;
-            out.one(&queued, || queued_text(delivery_id, queued.delivery_id, queued.ahead))
+            out.one(&queued, || redelivery_text(&queued))
         }
     })
     .await
+}
+
+fn redelivery_text(queued: &QueuedRedelivery) -> String {
+    let QueuedRedelivery { delivery_id: id, redelivery_of, result, ahead, is_overtaken } = queued;
+    if result != "due" {
+        return queued_text(*redelivery_of, *id, *ahead, *is_overtaken);
+    }
+    let retried = match ahead {
+        0 => "It is due now".into(),
+        _ => format!("It is behind {}, and the first is due now", count(*ahead, "delivery", "deliveries")),
+    };
+    format!(
+        "Delivery {id} is still pending, and keeps its id. {retried}.\nFollow it with: surehook delivery explain {id}"
+    )
 }
 
 fn list_row(delivery: &DeliveryView, now: Timestamp, mask: Mask) -> Row {

@@ -86,7 +86,7 @@ pub(crate) async fn run(globals: &Globals, command: JobCommand, out: Out) -> Res
 }
 
 /// Describes a job that continues after the command exits.
-pub(crate) fn detached_text(StartedJob { job, workers }: &StartedJob) -> String {
+pub(crate) fn detached_text(StartedJob { job, workers, .. }: &StartedJob) -> String {
     let status = if *workers > 0 {
         "It runs in the background."
     } else {

@@ -17,6 +17,9 @@ use crate::cli::output::{CliError, Out, count, table, trimmed};
 /// Follows a bulk replay that has found no dead letter.
 const RETRY_HINT: &str = "Pending deliveries are not dead letters. To send them now, run: surehook endpoint retry NAME";
 
+/// Follows a replay that arrives out of order.
+const ORDER_HINT: &str = "A receiver that keeps the latest state must compare X-Event-Order.";
+
 /// Options of `dlq replay`.
 #[derive(Debug, Args)]
 pub(crate) struct ReplayArgs {
@@ -46,13 +49,14 @@ struct Finished<'a> {
     #[serde(flatten)]
     job: &'a JobView,
     replayed: i64,
+    overtaken: i64,
 }
 
 pub(super) async fn run(client: Client<'_>, args: ReplayArgs, out: Out) -> Result<ExitCode, CliError> {
     let options = ReplayOptions { force: args.force, new_id: args.new_id };
     if let Some(id) = args.chosen.delivery_id {
         let queued = client.replay(id, options).await?;
-        out.one(&queued, || queued_text(id, queued.delivery_id, queued.ahead))?;
+        out.one(&queued, || queued_text(id, queued.delivery_id, queued.ahead, queued.is_overtaken))?;
         return Ok(ExitCode::SUCCESS);
     }
     let request = BulkReplay { filter: args.chosen.into_query(), options, rate: Some(args.rate) };
@@ -62,17 +66,20 @@ pub(super) async fn run(client: Client<'_>, args: ReplayArgs, out: Out) -> Resul
         return Ok(ExitCode::SUCCESS);
     }
     let started = client.start_replay(request).await?;
+    let overtaken = started.overtaken.unwrap_or(0);
     if args.detach {
-        out.one(&started, || detached_text(&started))?;
+        out.one(&started, || detached_text(&started) + &overtaken_line(overtaken))?;
         return Ok(ExitCode::SUCCESS);
     }
     let job = follow(client, &started.job, out).await?;
-    out.one(&Finished { job: &job, replayed: job.items_done }, || finished_text(&job))?;
+    out.one(&Finished { job: &job, replayed: job.items_done, overtaken }, || {
+        finished_text(&job) + &overtaken_line(overtaken)
+    })?;
     Ok(if job.items_skipped() == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Confirms a replay or redelivery.
-pub(crate) fn queued_text(original: Uuid, queued: Uuid, ahead: i64) -> String {
+pub(crate) fn queued_text(original: Uuid, queued: Uuid, ahead: i64, is_overtaken: bool) -> String {
     let position = match ahead {
         0 => String::new(),
         _ => format!(", behind {}", count(ahead, "pending delivery", "pending deliveries")),
@@ -83,7 +90,18 @@ pub(crate) fn queued_text(original: Uuid, queued: Uuid, ahead: i64) -> String {
     } else {
         format!("Its new id is {queued}.")
     };
-    format!("Queued delivery {original} again{position}.\n{id}\nFollow it with: surehook delivery explain {queued}")
+    let order = if is_overtaken { format!("\nA newer event has overtaken it. {ORDER_HINT}") } else { String::new() };
+    format!(
+        "Queued delivery {original} again{position}.\n{id}{order}\nFollow it with: surehook delivery explain {queued}"
+    )
+}
+
+/// A further line, or nothing.
+fn overtaken_line(letters: i64) -> String {
+    match letters {
+        0 => String::new(),
+        _ => format!("\nNewer events have overtaken {letters} of the matching dead letters. {ORDER_HINT}"),
+    }
 }
 
 fn finished_text(job: &JobView) -> String {
@@ -108,7 +126,7 @@ fn preview_text(preview: &ReplayPreview) -> String {
     let matching = count(preview.letters, "dead letter", "dead letters");
     let mut lines = vec![format!("Would replay {} of {matching}.", preview.replayable)];
     lines.extend(skipped_lines("Would skip", &preview.skipped));
-    format!("{}\n\n{}\nNothing was changed.", trimmed(&table), lines.join("\n"))
+    format!("{}\n\n{}{}\nNothing was changed.", trimmed(&table), lines.join("\n"), overtaken_line(preview.overtaken))
 }
 
 fn skipped_lines(verb: &str, skipped: &BTreeMap<String, i64>) -> impl Iterator<Item = String> {
