@@ -7,6 +7,6 @@ CREATE TABLE public.orders (
 );
 GRANT INSERT ON public.orders TO shop;
 
--- These are the only privileges that a producer needs.
+-- These are the only privileges that a producer needs, also for outbox_publish_json.
 GRANT USAGE ON SCHEMA surehook TO shop;
 GRANT EXECUTE ON FUNCTION surehook.outbox_publish TO shop;

@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log"
@@ -18,10 +19,13 @@ type order struct {
 
 // placeOrder returns the event's id. If any statement fails, no webhook is sent.
 func placeOrder(ctx context.Context, conn *pgx.Conn, o order) (string, error) {
+	payload, err := json.Marshal(o)
+	if err != nil {
+		return "", fmt.Errorf("encode order %s: %w", o.ID, err)
+	}
 	var eventID string
-	err := pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
-		// pgx marshals the struct, because the parameter's type is jsonb.
-		row := tx.QueryRow(ctx, "SELECT surehook.outbox_publish($1, $2, $3)", "order.placed", o.ID, o)
+	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+		row := tx.QueryRow(ctx, "SELECT surehook.outbox_publish_json($1, $2, $3)", "order.placed", o.ID, string(payload))
 		if err := row.Scan(&eventID); err != nil {
 			return err
 		}

@@ -8,9 +8,7 @@ async function placeOrder(pool, orderId, item) {
   const client = await pool.connect();
   try {
     await client.query("BEGIN");
-    // Pass the payload as JSON text, and keep both casts. Without JSON.stringify, pg encodes an array as a
-    // PostgreSQL array. Without ::text, postgres.js encodes the text again, and the receiver gets a string.
-    const { rows } = await client.query("SELECT surehook.outbox_publish($1, $2, $3::text::jsonb) AS event_id", [
+    const { rows } = await client.query("SELECT surehook.outbox_publish_json($1, $2, $3) AS event_id", [
       "order.placed",
       orderId,
       JSON.stringify({ order_id: orderId, item }),

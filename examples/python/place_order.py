@@ -1,19 +1,19 @@
 """Stores an order and publishes its event in one transaction."""
 
+import json
 import os
 import sys
 from uuid import UUID
 
 import psycopg
-from psycopg.types.json import Jsonb
 
 
 def place_order(connection: psycopg.Connection, order_id: str, item: str) -> UUID:
     """Returns the event's id. If any statement fails, no webhook is sent."""
     with connection.transaction():
         [row] = connection.execute(
-            "SELECT surehook.outbox_publish(%s, %s, %s)",
-            ("order.placed", order_id, Jsonb({"order_id": order_id, "item": item})),
+            "SELECT surehook.outbox_publish_json(%s, %s, %s)",
+            ("order.placed", order_id, json.dumps({"order_id": order_id, "item": item})),
         )
         event_id: UUID = row[0]
         connection.execute("INSERT INTO orders (order_id, item) VALUES (%s, %s)", (order_id, item))

@@ -1,15 +1,19 @@
-"""The programs in examples/ publish with minimal privileges, and only when their transaction commits."""
+"""The examples and the guide's calls publish with minimal privileges, and only when their transaction commits."""
 
 import json
+import re
 from pathlib import Path
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 import pytest
 from harness.processes import environment, installed, run, server, wait_for
 from harness.surehook import Surehook
-from harness.web import recorder
+from harness.web import Request, recorder
 
 SETUP = Path(__file__).parents[2] / "examples" / "setup.sql"
+GUIDE = Path(__file__).parents[2] / "docs/guides/outbox.md"
+# `jsonb` would reorder these keys, and reject the NUL.
+PAYLOAD = {"order": 17, "log": "a\0b :name %s $1 \\ é"}
 ITEM = 'C:\\new "café" l\'été 100% $1 \U0001fad6\n'
 EXAMPLES = [
     pytest.param("psycopg", ["bin/python", "place_order.py"], marks=pytest.mark.psycopg),
@@ -38,7 +42,8 @@ def shop(surehook, worker_log):
     outbox("migrate")
     run([*psql, url("surehook"), "-f", SETUP])
     with recorder() as (hook, requests):
-        outbox("endpoint", "add", "orders", "--repo=*", "--event-type=order.placed", "--url", hook, "--allow-private")
+        types = ["--event-type=order.placed", "--event-type=OrderPaid"]
+        outbox("endpoint", "add", "orders", "--repo=*", *types, "--url", hook, "--allow-private")
         with server([*outbox.command, "worker"], None, worker_log):
             yield url("shop"), requests
 
@@ -57,6 +62,37 @@ def test_only_the_committed_order_is_delivered(shop, driver, command):
     assert [request.payload for request in requests] == [{"order_id": driver, "item": ITEM}, 0]
     headers = [requests[0].headers[name] for name in ("x-event-id", "x-event-type", "x-aggregate-id")]
     assert headers == [event_id, "order.placed", driver]
+
+
+def call_in_guide(language: str) -> str:
+    (call,) = re.findall(rf"```{language}\n(.*?)\n```", GUIDE.read_text(encoding="utf-8"), re.DOTALL)
+    return call
+
+
+@pytest.mark.sqlalchemy
+@pytest.mark.parametrize("driver", ["psycopg", "psycopg2", "asyncpg"])
+def test_the_guides_call_for_sqlalchemy(shop: tuple[str, list[Request]], driver: str) -> None:
+    url, requests = shop
+    requests.clear()
+    url = url.replace("postgres:", f"postgresql+{driver}:")
+    run(["bin/python", "publish.py", url, call_in_guide("python"), json.dumps(PAYLOAD)], cwd=installed("sqlalchemy"))
+    wait_for("the webhook", lambda: requests)
+    assert requests[0].body.decode() == json.dumps(PAYLOAD)
+
+
+@pytest.mark.postgres_js
+def test_the_guides_call_for_postgres_js(shop: tuple[str, list[Request]]) -> None:
+    url, requests = shop
+    requests.clear()
+    script = f"""import postgres from "postgres";
+        const sql = postgres({{ host: process.argv[1], user: "shop", database: "shop" }});
+        const payload = {json.dumps(PAYLOAD)};
+        {call_in_guide("js")}
+        await sql.end();"""
+    socket = unquote(url.partition("host=")[2])
+    run(["node", "--input-type=module", "--eval", script, socket], cwd=installed("postgres_js"))
+    wait_for("the webhook", lambda: requests)
+    assert requests[0].body.decode() == json.dumps(PAYLOAD, ensure_ascii=False, separators=(",", ":"))
 
 
 @pytest.mark.pg

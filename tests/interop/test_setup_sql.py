@@ -71,8 +71,8 @@ def test_a_schema_in_the_database_of_an_application(cluster):
     for role, status in (("surehook", 0), ("admin", 3), ("shop", 3)):
         cluster.sql(role, "shop", "SELECT url FROM surehook.endpoints", status)
     cluster.sql("shop", "shop", publish + casts)
-    for cast in ("::text", "::jsonb"):
-        cluster.sql("shop", "shop", casts.replace(cast, ""), status=3)
+    for column in ("id", "details"):
+        cluster.sql("shop", "shop", casts.replace(f"{column}::text", column), status=3)
     staged = cluster.sql("surehook", "shop", "SELECT aggregate_id FROM outbox_staged_events ORDER BY 1")
     assert staged.split() == ["17", "order-17"]
 

@@ -15,6 +15,6 @@ def place_order(customer: Customer, number: int) -> None:
     aggregate = f"{customer.owner}/order-{number}"
     with connection.cursor() as cursor:
         cursor.execute(
-            "SELECT surehook.outbox_publish('order.placed', %s, %s, idempotency_key => %s)",
+            "SELECT surehook.outbox_publish_json('order.placed', %s, %s, idempotency_key => %s)",
             [aggregate, json.dumps({"order": number}), f"{aggregate}/placed"],
         )
