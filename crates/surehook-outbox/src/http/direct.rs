@@ -71,6 +71,7 @@ impl Sender {
             delivery_id: message_id,
             event_id: message_id,
             event_created_at: now,
+            event_position: 0,
             headers: "{}".into(),
             ..Delivery::default()
         };
