@@ -110,7 +110,7 @@
 --  95. crates/surehook-outbox/migrations/m0262_gated_endpoints.sql
 --  96. crates/surehook-outbox/migrations/m0270_event_positions.sql
 --  97. crates/surehook-outbox/migrations/m0272_pending_notices.sql
---  96. crates/surehook-outbox/migrations/m0280_rotation_deadlines.sql
+--  98. crates/surehook-outbox/migrations/m0280_rotation_deadlines.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -1852,6 +1852,9 @@ BEGIN
     -- The final attempt is written first, in the same transaction.
     SELECT a.cause, a.cause_code INTO attempt_cause, NEW.cause_code FROM outbox_attempts AS a
      WHERE a.lane_id = NEW.lane_id AND a.seq = NEW.seq AND a.ends = 'failed' ORDER BY a.attempt DESC LIMIT 1;
+    IF NEW.reason = 'outdated' THEN
+        NEW.cause_code := 'restored';
+    END IF;
     NEW.cause := CASE WHEN NEW.reason IN ('row_missing', 'crashed_worker') THEN NEW.reason
         ELSE outbox_failure_cause(attempt_cause, NEW.last_status_code, NOT NEW.headers ? ':error', NEW.last_error) END;
     NEW.queued_at := (SELECT d.created_at FROM outbox_deliveries AS d WHERE d.lane_id = NEW.lane_id AND d.seq = NEW.seq LIMIT 1);
