@@ -85,6 +85,16 @@ async fn a_producer_cannot_forge_alerts_or_pushes() {
         execute(&world, &alert).await;
         assert_denied(&world.sql, &format!("SET LOCAL ROLE {role}; {alert}")).await;
     }
+    // Only text keeps these, which `jsonb` would reject or merge.
+    for body in [
+        r#"{"repository": {"name": "team/app"}, "x": 1e999999}"#.to_owned(),
+        r#"{"Repository": {"name": "team/app", "name": "other"}}"#.to_owned(),
+        format!(r#"{{"repository": {{"id": "{id}"}}, "repository": {{}}}}"#),
+    ] {
+        for function in ["outbox_publish_json", "outbox_enqueue"] {
+            assert_denied(&app, &format!("SELECT hooks.{function}('RepositoryPushed', 'a', '{body}')")).await;
+        }
+    }
     assert_denied(&app, "SELECT hooks.outbox_enqueue_many('{T,surehook.alert}', '{a,a}', '{1,2}')").await;
     assert_denied(&app, "SELECT hooks.outbox_enqueue_many('{push}', '{a}', '{1}', NULL, '{team/app}')").await;
 }
