@@ -23,7 +23,7 @@ async fn the_order_service_delivers_committed_orders_only() {
     assert_eq!(order_service::run(outbox.test_database.url(), &receiver.url("/")).await.unwrap(), 2);
     let mut bodies: Vec<String> = receiver.requests().iter().map(|r| r.text().to_owned()).collect();
     bodies.sort();
-    assert_eq!(bodies, [r#"{"euros": 20, "order": 1}"#, r#"{"euros": 30, "order": 3}"#]);
+    assert_eq!(bodies, [r#"{"euros":20,"order":1}"#, r#"{"euros":30,"order":3}"#]);
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_events").await, 2);
 }
 

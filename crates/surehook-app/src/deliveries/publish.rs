@@ -12,8 +12,8 @@ use uuid::Uuid;
 
 use crate::{App, AppError};
 
-/// The SQLSTATE of a payload that is too large.
-const LIMIT_EXCEEDED: &str = "54000";
+/// The SQLSTATE class of a payload that is too large, or nested too deeply.
+const LIMIT_EXCEEDED: &str = "54";
 
 /// An event to deliver to every endpoint that subscribes to it.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -70,7 +70,9 @@ async fn commit(app: &App, event: &Event) -> Result<Uuid, AppError> {
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
     let event_id = surehook_outbox::publish(&transaction, event).await.map_err(|error| match error {
-        Error::Database(error) if error.sqlstate() != Some(LIMIT_EXCEEDED) => error.into(),
+        Error::Database(error) if !error.sqlstate().is_some_and(|state| state.starts_with(LIMIT_EXCEEDED)) => {
+            error.into()
+        }
         error => AppError::invalid(error.to_string()),
     })?;
     transaction.commit().await?;

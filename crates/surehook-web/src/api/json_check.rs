@@ -2,13 +2,18 @@
 
 use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 use super::Problem;
 
+/// The field of a request that is stored as text, whatever JSON it has.
+const TEXT_FIELD: &str = "payload";
+
 /// Fails unless the body is a JSON object that PostgreSQL can store. Returns the number of its values and field names.
 pub(super) fn check_object(body: &[u8]) -> Result<usize, Problem> {
-    let problem = match serde_json::from_slice(body) {
+    let mut parser = serde_json::Deserializer::from_slice(body);
+    let contents = parser.deserialize_any(ContentsVisitor { is_request: true });
+    let problem = match contents.and_then(|contents| parser.end().map(|()| contents)) {
         Err(error) => format!("The body is not valid JSON: {error}."),
         Ok(_) if !body.trim_ascii_start().starts_with(b"{") => "The body must be a JSON object.".into(),
         Ok(Contents { has_nul: true, .. }) => "The body contains \\u0000, which PostgreSQL cannot store.".into(),
@@ -24,7 +29,10 @@ struct Contents {
     values: usize,
 }
 
-struct ContentsVisitor;
+struct ContentsVisitor {
+    /// The value is the whole request.
+    is_request: bool,
+}
 
 impl Contents {
     const ONE: Self = Self { has_nul: false, values: 1 };
@@ -37,7 +45,7 @@ impl Contents {
 
 impl<'de> Deserialize<'de> for Contents {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(ContentsVisitor)
+        deserializer.deserialize_any(ContentsVisitor { is_request: false })
     }
 }
 
@@ -82,9 +90,13 @@ impl<'de> Visitor<'de> for ContentsVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Contents, A::Error> {
         let mut contents = Contents::ONE;
-        while let Some((name, value)) = fields.next_entry()? {
-            contents.include(name);
-            contents.include(value);
+        while let Some(name) = fields.next_key::<String>()? {
+            contents.include(Contents { has_nul: name.contains('\0'), values: 1 });
+            if self.is_request && name == TEXT_FIELD {
+                fields.next_value::<IgnoredAny>()?;
+            } else {
+                contents.include(fields.next_value()?);
+            }
         }
         Ok(contents)
     }

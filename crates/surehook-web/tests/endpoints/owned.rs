@@ -53,6 +53,19 @@ fn assert_rejected(response: &TestResponse, setting: &str) {
 }
 
 #[tokio::test]
+async fn only_a_payload_can_contain_nul() {
+    let app = Application::new().await;
+    let _worker = app.test.start_worker();
+    succeeded(app.add("hook", json!({})).await);
+    let event = |aggregate| json!({ "event_type": "log", "aggregate_id": aggregate, "payload": { "log": "a\0b" } });
+    succeeded(app.call("POST", "events", event("acme/1")).await);
+    assert_eq!(app.receiver.wait_for(1).await[0].text(), r#"{"log":"a\u0000b"}"#);
+
+    assert_eq!(app.call("POST", "events", event("acme/\0")).await.status, 400);
+    assert_eq!(app.set("hook", json!({ "headers": { "payload": "\0" } })).await.status, 400);
+}
+
+#[tokio::test]
 async fn template_and_reference_syntax_is_sent_as_it_was_typed() {
     let app = Application::new().await;
     let _worker = app.test.start_worker();
