@@ -29,7 +29,10 @@ impl EndpointPatch {
         let displayed = [with_path(&stored.url, path), stored.url.clone()];
         if !self.replace_url && displayed.iter().any(|real| url == real || *url == Mask::Hide.url(real)) {
             self.url = None;
-        } else if let Some(restored) = unmask(url.trim(), &entered_url(stored, path)) {
+        } else if let Some(restored) = unmask(url.trim(), &entered_url(stored, path))
+            // A value can be moved to where it is not masked, so only those who may reveal it can do this.
+            && app.actor().is_admin
+        {
             self.url = Some(restored);
         }
         Ok(())
@@ -97,12 +100,12 @@ fn with_path(url: &str, template_path: Option<&str>) -> String {
 /// Replaces each mask in `edited` with the part of `stored` that it hides. `None` if a mask has no certain counterpart,
 /// or if the URL names another server, which must never get a stored credential.
 fn unmask(edited: &str, stored: &str) -> Option<String> {
+    if Url::parse(edited).ok()?.origin() != Url::parse(stored).ok()?.origin() {
+        return None;
+    }
     let shown = Mask::Hide.url(stored);
     let [edited, shown, stored] = [edited, &shown, stored].map(UrlParts::of);
     let [edited, shown, stored] = [edited?, shown?, stored?];
-    if (edited.scheme, edited.host) != (stored.scheme, stored.host) {
-        return None;
-    }
 
     let mut url = format!("{}://", edited.scheme);
     if let Some(userinfo) = edited.userinfo {
@@ -180,6 +183,7 @@ mod tests {
             (ci, "https://ci.test/build?job=***&new=1&token=***", Some("https://ci.test/build?job=a&new=1&token=t0")),
             (ci, "https://ci.test/build?renamed=***", None),
             (ci, "https://other.test/build?token=***", None),
+            (ci, r"https://other.test\@ci.test/build?token=***", None),
             (ci, "https://ci.test:8443/build?token=***", None),
             (ci, "http://ci.test/build?token=***", None),
             (chat, "https://hooks.chat.test/services/***/B9/***", Some("https://hooks.chat.test/services/T1/B9/c3")),

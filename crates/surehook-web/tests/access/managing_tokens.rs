@@ -371,6 +371,16 @@ async fn hidden_header_values_do_not_follow_the_url_to_another_host() {
 }
 
 #[tokio::test]
+async fn an_owner_cannot_move_a_masked_part_of_the_url() {
+    let shop = Shop::new().await;
+    let own = shop.create("own").await;
+    shop.as_admin("PATCH", &own, json!({ "url": format!("{PUBLIC_URL}?token={CREDENTIAL}") })).await;
+    for (url, status) in [(format!("{PUBLIC_URL}?token=***"), 200), (format!("{PUBLIC_URL}/echo?token=***"), 422)] {
+        assert_eq!(shop.status("PATCH", &own, json!({ "url": url })).await, status, "{url}");
+    }
+}
+
+#[tokio::test]
 async fn an_owner_ends_its_own_pause_and_a_disabling_but_no_other() {
     let shop = Shop::new().await;
     let post = async |action: &str| shop.status("POST", &format!("endpoints/acme-hook/{action}"), json!({})).await;
