@@ -71,6 +71,7 @@ pub struct QueuedRedelivery {
     /// The original id.
     pub redelivery_of: Uuid,
     /// `queued`, or `due` if it was still pending. It then keeps its id and its place, and its lane is retried now.
+    /// A paused endpoint gets either only after it is resumed.
     pub result: String,
     /// The number of deliveries ahead of it in its lane.
     pub ahead: i64,

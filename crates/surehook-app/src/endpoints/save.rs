@@ -327,6 +327,7 @@ async fn end_rotation(transaction: &Transaction<'_>, endpoint: Endpoint) -> Resu
     let name = &endpoint.name;
     if endpoint.secret_next.is_none() {
         return Err(AppError::conflict(format!("Endpoint {name} has no second secret."))
+            .about(Setting::SecretNext)
             .hint(format!("Start a rotation with: surehook endpoint rotate-secret {name}")));
     }
     Ok(rotations::finish(transaction, endpoint).await?)

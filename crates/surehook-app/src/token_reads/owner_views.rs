@@ -168,6 +168,7 @@ pub(crate) fn error(error: AppError) -> AppError {
         (ErrorKind::Invalid, _) => {
             ("The request cannot be applied.", "Check that no value has the mask ***, and that no two fields conflict.")
         }
+        (ErrorKind::Conflict, _) if setting.is_some() => (own_text.as_str(), "Read the endpoint again."),
         (ErrorKind::Conflict, _) => (
             "The current state of the endpoint or delivery does not allow this.",
             "Read it again. A delivery cannot be sent if it is outdated, its body has expired or its endpoint was removed.",
