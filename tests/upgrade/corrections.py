@@ -152,12 +152,20 @@ def give_results_a_deadline(listings: dict[str, Any]) -> None:
             endpoint["expect_result_within_s"] = default_result_within_s(endpoint)
 
 
+def advise_no_ping_after_403(listings: dict[str, Any]) -> None:
+    """A receiver whose rules select pushes refuses a ping with 403, also after it has been corrected."""
+    for diagnosis in objects_with("actions", listings):
+        if (diagnosis.get("cause") or {}).get("status_code") == 403:
+            diagnosis["actions"] = [each for each in diagnosis["actions"] if each["action"] != "test_endpoint"]
+
+
 # Each takes the output of the commands by command line, and usually edits `objects_with(FIELD, listings)`.
 LISTING_CORRECTIONS: dict[Callable[[dict[str, Any]], None], range] = {
     lengthen_the_default_timeout: range(1, 12),
     remove_settings_that_kept_worse_defaults: range(5, 12),
     give_results_a_deadline: range(3, 12),
     keep_one_result: range(8, 12),
+    advise_no_ping_after_403: range(1, 12),
 }
 
 

@@ -90,7 +90,7 @@ def resume(_site: Installation, _address: str) -> None:
 
 
 def operate(site: Installation, address: str) -> None:
-    assert page_status(address, "pushes?state=failed", site.credentials["session"]) == 200
+    assert page_status(address, "builds?state=failed", site.credentials["session"]) == 200
 
 
 def operate_offline(_site: Installation) -> None:

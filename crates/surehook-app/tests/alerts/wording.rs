@@ -134,7 +134,9 @@ async fn an_unknown_status_from_a_newer_server_is_kept() {
     let summary = view(views::show(&test.app, &repository.name).await.unwrap());
     let remote = view(remotes::show(&test.app, &repository.name).await.unwrap());
     let storage = view(&storage_views::list(&test.app).await.unwrap()[0]);
-    let confirmed = json!({ "name": "app", "state": "active", "events": 0 });
+    let confirmed = json!({
+        "name": "app", "state": "active", "events": 0, "skipped_refs": 0, "meaning": "", "explanation": "", "updates": [],
+    });
 
     let printed = [
         with_unknown::<views::RepositoryDetails>(summary.clone(), "state").summary.state.to_string(),

@@ -40,11 +40,6 @@ async fn release(test: &TestApp) -> usize {
     recapture::finish(&test.database, repository.repository_id).await.unwrap()
 }
 
-async fn alerts_about_dead_letters(test: &TestApp) -> bool {
-    test.send_alerts().await;
-    test.open_alerts().await.iter().any(|alert| alert["kind"] == "dead_letters")
-}
-
 #[tokio::test]
 async fn no_command_releases_a_parked_lane() {
     let (test, receiver) = (TestApp::new().await, Receiver::accepting().await);
@@ -64,16 +59,17 @@ async fn no_command_releases_a_parked_lane() {
 }
 
 #[tokio::test]
-async fn a_restore_alerts_only_if_the_newest_push_fails() {
+async fn the_pushes_that_a_restore_has_not_sent_alert_although_the_newest_arrives() {
     let (test, receiver) = (TestApp::new().await, Receiver::accepting().await);
     park_pushes(&test, &receiver).await;
     assert_eq!(release(&test).await, 2);
-    assert!(!alerts_about_dead_letters(&test).await);
-
-    receiver.respond_to_all(MockResponse::status(400));
     let _worker = test.start_worker();
     test.drained().await;
-    assert!(alerts_about_dead_letters(&test).await);
+
+    test.send_alerts().await;
+    let alerts = test.open_alerts().await;
+    let alert = alerts.iter().find(|alert| alert["kind"] == "dead_letters").unwrap().to_string();
+    assert!(alert.contains("dlq replay --endpoint ci --reason outdated --force"), "{alert}");
 }
 
 #[tokio::test]

@@ -324,13 +324,7 @@ async fn after_a_lost_database_only_the_newest_push_of_each_ref_is_sent() {
     let letters: String = restored.sql.query_one(letters, &[]).await.unwrap().get(0);
     assert_eq!(letters, "behind behind behind idle idle unordered unordered");
 
-    // Nothing is lost: the dead letters alert, although a newer push has arrived, and can be sent.
-    let alerts = "SELECT count(*) FROM alerts WHERE kind = 'dead_letters' AND resolved_at IS NULL
-                     AND details LIKE '%(outdated)%'";
-    let count_alerts = async || restored.sql.query_one(alerts, &[]).await.unwrap().get::<_, i64>(0);
-    let has_alerts =
-        surehook_testkit::try_eventually(crate::world::DEADLINE, async || (count_alerts().await == 3).then_some(()));
-    assert!(has_alerts.await.is_some(), "{} endpoints have an alert", count_alerts().await);
+    // Nothing is lost: the dead letters can be sent.
     let known = receiver.requests().len();
     run(&["dlq", "replay", "--endpoint", "behind", "--force"]);
     let replayed = receiver.wait_for(known + 3).await;
