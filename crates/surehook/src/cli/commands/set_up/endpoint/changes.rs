@@ -48,7 +48,7 @@ pub(super) async fn run(client: Client<'_>, mut args: SetArgs, mask: Mask, out: 
     }
     let text = suggestions::complete(&with_consequences(parts, &saved));
     let needs_check = affects_expectation && after.record.options.expect_status.is_some();
-    print_with_check(needs_check.then(|| Box::pin(client.check_builds(&name))), &saved, &text, out).await
+    print_with_check(needs_check.then(|| Box::pin(client.check_builds(name))), &saved, &text, out).await
 }
 
 /// An endpoint's view has no secrets, so their changes come from the request.
