@@ -193,8 +193,6 @@ def set_up_deadlines_and_alerts(host: Host) -> None:
     # The endpoint has a URL by now, so its test would send a sample push to the CI.
     host.follow(re.sub("surehook endpoint test .*", "", about_builds()[0]))
     host.follow(*about_builds("Check builds without a forge connection"))
-    [deadlines] = about_builds("Change the deadlines")
-    host.follow(deadlines.replace("--expect-within 10m", "--expect-within 1s"))
     (host.root / "routing-key.txt").write_text("0" * 32)
     host.follow(*commands(6))
 
@@ -210,6 +208,10 @@ def push_without_a_build(host: Host, acme: Organization) -> None:
         request = host.wait_for_request(receiver)
         assert request.payload["after"] == commit
         assert_signed(request)
+
+    # Before this push and the alert endpoints, the short deadline would open the alert for the quick start's commit.
+    [deadlines] = about_builds("Change the deadlines")
+    host.follow(deadlines.replace("--expect-within 10m", "--expect-within 1s"))
 
 
 def back_up(host: Host) -> Path:

@@ -294,7 +294,7 @@ async fn a_missing_build_is_explained_and_redelivered_under_the_current_name() {
     let for_reader = status_for(json!({ "read": ["*"] })).await;
     assert!(for_reader.contains("HTTP 200") && !for_reader.contains("unknown project"), "{for_reader}");
 
-    assert!(browser.page("/-/builds").await.contains(&format!("{id}/redeliver")));
+    assert!(browser.page("/-/builds?state=missing").await.contains(&format!("{id}/redeliver")));
     redeliver(&test, &sha, false).await.unwrap();
     let requests = receiver.requests();
     assert_eq!(body(&requests[1])["repository"]["full_name"], "team/shop");
