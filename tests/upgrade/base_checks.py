@@ -264,9 +264,7 @@ class SinceFormat1:
         waiting = restores.awaiting_capture(self.site)
         # The listings were recorded after encryption had hidden the paths of URLs.
         for line in ("event list", "delivery list", "dlq list"):
-            expected = [
-                {field: row[field] for field in row if not field.endswith("url")} for row in self.listing(line)
-            ]
+            expected = [{field: row[field] for field in row if not field.endswith("url")} for row in self.listing(line)]
             for row in expected:
                 if "next_attempt_at" in row and row["delivery_id"] in waiting:
                     row["next_attempt_at"] = None
