@@ -4005,6 +4005,7 @@ DECLARE
     -- In the producer functions, current_user is their owner.
     caller text := coalesce(nullif(current_setting('role'), 'none'), session_user);
     body jsonb;
+    named text[];
     mentioned uuid[];
 BEGIN
     -- Such a role can already redirect or silence any webhook.
@@ -4031,15 +4032,20 @@ BEGIN
     END IF;
     -- Receivers may accept JSON that PostgreSQL rejects, and other spellings of an id.
     BEGIN
+        -- Unlike `jsonb`, `json` keeps repeated keys and accepts any number. Some receivers ignore the case of keys.
+        named := ARRAY(
+            SELECT field.value FROM json_each(convert_from(payload, 'UTF8')::json) AS part,
+                   json_each_text(CASE json_typeof(part.value) WHEN 'object' THEN part.value END) AS field
+             WHERE lower(part.key) = 'repository' AND lower(field.key) IN ('id', 'name'));
         body := convert_from(payload, 'UTF8')::jsonb;
     EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
         body := NULL;
     END;
     mentioned := ARRAY(SELECT id[1]::uuid FROM regexp_matches(
-        replace(lower(concat_ws(' ', aggregate_id, ordering_key, coalesce(body::text, encode(payload, 'escape')))), '-', ''),
+        replace(lower(concat_ws(' ', aggregate_id, ordering_key, array_to_string(named, ' '), body, encode(payload, 'escape'))), '-', ''),
         '\m[0-9a-f]{32}\M', 'g') AS id);
     IF EXISTS (SELECT FROM repositories AS r
-                WHERE r.repository_id = ANY (mentioned) OR r.name IN (aggregate_name, body #>> '{repository,name}')
+                WHERE r.repository_id = ANY (mentioned) OR r.name = ANY (named || aggregate_name)
                    OR body IS NULL AND position('\x5c75'::bytea IN payload) > 0) THEN
         RAISE insufficient_privilege USING
             MESSAGE = format('role %I cannot publish this event: only surehook records pushes to its repositories', caller),
