@@ -65,8 +65,8 @@ async fn an_export_keeps_both_kinds_of_events_where_a_filter_would_imply_pushes(
 
     let references = json!({ "env:SUREHOOK_ENDPOINT_CI_SECRET": "a-secret" });
     second.apply(&first.export().await, json!({ "references": references })).await;
-    second.app.execute("SELECT outbox_enqueue('order.paid', 'team/order-1', '{}')").await;
-    assert_eq!(second.app.count("SELECT count(*) FROM outbox_deliveries").await, 1);
+    let matching = "SELECT count(*) FROM outbox_matching_endpoints('order.paid', 'team/order-1', 'team/order-1')";
+    assert_eq!(second.app.count(matching).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
