@@ -6376,7 +6376,7 @@ SELECT event_id, event_type, aggregate_id COLLATE "C" AS aggregate_id, created_a
        surehook_push_field(payload, 'ref') COLLATE "C" AS ref,
        (aggregate_id || ' ' || surehook_push_field(payload, 'ref')) COLLATE "C" AS repository_ref,
        lpad(surehook_push_field(payload, 'sequence'), 19, '0') COLLATE "C" AS padded_sequence,
-       surehook_push_commits(payload, 7) COLLATE "C" AS short_commits
+       surehook_push_commits(payload, 7) COLLATE "C" AS short_commits, position_in_call
   FROM outbox_events
  WHERE event_type = 'RepositoryPushed' OR position('"refs/' IN payload) > 0;
 

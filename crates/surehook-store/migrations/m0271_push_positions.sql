@@ -3,14 +3,14 @@ DO $$
 DECLARE
     options text := (SELECT array_to_string(reloptions, ', ') FROM pg_class WHERE oid = 'surehook_push_events'::regclass);
 BEGIN
-    CREATE OR REPLACE VIEW surehook_push_events AS
-    SELECT event_id, event_type, aggregate_id COLLATE "C" AS aggregate_id, created_at, payload,
-           surehook_push_field(payload, 'ref') COLLATE "C" AS ref,
-           (aggregate_id || ' ' || surehook_push_field(payload, 'ref')) COLLATE "C" AS repository_ref,
-           lpad(surehook_push_field(payload, 'sequence'), 19, '0') COLLATE "C" AS padded_sequence,
-           surehook_push_commits(payload, 7) COLLATE "C" AS short_commits, position_in_call
-      FROM outbox_events
-     WHERE event_type = 'RepositoryPushed' OR position('"refs/' IN payload) > 0;
+CREATE OR REPLACE VIEW surehook_push_events AS
+SELECT event_id, event_type, aggregate_id COLLATE "C" AS aggregate_id, created_at, payload,
+       surehook_push_field(payload, 'ref') COLLATE "C" AS ref,
+       (aggregate_id || ' ' || surehook_push_field(payload, 'ref')) COLLATE "C" AS repository_ref,
+       lpad(surehook_push_field(payload, 'sequence'), 19, '0') COLLATE "C" AS padded_sequence,
+       surehook_push_commits(payload, 7) COLLATE "C" AS short_commits, position_in_call
+  FROM outbox_events
+ WHERE event_type = 'RepositoryPushed' OR position('"refs/' IN payload) > 0;
     IF options <> '' THEN
         EXECUTE format('ALTER VIEW surehook_push_events SET (%s)', options);
     END IF;
