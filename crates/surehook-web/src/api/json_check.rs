@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use super::Problem;
 
-/// The field of a request that is stored as text, whatever JSON it has.
+/// The field of a request that is stored as text, and so can contain NUL.
 const TEXT_FIELD: &str = "payload";
 
 /// Fails unless the body is a JSON object that PostgreSQL can store. Returns the number of its values and field names.
@@ -92,11 +92,11 @@ impl<'de> Visitor<'de> for ContentsVisitor {
         let mut contents = Contents::ONE;
         while let Some(name) = fields.next_key::<String>()? {
             contents.include(Contents { has_nul: name.contains('\0'), values: 1 });
+            let mut value: Contents = fields.next_value()?;
             if self.is_request && name == TEXT_FIELD {
-                fields.next_value::<IgnoredAny>()?;
-            } else {
-                contents.include(fields.next_value()?);
+                value.has_nul = false;
             }
+            contents.include(value);
         }
         Ok(contents)
     }
