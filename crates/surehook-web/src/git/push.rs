@@ -331,7 +331,7 @@ impl Push {
         let path = self.granted.repository.path.clone();
         let all_exist = surehook_core::blocking::run(move || {
             let opened = surehook_git::open_options().open(path);
-            opened.map(|repository| deleted.iter().all(|id| repository.has_object(id)))
+            opened.map(|repository| deleted.iter().all(|id| repository.has_object(id).unwrap_or(false)))
         });
         match all_exist.await {
             Ok(Ok(true)) => Ok(()),

@@ -163,7 +163,9 @@ impl Importer<'_> {
     async fn shares_history(&self, row: &Repository, found: &ImportedRepository) -> Result<bool, ImportError> {
         let values = self.captured_values(row).await?;
         let opened = surehook_git::open_options().open(&found.path);
-        Ok(values.is_empty() || opened.is_ok_and(|repository| values.values().any(|id| repository.has_object(id))))
+        let has_any =
+            |repository: gix::Repository| values.values().any(|id| repository.has_object(id).unwrap_or(false));
+        Ok(values.is_empty() || opened.is_ok_and(has_any))
     }
 
     /// The last captured value of each existing ref.

@@ -62,7 +62,7 @@ impl Recorded {
         let found = snapshot::scan(path, self.repository.hash_kind(), &self.cursors, &BTreeSet::new());
         let is_intact = found.unreadable.is_none()
             && found.unknown.is_empty()
-            && self.values().values().all(|id| objects.has_object(id));
+            && self.values().values().all(|id| objects.has_object(id).unwrap_or(false));
         // After the database went back in time, the mark proves that so many updates were real and were already sent.
         // Capturing them from the mirror gives them the same ids.
         let lost_events = directory::read_high_water(path).map_or(0, |mark| mark.sequence - self.committed().sequence);

@@ -229,7 +229,7 @@ fn judge(
         let in_parent = match parent.map(|parent| parent.get(name)) {
             Some(None) => InParent::Absent,
             Some(Some(theirs)) if theirs == value => InParent::Same,
-            Some(Some(theirs)) if objects.has_object(*theirs) => InParent::Behind(*theirs),
+            Some(Some(theirs)) if objects.has_object(*theirs).unwrap_or(false) => InParent::Behind(*theirs),
             Some(Some(_)) | None => InParent::Unknown,
         };
         let date = date_of(&objects, *value).filter(|date| date.as_second() <= now.as_second() + FUTURE_MAX_S);

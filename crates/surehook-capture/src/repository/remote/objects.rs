@@ -39,7 +39,7 @@ impl<'r> OpenObjects<'r> {
 
 impl MirrorObjects for OpenObjects<'_> {
     fn contains(&self, id: ObjectId) -> bool {
-        self.is_valid(id) && self.repository.has_object(id)
+        self.is_valid(id) && self.repository.has_object(id).unwrap_or(false)
     }
 
     fn peel(&self, id: ObjectId) -> ObjectId {

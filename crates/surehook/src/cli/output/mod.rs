@@ -202,7 +202,7 @@ fn write_line(text: &str) -> Result<ControlFlow<()>, CliError> {
 /// A table without borders or wrapping.
 pub(super) fn table(header: &[&str]) -> Table {
     let mut table = Table::new();
-    table.load_preset(NOTHING).set_content_arrangement(ContentArrangement::Disabled).set_header(header);
+    table.load_style(NOTHING).set_content_arrangement(ContentArrangement::Disabled).set_header(header);
     table
 }
 
@@ -220,7 +220,7 @@ pub(super) fn tabulate<T>(items: &[T], row: impl Fn(&T) -> Row) -> Table {
 /// A table of names and values.
 pub(super) fn properties(rows: &[(&str, String)]) -> String {
     let mut table = Table::new();
-    table.load_preset(NOTHING).set_content_arrangement(ContentArrangement::Disabled);
+    table.load_style(NOTHING).set_content_arrangement(ContentArrangement::Disabled);
     for (name, value) in rows {
         table.add_row([*name, value.as_str()]);
     }
