@@ -70,6 +70,7 @@ async fn the_pushes_that_a_restore_has_not_sent_alert_although_the_newest_arrive
     let alerts = test.open_alerts().await;
     let alert = alerts.iter().find(|alert| alert["kind"] == "dead_letters").unwrap().to_string();
     assert!(alert.contains("dlq replay --endpoint ci --reason outdated --force"), "{alert}");
+    assert!(alert.contains("would deploy an old commit"), "{alert}");
 }
 
 #[tokio::test]

@@ -35,8 +35,8 @@ pub const KINDS: [Kind; 6] = [
 /// The details of `workers_away`.
 pub const WORKERS_AWAY: &str = "deliveries are due, and no worker has been alive for 30 seconds";
 
-const AWAITS_CAPTURE: &str = "; after the restore, it waits until its repository can be read. \
-    Restore that repository's files, or remove it with `surehook repo detach`";
+const AWAITS_CAPTURE: &str = "; after the restore, it waits until a server has read its repository. \
+    If that repository's files are gone, restore them, or remove it with `surehook repo detach`";
 
 /// A worker is alive for this long after its heartbeat.
 const ALIVE_FOR: SignedDuration = SignedDuration::from_secs(10);

@@ -86,9 +86,10 @@ impl Kind {
             (Cause::Proxy, _) => [&[PROXY_FIX], self.remedy()].concat(),
             (Cause::Restored, DeadLetters) => vec![
                 "List them: surehook dlq list --endpoint {name}",
-                "After a restore, only the newest push of each ref is sent. If the receiver needs the earlier ones too: \
-                 surehook dlq replay --endpoint {name} --reason outdated --force",
-                "Otherwise: surehook dlq dismiss --endpoint {name} --reason outdated",
+                "After a restore, only the newest push of each ref is sent. If that is enough: \
+                 surehook dlq dismiss --endpoint {name} --reason outdated",
+                "The earlier ones would arrive after it, so a receiver that deploys would deploy an old commit. \
+                 To send them to any other receiver: surehook dlq replay --endpoint {name} --reason outdated --force",
             ],
             (Cause::Timeout, CircuitOpen | DeadLetters | EndpointFailing | OldestPending) => {
                 // It precedes the step that sends the webhook again.
