@@ -31,6 +31,8 @@ pub struct BuildRedelivery {
     pub offer: RedeliveryOffer,
     /// Its webhook is queued.
     pub is_pending: bool,
+    /// The latest redelivery, if it has become a dead letter.
+    pub failed: Option<Uuid>,
     /// When the receiver accepted the latest webhook, if that was a redelivery.
     pub redelivered_at: Option<Timestamp>,
 }
@@ -59,11 +61,14 @@ pub async fn of_build(app: &App, build: &ExpectedBuildView) -> Result<BuildRedel
     // The build has the id of a redelivery only after that has arrived.
     let latest = webhooks::list(&app.database, build.endpoint_id, build.event_id).await?;
     let is_pending = latest.iter().any(|webhook| webhook.status == DeliveryStatus::Pending);
-    let accepted = latest.iter().filter(|webhook| webhook.is_redelivery && webhook.status == DeliveryStatus::Published);
-    let redelivered_at = accepted.filter_map(|webhook| webhook.ended_at).max();
+    let redeliveries = |status| latest.iter().filter(move |webhook| webhook.is_redelivery && webhook.status == status);
+    let failed = redeliveries(DeliveryStatus::Failed).map(|webhook| webhook.delivery_id).next();
+    let redelivered_at = redeliveries(DeliveryStatus::Published).filter_map(|webhook| webhook.ended_at).max();
 
-    let offer = if is_pending { RedeliveryOffer::None } else { of_delivery(app, build.delivery_id).await? };
-    Ok(BuildRedelivery { offer, is_pending, redelivered_at })
+    // A failed redelivery is replayed. Another one would only add a dead letter.
+    let is_offered = build.can_redeliver && !is_pending && failed.is_none();
+    let offer = if is_offered { of_delivery(app, build.delivery_id).await? } else { RedeliveryOffer::None };
+    Ok(BuildRedelivery { offer, is_pending, failed, redelivered_at })
 }
 
 /// The dead letters that a replay without `force` would skip, with the reasons as a job records them.

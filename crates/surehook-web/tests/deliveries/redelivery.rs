@@ -84,6 +84,27 @@ async fn a_missing_build_is_redelivered_under_a_new_id_and_its_row_stays_in_plac
 }
 
 #[tokio::test]
+async fn a_redelivery_that_fails_leads_to_its_dead_letter() {
+    let receiver = Receiver::accepting().await;
+    let test = observed_app().await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let checkout = prepare(&test, "app", &receiver, json!({ "max_attempts": 1 })).await;
+    let commit = deliver_commit(&test, &checkout, "main", "1").await[..7].to_owned();
+    assert_eq!(check.states_after(2).await, "missing");
+
+    receiver.respond_to_all(MockResponse::status(400));
+    let browser = Browser::sign_in(&test).await;
+    press(&browser, row(&browser.page(MISSING).await, &commit), "Redeliver with a new id").await;
+    test.until("EXISTS (SELECT FROM outbox_dlq)").await;
+
+    let page = browser.page(MISSING).await;
+    let row = row(&page, &commit);
+    let link = format!("href=\"deliveries/{}\"", receiver.requests()[1].header("x-webhook-id").unwrap());
+    assert!(row.contains("The redelivery failed.") && row.contains(&link) && !row.contains("/redeliver"), "{row}");
+}
+
+#[tokio::test]
 async fn a_redelivery_is_offered_only_as_it_would_be_accepted() {
     let receiver = Receiver::accepting().await;
     let test = observed_app().await;

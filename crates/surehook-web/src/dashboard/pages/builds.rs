@@ -197,6 +197,8 @@ pub(super) async fn actions(visit: &Visit, build: &ExpectedBuildView) -> Result<
     Ok(html! {
         @if redelivery.is_pending {
             small { strong { "Redelivery queued." } }
+        } @else if let Some(id) = redelivery.failed {
+            small { strong { "The redelivery failed." } " " a href=(links::delivery(id)) { "See why, and replay it" } }
         } @else if let Some(at) = redelivery.redelivered_at {
             small { strong { "Redelivered " (ui::time(at)) "." } " The build stays missing until the CI reports." }
         }
