@@ -161,6 +161,21 @@ async fn outdated_dead_letters_are_marked_and_their_replay_asks_first() {
 }
 
 #[tokio::test]
+async fn the_replay_of_an_applications_events_says_how_many_were_overtaken() {
+    let receiver = Receiver::start(|sent| MockResponse::status(if sent.text() == "2" { 200 } else { 400 })).await;
+    let test = test_app().await;
+    test.add_endpoint("shop", &receiver.url("/"), json!({ "repository": "*", "max_attempts": 1 })).await;
+    test.execute("SELECT outbox_publish('order.updated', 'order-7', to_jsonb(n)) FROM generate_series(1, 3) AS n")
+        .await;
+    let _worker = test.start_worker();
+    receiver.wait_for(3).await;
+    test.drained().await;
+
+    let page = Browser::sign_in(&test).await.page("/-/dead-letters/replay").await;
+    assert!(page.contains("Replay 2 dead letters") && page.contains("have overtaken 1 dead letter."), "{page}");
+}
+
+#[tokio::test]
 async fn the_dead_letters_of_a_removed_endpoint_can_only_be_dismissed() {
     let receiver = Receiver::accepting().await;
     let test = test_app().await;

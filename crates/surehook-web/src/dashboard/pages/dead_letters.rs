@@ -159,9 +159,14 @@ fn confirmation(visit: &Visit, selection: &Params, preview: &ReplayPreview) -> M
     let dismiss = format!("Dismiss {}", letters(preview.letters));
     let outdated = count(preview.outdated, "outdated event", "outdated events");
     let warning = format!("This sends {outdated} after newer ones. The receiver may build or deploy an older commit.");
+    let overtaken = format!(
+        "Newer events have overtaken {}. A receiver that keeps the latest state must compare X-Event-Order.",
+        letters(preview.overtaken)
+    );
     let content = html! {
         @if preview.replayable > 0 { p { "Replays are sent to the endpoint's current URL, oldest first." } }
         @if preview.outdated > 0 { (ui::notice(Tone::Warning, html! { p { (warning) } })) }
+        @else if preview.overtaken > 0 { (ui::notice(Tone::Warning, html! { p { (overtaken) } })) }
         (skipped(&preview.skipped))
         div.row.choices {
             @if preview.replayable > 0 {
