@@ -60,6 +60,23 @@ async fn saving_subscribes_to_a_repository_that_was_created_again() {
 }
 
 #[tokio::test]
+async fn a_customers_endpoint_follows_a_reused_name_only_on_request() {
+    let test = test_app().await;
+    test.create_repository("app").await;
+    let action = add(&test, "hook", URL, json!({ "repository": "app", "owner": "acme" })).await;
+    Box::pin(lifecycle::delete(&test.app, "app", request(json!({})))).await.unwrap();
+    test.create_repository("app").await;
+    let browser = Browser::sign_in(&test).await;
+
+    save(&browser, &action, &[("max_attempts", "3")]).await;
+    push(&test, "app").await;
+    assert_eq!(test.count("SELECT count(*) FROM outbox_status").await, 0);
+
+    save(&browser, &action, &[("resubscribe", "on")]).await;
+    assert!(endpoints::recreated_repositories(&test.app, "hook").await.unwrap().is_empty());
+}
+
+#[tokio::test]
 async fn a_scope_is_replaced_only_when_its_field_is_emptied() {
     let test = test_app().await;
     test.create_repository("app").await;

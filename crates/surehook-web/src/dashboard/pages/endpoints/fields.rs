@@ -105,7 +105,8 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
     let checkbox = |name| is_edited(name).then(|| form.has(name));
     let number = |name| is_edited(name).then(|| form.parse(name)).transpose();
     let number_or_zero = |name| if is_cleared(name) { Ok(Some(0)) } else { number(name) };
-    let scopes = text("repository").map(|text| scopes(&text));
+    // An unchanged name can stand for a repository that was created again.
+    let scopes = (is_edited("repository") || form.has("resubscribe")).then(|| scopes(form.text("repository")));
     let has_scope = form.has("repository") || form.has("aggregate_id");
     let patch = EndpointPatch {
         url: text("url"),

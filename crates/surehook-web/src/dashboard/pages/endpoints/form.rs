@@ -164,20 +164,19 @@ pub(super) async fn edit(visit: Visit) -> PageResult {
     let path = links::endpoint(endpoint.record.endpoint_id);
     let values = fields::values(&endpoint);
 
-    // The name in the field then stands for another repository than the stored one, so the field counts as edited.
     let recreated = endpoints::recreated_repositories(app, id).await?;
-    let mut original = values.clone();
-    if !recreated.is_empty() {
-        original.set("repository", "(deleted)");
-    }
+    let resubscribe = Field::new("resubscribe", "Subscribe to the new repository");
+    // The new repository can be another customer's.
+    let is_advised = endpoint.record.options.owner.is_none();
 
     let scopes = scopes(&visit).await?;
     let is_for_alerts = endpoint.is_for_alerts();
     let fields = html! {
-        (original.original_field())
+        (values.original_field())
         @for repository in &recreated {
-            (ui::warnings(&[format!("{repository} was deleted and created again. Saving subscribes to the new repository.")]))
+            (ui::warnings(&[format!("{repository} was deleted and created again. This endpoint does not get its pushes.")]))
         }
+        @if !recreated.is_empty() { (resubscribe.checkbox(is_advised)) }
         (ui::card("Receiver", html! {
             div hidden[is_for_alerts] { (repository(&values, &scopes)) }
             (receiver(&values, "Leave empty to keep the current one.", is_for_alerts))
