@@ -181,7 +181,11 @@ pub(super) async fn of_dead_letter(
             diagnosis.actions.push(Action::ResumeEndpoint { endpoint: facts.delivery.endpoint_name.clone() });
         }
     }
+    let needs_rollback = Box::pin(deployments::needs_rollback(&app.database, delivery_id)).await?;
     match operate::replay_refusal(&app.database, delivery_id, Some(subject_of)).await? {
+        None | Some(Replayed::Outdated { .. }) if needs_rollback => {
+            diagnosis.notes.push(deployments::rollback_hint(delivery_id));
+        }
         None => diagnosis.actions.push(Action::Replay { delivery_id, force: false }),
         Some(Replayed::Outdated { by, published, subject }) => {
             let newer = describe_newer(&subject, by, published);

@@ -23,7 +23,7 @@ mod view;
 
 pub use self::decider::decide_due;
 pub use self::gate::DeploymentGate;
-pub(crate) use self::resend::{needs_rollback, resend};
+pub(crate) use self::resend::{needs_rollback, resend, rollback_hint};
 pub use self::task::Deployments;
 pub(crate) use self::view::progress;
 pub use self::view::{DeploymentProgress, DeploymentStage};

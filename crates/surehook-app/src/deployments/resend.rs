@@ -26,10 +26,15 @@ pub(crate) async fn resend(
     let Some(row) = refusing else { return Ok(None) };
     let reason = if row.event_id == Some(push.event_id) { &row.detail } else { "another update stands for its ref" };
     let message = format!("Delivery {asked} cannot be deployed: {reason}.");
-    Err(AppError::conflict(message).hint(format!(
+    Err(AppError::conflict(message).hint(rollback_hint(asked)))
+}
+
+/// The only way to send a delivery that the gate refuses.
+pub(crate) fn rollback_hint(delivery_id: Uuid) -> String {
+    format!(
         "A rollback deploys it even if its build has failed, in place of everything pushed so far: \
-         surehook delivery redeliver {asked} --force"
-    )))
+         surehook delivery redeliver {delivery_id} --force"
+    )
 }
 
 /// Whether [`resend`] would refuse this delivery without `force`.

@@ -1,7 +1,7 @@
 //! No way to send a webhook again passes the gate, unless a person forces it.
 
 use serde_json::json;
-use surehook_app::deliveries::replay;
+use surehook_app::deliveries::{self, replay};
 use surehook_app::endpoints::probe::{self, TestSubject};
 use surehook_outbox::store::operate::{self, ReplaySettings};
 use surehook_test_app::{TestApp, request};
@@ -55,6 +55,12 @@ async fn a_replay_sends_only_the_newest_dead_letter() {
     let b = stage.push(&work, "file").await;
     assert_eq!(stage.sent().await, [&*a, &*b]);
     assert!(stage.shown(&b).await.starts_with("failed: "));
+
+    for (commit, needs_rollback) in [(&a, true), (&b, false)] {
+        let explained = deliveries::explain(&test.app, stage.delivery_of(commit).await).await.unwrap();
+        assert_eq!(explained.diagnosis.notes.iter().any(|note| note.contains("A rollback")), needs_rollback);
+        assert_eq!(explained.next.iter().any(|command| command.contains("delivery redeliver")), !needs_rollback);
+    }
 
     stage.hook.respond_to_all(MockResponse::status(200));
     assert!(replay::one(&test.app, stage.delivery_of(&a).await, request(json!({}))).await.is_err());
