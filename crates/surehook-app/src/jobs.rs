@@ -74,7 +74,6 @@ row_view! {
         /// Items queued for delivery, or payloads erased.
         pub items_done: i64,
         /// Those of the queued items that are dead letters now. Set only when one replay or backfill that has ended is read.
-        #[serde(default)]
         pub items_failed: Option<i64> = None,
         /// New events that a backfill held back and then queued, to preserve order.
         pub items_taken_up: i64,

@@ -59,7 +59,6 @@ pub struct QueuedReplay {
     /// The number of deliveries ahead of it in its lane.
     pub ahead: i64,
     /// A newer event with its ordering key was delivered to the endpoint, or is queued ahead of it.
-    #[serde(default)]
     pub is_overtaken: bool,
 }
 
@@ -76,7 +75,6 @@ pub struct QueuedRedelivery {
     /// The number of deliveries ahead of it in its lane.
     pub ahead: i64,
     /// A newer event with its ordering key was delivered to the endpoint, or is queued ahead of it.
-    #[serde(default)]
     pub is_overtaken: bool,
 }
 
@@ -90,12 +88,10 @@ pub struct ReplayPreview {
     /// Those that would be replayed.
     pub replayable: i64,
     /// The outdated ones among those, which only `force` replays.
-    #[serde(default)]
     pub outdated: i64,
     /// Those that would be skipped, by reason: `outdated`, `endpoint_removed` or `body_missing`.
     pub skipped: BTreeMap<String, i64>,
     /// The matching dead letters that a newer event with their ordering key has overtaken.
-    #[serde(default)]
     pub overtaken: i64,
     /// The matching dead letters by endpoint and reason.
     pub counts: Vec<DeadLetterGroup>,

@@ -47,9 +47,10 @@ pub async fn redeliver_in(
         }
         (Some(_), _) => replay_in(transaction, delivery_id, settings).await?,
         (None, None) => Replayed::Unknown,
-        (None, Some(entry)) if entry.endpoint_removed => Replayed::EndpointRemoved,
-        (None, Some(entry)) if entry.pending => Replayed::AlreadyReplaying,
-        (None, Some(entry)) => append(transaction, &entry, settings).await?,
+        (None, Some(entry)) => match entry.refusal() {
+            Some(refusal) => refusal,
+            None => append(transaction, &entry, settings).await?,
+        },
     })
 }
 
@@ -66,17 +67,13 @@ pub async fn refusal(
     }
 
     let session = database.session().await?;
-    Ok(match newest_entry(&session, delivery_id).await? {
-        None => Some(Replayed::Unknown),
-        Some(entry) if entry.endpoint_removed => Some(Replayed::EndpointRemoved),
-        Some(entry) if entry.pending => Some(Replayed::AlreadyReplaying),
-        Some(entry) => {
-            let originals = [entry.original];
-            let mut check = OutdatedCheck::new(subject_of);
-            check.read(&session, &originals).await?;
-            check.refusals(&session, &originals).await?.into_values().next()
-        }
-    })
+    let Some(entry) = newest_entry(&session, delivery_id).await? else { return Ok(Some(Replayed::Unknown)) };
+    if let Some(refusal) = entry.refusal() {
+        return Ok(Some(refusal));
+    }
+    let settings = ReplaySettings { subject_of: Some(subject_of), new_id: false };
+    let check = start_check(&session, &entry.original, &settings).await?;
+    outdated(&session, check, entry.original).await
 }
 
 /// A row of `outbox_deliveries`, with the state of its lane and endpoint.
@@ -86,6 +83,15 @@ struct Entry {
     seq: i64,
     pending: bool,
     endpoint_removed: bool,
+}
+
+impl Entry {
+    fn refusal(&self) -> Option<Replayed> {
+        if self.endpoint_removed {
+            return Some(Replayed::EndpointRemoved);
+        }
+        self.pending.then_some(Replayed::AlreadyReplaying)
+    }
 }
 
 async fn newest_entry(client: &impl Sql, delivery_id: Uuid) -> Result<Option<Entry>, DatabaseError> {
@@ -153,20 +159,20 @@ async fn retain_event(transaction: &Transaction<'_>, original: &Original) -> Res
 }
 
 async fn start_check(
-    transaction: &Transaction<'_>,
+    client: &impl Sql,
     original: &Original,
     settings: &ReplaySettings,
 ) -> Result<Option<OutdatedCheck>, DatabaseError> {
     let Some(mut check) = settings.subject_of.map(OutdatedCheck::new) else { return Ok(None) };
-    check.read(transaction, std::slice::from_ref(original)).await?;
+    check.read(client, std::slice::from_ref(original)).await?;
     Ok(Some(check))
 }
 
 async fn outdated(
-    transaction: &Transaction<'_>,
+    client: &impl Sql,
     check: Option<OutdatedCheck>,
     original: Original,
 ) -> Result<Option<Replayed>, DatabaseError> {
     let Some(mut check) = check else { return Ok(None) };
-    Ok(check.refusals(transaction, &[original]).await?.into_values().next())
+    Ok(check.refusals(client, &[original]).await?.into_values().next())
 }
