@@ -337,7 +337,7 @@ pub(super) fn retries(values: &Params) -> Markup {
             (number("max_unanswered", "Transient failure limit", "Timeouts and connection failures."))
             (number("timeout_ms", "Timeout in milliseconds", "Leave empty for 60 seconds, or 10 for alerts."))
             (number("retry_max_delay_ms", "Longest delay in milliseconds", "Between two attempts."))
-            (number("max_age_s", "Retry period in seconds", "Until a delivery is dead-lettered."))
+            (number("max_age_s", "Retry period in seconds", "Until a delivery is dead-lettered. An outage does not count."))
             (number("disable_after_s", "Seconds until it is disabled", "Of failures without a success. 0 means never."))
             (number("in_flight_max", "Concurrent requests", "The most per worker."))
             (number("rate_max_per_s", "Requests per second", "The most per worker. Leave empty for no limit."))

@@ -37,7 +37,7 @@ pub(crate) struct OptionArgs {
     /// deliveries to the endpoint succeed [default: 20]
     #[arg(long, value_name = "N", help_heading = "Retries and order")]
     max_transient_failures: Option<i32>,
-    /// How long a delivery is retried before it becomes a dead letter [default: 3d]
+    /// How long a delivery is retried before it becomes a dead letter. An outage of the whole endpoint does not count [default: 3d]
     #[arg(long, value_name = "TIME", value_parser = parse_s, help_heading = "Retries and order")]
     max_age: Option<i32>,
     /// Disable the endpoint after it has failed for this long without a success; none for never [default: 5d with an owner, otherwise none]
