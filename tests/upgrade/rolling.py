@@ -14,6 +14,7 @@ import threading
 import time
 from collections import Counter
 from contextlib import contextmanager
+from functools import partial
 
 import forge
 import formats
@@ -114,18 +115,22 @@ class Clients:
 
     def run_phase(self, description):
         """Waits until every client has done more work, and webhooks of every kind have arrived for it."""
-        goals = {name: count + ROUNDS_PER_PHASE for name, count in self.rounds.items()}
+        started = dict(self.rounds)
         pushed = {name: len(commits) for name, commits in self.commits.items()}
 
-        def is_done():
+        def has_all_done(rounds):
             assert not self.errors, f"a client failed during the phase: {description}"
-            if any(self.rounds[name] < goal for name, goal in goals.items()):
-                return False
+            return all(self.rounds[name] >= count + rounds for name, count in started.items())
+
+        def has_all_arrived():
             delivered = {push["after"] for push in arrivals(self.site, "healthy")}
             return all(delivered.intersection(self.commits[name][count:]) for name, count in pushed.items())
 
         try:
-            wait_for(f"progress in the phase: {description}", is_done)
+            # The clients use all the CPU, so only a client that stalls is a fault, and not one that is slow.
+            for rounds in range(1, ROUNDS_PER_PHASE + 1):
+                wait_for(f"round {rounds} of the phase: {description}", partial(has_all_done, rounds))
+            wait_for(f"the webhooks of the phase: {description}", has_all_arrived)
         finally:
             print(f"{description}: {self.rounds}", flush=True)
 
