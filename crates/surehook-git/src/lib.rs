@@ -42,8 +42,15 @@ pub const OBJECT_BYTES_MAX: u64 = 32 * 1024 * 1024;
 
 /// Options that open exactly the given path, regardless of its owner, without user or system configuration.
 pub fn open_options() -> gix::open::Options {
+    use gix::config::tree::Key as _;
+    use gix::config::tree::gitoxide::Objects;
+
+    // gix ignores an unknown key, so these are its own constants.
+    let size_limit = format!("{}={OBJECT_BYTES_MAX}", Objects::MAX_DECODE_WORKSPACE_BYTES.logical_name());
+    // By default, an object that a repack has just moved would seem to be missing for a second.
+    let always_refresh = format!("{}=0", Objects::REFRESH_AFTER.logical_name());
     gix::open::Options::isolated()
         .with_enforced_trust(gix::sec::Trust::Full)
         .open_path_as_is(true)
-        .cli_overrides([format!("gitoxide.objects.allocLimit={OBJECT_BYTES_MAX}")])
+        .cli_overrides([size_limit, always_refresh])
 }

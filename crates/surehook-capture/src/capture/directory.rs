@@ -20,6 +20,8 @@ use super::snapshot::log_path;
 
 /// The file that holds the last committed sequence number, which reveals a restored database.
 pub const HIGH_WATER_FILE: &str = "surehook-highwater";
+/// In an object directory, the list of the others from which it borrows objects.
+const ALTERNATES_FILE: &str = "info/alternates";
 /// Disks write this many bytes atomically. PostgreSQL relies on the same for its control file.
 pub(super) const SECTOR_BYTES: usize = 512;
 /// Above this number of files, one `syncfs` is cheaper than an `fsync` for each.
@@ -57,6 +59,8 @@ pub fn open(git_dir: &Path, repository_id: Uuid) -> Result<gix::Repository, Stri
                 ),
             }
         })?;
+
+    check_alternates(&repository).map_err(|error| format!("cannot read the alternates of {shown}: {error}"))?;
 
     // Capture reads the files of refs itself.
     if let Some(other) = repository.config_snapshot().string("extensions.refStorage").filter(|kind| *kind != "files") {
@@ -121,6 +125,24 @@ fn check_file_types(git_dir: &Path) -> Result<(), String> {
         Some(name) => Err(format!("{}/{name} is not a regular file", git_dir.display())),
         None => Ok(()),
     }
+}
+
+/// gix skips an alternate that it cannot access, and the webhooks would then lack its commits. One that is gone is
+/// ignored, as in Git, because a repack may have copied its objects.
+fn check_alternates(repository: &gix::Repository) -> io::Result<()> {
+    let store = repository.objects.store_ref();
+    let own = store.path().to_owned();
+    if !own.join(ALTERNATES_FILE).exists() {
+        return Ok(());
+    }
+
+    for objects in store.alternate_db_paths().map_err(io::Error::other)?.into_iter().chain([own]) {
+        let Ok(listed) = std::fs::read(objects.join(ALTERNATES_FILE)) else { continue };
+        for alternate in gix::odb::alternate::parse(&listed).map_err(io::Error::other)? {
+            objects.join(alternate).try_exists()?;
+        }
+    }
+    Ok(())
 }
 
 /// The branch that HEAD names, as bytes.
@@ -209,7 +231,21 @@ pub fn sync_refs<'a>(git_dir: &Path, names: impl Iterator<Item = &'a [u8]>) -> i
 
 #[cfg(test)]
 mod tests {
+    use surehook_testkit::git::Sandbox;
+
     use super::*;
+
+    #[tokio::test]
+    async fn an_object_is_found_right_after_a_repack_has_moved_it() {
+        let git = Sandbox::new();
+        let work = git.init("work").await;
+        let id = gix::ObjectId::from_hex(work.commit("file", "text").await.as_bytes()).unwrap();
+        let repository = surehook_git::open_options().open(work.path().join(".git")).unwrap();
+        assert!(repository.has_object(id).unwrap());
+
+        work.ok(["repack", "-a", "-d", "-q"]).await;
+        assert!(repository.has_object(id).unwrap());
+    }
 
     #[test]
     fn the_high_water_mark_never_falls_within_an_epoch() {
