@@ -9,7 +9,7 @@ const TEXTS: &[(&str, &[u8])] = &[
     ("", b"caf\xc3\xa9 \xf0\x9f\x8e\x89"),
     ("", b"caf\xe9\xff"),
     ("Shift_JIS", b"\x93\xfa\x96\x7b\x8c\xea\x95\x5c"),
-    ("windows-31j", b"\x87\x40\x93\xfa"),
+    ("windows-1250", b"\x8a\xe8"),
     ("EUC-JP", b"\xc6\xfc\xcb\xdc"),
     ("ISO-2022-JP", b"\x1b$B<B>e\x1b(B"),
     ("GBK", b"\xd6\xd0\xce\xc4"),
