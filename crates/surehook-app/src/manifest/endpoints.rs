@@ -19,6 +19,7 @@ use surehook_store::endpoints::{build_policies, scopes};
 use uuid::Uuid;
 
 use super::plan::{Plan, Step};
+use super::references::is_sent;
 use super::scopes::{ALLOW_MISSING, DELETED_SUFFIX, is_in};
 use super::values::{HEADER_PREFIX, Values, at_key, members, missing, request, take};
 use super::{Action, Kind, ResourceChange, renames, warning_text};
@@ -253,6 +254,7 @@ pub(super) async fn check(
     // The name of an existing endpoint is taken.
     let trial_name = if stored.is_some() { Uuid::new_v4().to_string() } else { name.to_owned() };
     let allow_missing = take::<bool>(&mut values, ALLOW_MISSING)?.unwrap_or_default();
+    let stored_secrets = stored.map(|stored| take_owners_secrets(&mut values, stored)).unwrap_or_default();
     let mut trial = create_request(&trial_name, values)?;
     // An endpoint that receives other events must not lose them to a kind that the manifest only implies.
     let may_imply_pushes = stored.is_none_or(|stored| stored.get("event_types") == Some(&json!([kinds::PUSH_TYPE])));
@@ -301,14 +303,26 @@ pub(super) async fn check(
     if trial.settings.send.is_none() && !withholds_webhooks(&wanted) && stored.is_some_and(withholds_webhooks) {
         plan.omissions.push(format!("endpoint {name}: {IMPLIED_ALWAYS}"));
     }
-    if trial.settings.secret.is_none() {
+    if trial.settings.secret.is_none() && !stored_secrets.contains_key("secret") {
         wanted.remove("secret");
         if !endpoints::is_secret_unused(&endpoint.format) {
             warnings.push("It has no secret, so one will be generated and shown once.".into());
         }
     }
+    wanted.extend(stored_secrets);
     plan.warnings.extend(warnings.iter().map(|warning| warning_text(Kind::Endpoint, name, warning)));
     Ok(wanted)
+}
+
+/// Removes the secrets with which an owned endpoint already signs. An update accepts them in any form, but the trial is a
+/// new endpoint, which would require `whsec_`.
+fn take_owners_secrets(values: &mut Values, stored: &Values) -> Values {
+    const KEYS: [&str; 2] = ["secret", "secret_next"];
+    if !values.contains_key("owner") || is_sent("secret", values) {
+        return Values::new();
+    }
+    let is_stored = |secret: &Value| KEYS.iter().any(|key| stored.get(*key) == Some(secret));
+    values.extract_if(.., |key, value| KEYS.contains(&key.as_str()) && is_stored(value)).collect()
 }
 
 fn selects_everything_by_default(values: &Values) -> bool {

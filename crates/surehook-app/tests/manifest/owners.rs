@@ -74,3 +74,27 @@ async fn a_manifest_without_repositories_has_the_default_scope() {
     site.apply(&format!("{explicit}\ndefault_scope = true").replace("hook", "third"), json!({})).await;
     assert_eq!(site.app.count(gets_pushes).await, 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stored_secret_needs_no_prefix() {
+    let site = Site::new().await;
+    let table = "[endpoints.hook]\nurl = 'http://127.0.0.1:1/'\nrepositories = ['acme/*']\nallow_private = true\n";
+    let secrets = |secret: &str| json!({ "references": { "env:SECRET": secret } });
+    let with_secret = format!("{table}secret = {{ env = 'SECRET', keep = true }}\n");
+    site.apply(&with_secret, secrets("plain")).await;
+    let owned = format!("{with_secret}owner = 'acme'\n");
+    assert_eq!(changes(&site.apply(&owned, secrets("plain")).await), ["update endpoint hook"]);
+
+    for manifest in [owned.as_str(), table, &site.export().await] {
+        assert_eq!(site.apply(manifest, json!({})).await["changes"], json!([]), "{manifest}");
+    }
+    let error = site.failure(&owned, secrets("another")).await;
+    assert!(error.contains("secret: it must be whsec_"), "{error}");
+
+    let rotating = format!("{owned}secret_next = {{ env = 'NEXT' }}\n");
+    let next = json!({ "references": { "env:NEXT": surehook_test_app::OWNED_SECRET } });
+    assert_eq!(changes(&site.apply(&rotating, next.clone()).await), ["update endpoint hook"]);
+    assert_eq!(site.apply(&rotating, next).await["changes"], json!([]));
+    let kept = json!({ "references": { "env:SECRET": "plain", "env:NEXT": surehook_test_app::OWNED_SECRET } });
+    assert_eq!(site.apply(&rotating, kept).await["changes"], json!([]));
+}
