@@ -52,7 +52,9 @@ pub(super) fn assume_references(entry: &mut Entry, stored: Option<&Values>) -> U
 fn substitute(entry: &Entry, key: &str) -> Option<&'static str> {
     let is_template = entry.values.get("format").is_some_and(|format| format == "template");
     match key {
-        "secret" | "secret_next" | "token" | "username" | "client_key" => Some("not-read-offline"),
+        // An owned endpoint accepts only the form of Standard Webhooks.
+        "secret" | "secret_next" => Some("whsec_NotReadOfflineNotReadOffline0000"),
+        "token" | "username" | "client_key" => Some("not-read-offline"),
         "ssh_key" => Some("PRIVATE KEY, not read offline"),
         "known_hosts" => Some("not-read-offline AAAA"),
         "body_template" => Some("{}"),

@@ -98,3 +98,22 @@ async fn a_stored_secret_needs_no_prefix() {
     let kept = json!({ "references": { "env:SECRET": "plain", "env:NEXT": surehook_test_app::OWNED_SECRET } });
     assert_eq!(site.apply(&rotating, kept).await["changes"], json!([]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_offline_check_accepts_secrets_that_it_has_not_read() {
+    let site = Site::new().await;
+    let references = json!({ "references": {
+        "env:SECRET": surehook_test_app::OWNED_SECRET,
+        "env:NEXT": "whsec_YW5vdGhlciBrZXkgb2YgMjQgYnl0ZXMu",
+    }});
+    let table = "[endpoints.hook]\nurl = 'http://127.0.0.1:1/'\nallow_private = true\nowner = 'acme'\n";
+    let new = format!("{table}secret = {{ env = 'SECRET' }}\n");
+    let rotating = format!("{new}secret_next = {{ env = 'NEXT' }}\n");
+
+    for (manifest, change) in [(new, "create endpoint hook"), (rotating, "update endpoint hook")] {
+        let preview = site.apply(&manifest, json!({ "offline": true, "references": {} })).await;
+        assert_eq!(changes(&preview), [change]);
+        assert!(!preview.to_string().contains("whsec_"), "{preview}");
+        assert_eq!(changes(&site.apply(&manifest, references.clone()).await), [change]);
+    }
+}
