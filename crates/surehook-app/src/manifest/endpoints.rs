@@ -19,10 +19,9 @@ use surehook_store::endpoints::{build_policies, scopes};
 use uuid::Uuid;
 
 use super::plan::{Plan, Step};
-use super::references::is_sent;
 use super::scopes::{ALLOW_MISSING, DELETED_SUFFIX, is_in};
 use super::values::{HEADER_PREFIX, Values, at_key, members, missing, request, take};
-use super::{Action, Kind, ResourceChange, renames, warning_text};
+use super::{Action, Kind, ResourceChange, owned_secrets, renames, warning_text};
 use crate::endpoints::mismatches::{glob_aggregates, missing_branches};
 use crate::endpoints::{self, CreateEndpoint, EndpointPatch, context_glob, kinds};
 use crate::health::sql::delivery;
@@ -254,7 +253,7 @@ pub(super) async fn check(
     // The name of an existing endpoint is taken.
     let trial_name = if stored.is_some() { Uuid::new_v4().to_string() } else { name.to_owned() };
     let allow_missing = take::<bool>(&mut values, ALLOW_MISSING)?.unwrap_or_default();
-    let stored_secrets = stored.map(|stored| take_owners_secrets(&mut values, stored)).unwrap_or_default();
+    let stored_secrets = stored.map(|stored| owned_secrets::take_stored(&mut values, stored)).unwrap_or_default();
     let mut trial = create_request(&trial_name, values)?;
     // An endpoint that receives other events must not lose them to a kind that the manifest only implies.
     let may_imply_pushes = stored.is_none_or(|stored| stored.get("event_types") == Some(&json!([kinds::PUSH_TYPE])));
@@ -312,17 +311,6 @@ pub(super) async fn check(
     wanted.extend(stored_secrets);
     plan.warnings.extend(warnings.iter().map(|warning| warning_text(Kind::Endpoint, name, warning)));
     Ok(wanted)
-}
-
-/// Removes the secrets with which an owned endpoint already signs. An update accepts them in any form, but the trial is a
-/// new endpoint, which would require `whsec_`.
-fn take_owners_secrets(values: &mut Values, stored: &Values) -> Values {
-    const KEYS: [&str; 2] = ["secret", "secret_next"];
-    if !values.contains_key("owner") || is_sent("secret", values) {
-        return Values::new();
-    }
-    let is_stored = |secret: &Value| KEYS.iter().any(|key| stored.get(*key) == Some(secret));
-    values.extract_if(.., |key, value| KEYS.contains(&key.as_str()) && is_stored(value)).collect()
 }
 
 fn selects_everything_by_default(values: &Values) -> bool {

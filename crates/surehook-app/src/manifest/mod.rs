@@ -9,6 +9,7 @@ mod export;
 mod forges;
 mod lock;
 mod offline;
+mod owned_secrets;
 mod plan;
 mod planning;
 mod recipients;

@@ -11,7 +11,7 @@ use super::plan::{Plan, Step};
 use super::retained::RetainedSettings;
 use super::scopes::{self, ALLOW_MISSING};
 use super::values::{Values, at_key};
-use super::{Installation, Kind, Problems, endpoints, forges, references, remotes, repositories};
+use super::{Installation, Kind, Problems, endpoints, forges, owned_secrets, references, remotes, repositories};
 use crate::{App, AppError, ErrorKind};
 
 impl Plan {
@@ -48,6 +48,7 @@ impl Plan {
                 let Some(kept) = references::resolve(&mut entry, resolved, stored, &mut problems) else { continue };
                 self.kept.extend(kept);
             }
+            self.omissions.extend(owned_secrets::follow_finished_rotation(&mut entry, stored));
             if !references::keep_omitted(&mut entry, stored, &mut problems) {
                 continue;
             }

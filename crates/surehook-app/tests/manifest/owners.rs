@@ -1,6 +1,7 @@
 //! Owned endpoints in manifests.
 
 use serde_json::json;
+use surehook_outbox::maintenance::sweep::sweep;
 use surehook_testkit::receiver::Receiver;
 
 use super::{Site, changes};
@@ -115,5 +116,29 @@ async fn an_offline_check_accepts_secrets_that_it_has_not_read() {
         assert_eq!(changes(&preview), [change]);
         assert!(!preview.to_string().contains("whsec_"), "{preview}");
         assert_eq!(changes(&site.apply(&manifest, references.clone()).await), [change]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unchanged_manifest_does_not_restore_a_retired_secret() {
+    for old in ["plain", "whsec_YW5vdGhlciBrZXkgb2YgMjQgYnl0ZXMu"] {
+        let site = Site::new().await;
+        let new = surehook_test_app::OWNED_SECRET;
+        let references = json!({ "references": { "env:OLD": old, "env:NEW": new } });
+        let table = "[endpoints.hook]\nurl = 'http://127.0.0.1:1/'\nrepositories = ['acme/*']\nallow_private = true\n";
+        site.apply(&format!("{table}secret = {{ env = 'OLD' }}"), references.clone()).await;
+        let without_old = format!("{table}owner = 'acme'\nsecret_next = {{ env = 'NEW' }}\n");
+        let rotating = format!("{without_old}secret = {{ env = 'OLD' }}");
+        site.apply(&rotating, references.clone()).await;
+        site.app.execute("UPDATE endpoints SET rotation_ends_at = now()").await;
+        sweep(&site.app.database).await.unwrap();
+
+        for manifest in [&rotating, &without_old] {
+            let applied = site.apply(manifest, references.clone()).await;
+            assert_eq!(applied["changes"], json!([]), "{manifest}");
+            assert!(applied["warnings"].to_string().contains("rotation to secret_next has finished"), "{applied}");
+        }
+        let only_new = format!("SELECT count(*) FROM endpoints WHERE secret = '{new}' AND secret_next IS NULL");
+        assert_eq!(site.app.count(&only_new).await, 1);
     }
 }
