@@ -284,7 +284,7 @@ pub(super) async fn check(
     }
     let (endpoint, policy, routing, mut warnings) = endpoints::preview(app, &trial).await?;
     // The trial's own scope * may stand for a repository that does not exist yet.
-    if repositories.contains("*") && !stored.is_some_and(selects_everything_by_default) {
+    if repositories.contains("*") && !stored.is_some_and(is_sent_everything_by_default) {
         kinds::check(&app.database.session().await?, &endpoint).await?;
     }
     warnings.extend(routing.filter.warnings());
@@ -313,9 +313,10 @@ pub(super) async fn check(
     Ok(wanted)
 }
 
-fn selects_everything_by_default(values: &Values) -> bool {
+fn is_sent_everything_by_default(values: &Values) -> bool {
     let scopes = values.get("repositories").and_then(Value::as_array);
-    !values.contains_key("event_types") && scopes.is_some_and(|scopes| scopes.contains(&json!("*")))
+    let is_sent = values.get("send").and_then(Value::as_str) != Some(SendMode::Never.as_str());
+    is_sent && !values.contains_key("event_types") && scopes.is_some_and(|scopes| scopes.contains(&json!("*")))
 }
 
 fn withholds_webhooks(values: &Values) -> bool {

@@ -53,3 +53,19 @@ async fn only_a_new_endpoint_gets_the_implied_kind_or_must_choose_one() {
     let planned = format!("[repositories.web]\n[endpoints.web]\nurl = \"{URL}\"\nrepositories = [\"web\"]\n");
     site.apply(&planned, json!({})).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dry_run_asks_for_a_kind_when_a_stored_endpoint_starts_to_send() {
+    let site = Site::new().await;
+    site.apply(&table("ci", "expect_status = '*'\nsend = 'never'"), json!({})).await;
+    // Only a new endpoint gets the implied kind.
+    site.app.execute("UPDATE endpoints SET event_types = NULL").await;
+    site.app.create_repository("app").await;
+    site.app.execute("SELECT outbox_enqueue('order.paid', 'order-1', '1')").await;
+
+    let sending = table("ci", "expect_status = '*'\nsend = 'if-missing'");
+    for options in [json!({ "dry_run": true }), json!({})] {
+        let error = site.failure(&sending, options).await;
+        assert!(error.contains(r#"event_types = ["push"] for pushes"#), "{error}");
+    }
+}
