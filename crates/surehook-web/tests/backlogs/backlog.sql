@@ -50,9 +50,10 @@ BEGIN
     INSERT INTO forge_captured_updates (repository_id, ref, seq, event_id, old_value, new_value, is_gap, kinds)
     SELECT repository_id, ref, 1, event_id, '', value, false, '{push}' FROM items;
 
+    -- Their surveys are not due, because a pass makes as many as fit into its time limit.
     INSERT INTO expected_builds (endpoint_id, event_id, delivery_id, repository_id, ref, after_sha, commit_sha,
-                                 sequence, pushed_at, delivered_at)
-    SELECT ci, event_id, event_id, repository_id, ref, sha, sha, n, at, at FROM items;
+                                 sequence, pushed_at, delivered_at, survey_due_at)
+    SELECT ci, event_id, event_id, repository_id, ref, sha, sha, n, at, at, at + interval '1 day' FROM items;
 
     -- This history is the mirror's own, so an index that only finds its repository does not suffice.
     INSERT INTO commit_statuses (repository_id, sha, state, context, creator)

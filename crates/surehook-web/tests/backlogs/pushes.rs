@@ -93,14 +93,7 @@ impl PushPath {
         read_statuses().await.unwrap();
         meter.end_pass("a requested read of statuses", &idle_read).await;
         check(&mut self.checker, &mut meter).await;
-        let finishing = meter.take().await;
-
-        // Each search for due reads has rewritten a batch of the waiting builds, whose indexes now have more entries
-        // than the first idle check saw.
-        meter.arrange(START_ROUND).await;
-        check(&mut self.checker, &mut meter).await;
-        let idle_check = meter.end_idle_pass("a later idle deadline check").await;
-        meter.add_pass("finishing builds", &finishing, &idle_check);
+        meter.end_pass("finishing builds", &idle_check).await;
 
         let built =
             format!("SELECT count(*) FROM expected_builds WHERE state = 'finished' AND commit_sha = '{commit}'");

@@ -76,16 +76,11 @@ impl<'a> Meter<'a> {
     /// Ends a periodic pass. Its events are charged with what it has read beyond an idle pass.
     pub(super) async fn end_pass(&mut self, name: &'static str, idle: &Reads) {
         let reads = self.take().await;
-        self.add_pass(name, &reads, idle);
-    }
-
-    /// Like `end_pass`, for a pass that has ended earlier.
-    pub(super) fn add_pass(&mut self, name: &'static str, reads: &Reads, idle: &Reads) {
         self.steps.push(Step { name, reads: reads.minus(idle), visits_backlog: false });
     }
 
     /// The reads since the last call.
-    pub(super) async fn take(&mut self) -> Reads {
+    async fn take(&mut self) -> Reads {
         run_on_all(self.pool, self.pool_size, FLUSH).await;
         self.test.execute(FLUSH).await;
         let rows = self.test.sql.query(COUNTERS, &[]).await.unwrap();
