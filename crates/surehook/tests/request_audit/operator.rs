@@ -1,5 +1,6 @@
 //! Gives one endpoint every command in a seeded order, while its events are pushed or published.
 
+use std::cell::Cell;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -107,7 +108,7 @@ impl<'a> Operator<'a> {
 
     /// Moves and resumes the paused endpoint, and then takes every action.
     pub(super) async fn operate(&mut self) {
-        self.act(Action::Move).await;
+        self.move_away().await;
         self.resume().await;
 
         let mut actions = self.actions();
@@ -115,7 +116,12 @@ impl<'a> Operator<'a> {
             let action = actions.swap_remove(self.below(actions.len()));
             let requests = self.site.receivers.count(self.index);
             let events = send_events(self.site, self.profile, self.rng.split(), true);
-            tokio::join!(events, self.act(action));
+            let is_sending = Cell::new(true);
+            let events = async {
+                events.await;
+                is_sending.set(false);
+            };
+            tokio::join!(events, self.act(action, &is_sending));
             self.until_requests(requests + if self.profile.is_slow { SLOW_REQUESTS } else { FAST_REQUESTS }).await;
         }
     }
@@ -145,13 +151,10 @@ impl<'a> Operator<'a> {
         actions
     }
 
-    async fn act(&mut self, action: Action) {
+    /// `is_sending` is true until the events that accompany the action have been sent.
+    async fn act(&mut self, action: Action, is_sending: &Cell<bool>) {
         match action {
-            Action::Move => {
-                let moved = self.with_new_path(self.settings());
-                let moved = self.with_new_host(moved);
-                self.change(moved).await;
-            }
+            Action::Move => self.move_away().await,
             Action::MoveAndReplaceSecret => self.move_and_replace_secret().await,
             Action::Edit => {
                 let needs_note = self.profile.format == Format::FailingTemplate && !self.rng.one_in(3);
@@ -175,12 +178,15 @@ impl<'a> Operator<'a> {
                 self.site.until_retention_has_run().await;
                 // A deploy hook has no backlog, so the kill must wait for a request.
                 if self.profile.gate().is_some() {
-                    self.until_requests(requests + 1).await;
+                    let has_request = async || (self.site.receivers.count(self.index) > requests).then_some(());
+                    self.site
+                        .until_caused(&format!("a request to {}", self.profile.name), is_sending, has_request)
+                        .await;
                 }
                 self.site.kill_worker(self.below(WORKERS));
             }
             Action::DisturbClaims => self.disturb_claims().await,
-            Action::RollBack => self.roll_back().await,
+            Action::RollBack => self.roll_back(is_sending).await,
             Action::Resend => self.resend().await,
         }
     }
@@ -216,6 +222,12 @@ impl<'a> Operator<'a> {
             self.edit(false).await;
         }
         self.replay_each().await;
+    }
+
+    async fn move_away(&mut self) {
+        let moved = self.with_new_path(self.settings());
+        let moved = self.with_new_host(moved);
+        self.change(moved).await;
     }
 
     async fn move_and_replace_secret(&mut self) {
@@ -279,7 +291,7 @@ impl<'a> Operator<'a> {
         self.try_to_redeliver(original_id, true).await;
     }
 
-    async fn roll_back(&mut self) {
+    async fn roll_back(&mut self, is_sending: &Cell<bool>) {
         let site = self.site;
         let roll_back = async || {
             let accepted = site.receivers.accepted_ids(self.index);
@@ -295,7 +307,7 @@ impl<'a> Operator<'a> {
             self.replay_each().await;
             None
         };
-        site.until("a rollback", roll_back).await;
+        site.until_caused("a rollback", is_sending, roll_back).await;
     }
 
     /// The oracle judges whatever these commands send by the same rules as any other request.

@@ -1,12 +1,12 @@
 //! The installation under audit: a server for Git and the API, and two workers that do all the sending.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use surehook_testkit::receiver::reserve_port;
-use surehook_testkit::try_eventually;
+use surehook_testkit::{eventually, try_eventually};
 use tokio::net::TcpSocket;
 use tokio::sync::Semaphore;
 
@@ -19,6 +19,8 @@ use crate::world::{DEADLINE, Running, World};
 pub(super) const WORKERS: usize = 2;
 /// More concurrent commands would only wait for the server's connections.
 const COMMANDS_MAX: usize = 4;
+/// For a wait that ends with other commands, each of which has its own deadline.
+const NO_DEADLINE: Duration = Duration::from_hours(24);
 
 const CONFIG: &str = "[retention]\nevery_s = 10\n[alerts]\nevery_s = 30\n[worker]\npoll_ms = 500\n";
 
@@ -169,6 +171,23 @@ impl Site {
     pub(super) async fn until<T>(&self, what: &str, condition: impl AsyncFnMut() -> Option<T>) -> T {
         let found = try_eventually(DEADLINE, condition).await;
         found.unwrap_or_else(|| panic!("waited in vain for {what}:\n{}", self.world.log_tail()))
+    }
+
+    /// Like [`Self::until`], for an effect of events that the test is still sending. Only the last of them is certain
+    /// to cause it, so the deadline starts when `is_sending` becomes false.
+    pub(super) async fn until_caused(
+        &self,
+        what: &str,
+        is_sending: &Cell<bool>,
+        mut condition: impl AsyncFnMut() -> Option<()>,
+    ) {
+        let is_caused_early = async || match condition().await {
+            Some(()) => Some(true),
+            None => (!is_sending.get()).then_some(false),
+        };
+        if !eventually(NO_DEADLINE, is_caused_early).await {
+            self.until(what, condition).await;
+        }
     }
 
     /// Waits until nothing is left to send.
