@@ -1,6 +1,6 @@
 # surehook with git, ssh and its embedded PostgreSQL server. See docs/guides/deployment.md#containers.
 # `./test container` builds it on bases from debootstrap. NOT RUN: the official bases.
-FROM rust:1.95.0-bookworm AS build
+FROM rust:1.100.1-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --locked --release --package surehook

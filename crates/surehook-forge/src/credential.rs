@@ -1,7 +1,7 @@
 //! A connection's credential, and the JSON Web Token with which a GitHub App proves its identity.
 
 use jiff::{SignedDuration, Timestamp};
-use jsonwebtoken::crypto::{CryptoProvider, JwkUtils, JwtSigner};
+use jsonwebtoken::crypto::{CryptoProvider, JwtSigner, KeyUtils};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, signature};
 use ring::rand::SystemRandom;
@@ -20,7 +20,7 @@ const JWT_VALIDITY: SignedDuration = SignedDuration::from_mins(5);
 static RING: CryptoProvider = CryptoProvider {
     signer_factory: RsaSigner::boxed,
     verifier_factory: |_, _| Err(ErrorKind::InvalidAlgorithm.into()),
-    jwk_utils: JwkUtils::new_unimplemented(),
+    key_utils: KeyUtils::new_unimplemented(),
 };
 
 /// What a connection authenticates with.
@@ -106,7 +106,7 @@ struct RsaSigner(RsaKeyPair);
 impl RsaSigner {
     /// GitHub generates PKCS #1, which some secret stores convert to PKCS #8.
     fn boxed(_: &Algorithm, key: &EncodingKey) -> jsonwebtoken::errors::Result<Box<dyn JwtSigner>> {
-        match RsaKeyPair::from_der(key.inner()).or_else(|_| RsaKeyPair::from_pkcs8(key.inner())) {
+        match RsaKeyPair::from_der(key.as_bytes()).or_else(|_| RsaKeyPair::from_pkcs8(key.as_bytes())) {
             Ok(pair) => Ok(Box::new(Self(pair))),
             Err(rejection) => Err(ErrorKind::InvalidRsaKey(rejection.to_string()).into()),
         }

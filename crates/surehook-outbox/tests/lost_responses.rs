@@ -98,7 +98,7 @@ async fn pass(
             }
             read = server.read(&mut response) => {
                 let Ok(length @ 1..) = read else { return };
-                if executed && broken.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| (n < breaks).then_some(n + 1)).is_ok() {
+                if executed && broken.try_update(Ordering::SeqCst, Ordering::SeqCst, |n| (n < breaks).then_some(n + 1)).is_ok() {
                     match &held {
                         Some(held) => held.cancelled().await,
                         None => return,

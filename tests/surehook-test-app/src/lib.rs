@@ -26,6 +26,7 @@ use surehook_capture::repository::hosted::Storage;
 use surehook_core::config::timings::Timings;
 use surehook_outbox::Wake;
 use surehook_runtime::Database;
+use surehook_test_features as _;
 use surehook_testkit::git::Sandbox;
 use surehook_testkit::postgres::{self, Client, TestDatabase};
 use surehook_testkit::{DEADLINE, try_eventually};

@@ -70,7 +70,7 @@ async fn assert_commit_agrees(work: &Checkout<'_>, commit: &Value) {
     let diff = work.ok(["diff-tree", "-r", "-z", "--no-commit-id", "--no-renames", "--name-status", base, id]).await;
     let diff: Vec<&str> = diff.split('\0').collect();
     let paths = |statuses: &str| -> Vec<&str> {
-        diff.chunks_exact(2).filter(|change| statuses.contains(change[0])).map(|change| change[1]).collect()
+        diff.as_chunks().0.iter().filter(|[status, _]| statuses.contains(status)).map(|[_, path]| *path).collect()
     };
     let expected = json!({
         "tree_id": log[0], "parents": parents, "timestamp": rfc_3339(log[6]),

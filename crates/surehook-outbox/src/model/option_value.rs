@@ -110,9 +110,7 @@ pub fn parsed<Input, Value>(
 
 /// Checks a number.
 pub(super) fn between(min: i32, max: i32) -> impl Fn(i32) -> Result<i32, String> {
-    move |value| {
-        Some(value).filter(|_| (min..=max).contains(&value)).ok_or(format!("{value} is not between {min} and {max}"))
-    }
+    move |value| (min..=max).contains(&value).then_some(value).ok_or(format!("{value} is not between {min} and {max}"))
 }
 
 /// Checks a limit from 1 to `max`, which 0 removes.

@@ -226,8 +226,8 @@ impl Delivery {
         } else if worker.since_beat > 0 {
             steps.push(Step::Watch(index, true));
         }
-        for lane in 0..state.lanes.len() {
-            if worker.waiting[lane].is_some() {
+        for (lane, waiting) in worker.waiting.iter().enumerate() {
+            if waiting.is_some() {
                 steps.push(Step::Record(index, lane, true));
             }
         }

@@ -37,7 +37,8 @@ pub(crate) async fn stage_sqlx(
     schema: Option<&Schema>,
     event: &NewEvent<'_>,
 ) -> Result<Uuid, sqlx::Error> {
-    sqlx::query_scalar(publish_event(schema).text())
+    // Only the schema's name varies, and it is quoted.
+    sqlx::query_scalar(sqlx::AssertSqlSafe(publish_event(schema).text()))
         .bind(event.event_type)
         .bind(event.aggregate_id)
         .bind(event.payload)

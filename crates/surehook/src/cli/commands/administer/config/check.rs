@@ -28,7 +28,7 @@ pub(super) async fn run(globals: &Globals, out: Out) -> Result<ExitCode, CliErro
     inline_values::WATCHDOG_SECRET.check(&configuration.settings.watchdog.secret.0);
     let problems = problems(globals, &configuration.settings).await;
     for InvalidKey { key, message } in &problems {
-        CliError::new(format!("{}{message}.", location(configuration, key).unwrap_or_default()), "").report();
+        _ = CliError::new(format!("{}{message}.", location(configuration, key).unwrap_or_default()), "").report();
     }
     if !problems.is_empty() {
         return Ok(ExitCode::FAILURE);

@@ -71,7 +71,7 @@ pub(crate) async fn apply(globals: &Globals, args: ApplyArgs, out: Out) -> Resul
         return result.map(|()| ExitCode::SUCCESS);
     }
     if let Err(error) = result {
-        error.report();
+        _ = error.report();
     }
     Ok(INTERRUPTED.into())
 }
@@ -131,7 +131,7 @@ fn in_file(label: &str, error: AppError) -> CliError {
     let mut problems = message.lines();
     let last = problems.next_back().unwrap_or_default();
     for problem in problems {
-        CliError::new(labelled(problem), "").report();
+        _ = CliError::new(labelled(problem), "").report();
     }
     CliError::new(labelled(last), error.hint.unwrap_or_default().to_string())
 }
