@@ -110,7 +110,7 @@ class Contender:
     # The path of its webhooks, if it sends any.
     hook: str | None
     divisor: int = 1
-    clients: list["Client"] = field(default_factory=list)
+    clients: list[Client] = field(default_factory=list)
     samples: dict[str, list[float]] = field(default_factory=lambda: defaultdict(list))
 
     def arrival(self, commit: str) -> float | None:

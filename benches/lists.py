@@ -113,7 +113,7 @@ class Result:
 @dataclass
 class Installation:
     port: int
-    psql: "subprocess.Popen[str]"
+    psql: subprocess.Popen[str]
     servers: Servers
     # By the mark of the request.
     tokens: dict[str, str] = field(default_factory=dict)

@@ -79,13 +79,13 @@ step_lint_scripts() {
     else
         skip shellcheck shellcheck
     fi
-    if bin=$(python_tools ruff ruff==0.14.0); then
+    if bin=$(python_tools ruff ruff==0.17.9); then
         "$bin/ruff" check docs tests examples scripts benches/*.py deploy/*.py packaging/*.py
         "$bin/ruff" format --check docs tests examples scripts benches/*.py deploy/*.py packaging/*.py
     else
         skip ruff "Python with venv and pip"
     fi
-    if bin=$(python_tools mypy mypy==2.5.0 types-psutil==7.2.2.20261217 "$(cat examples/python/requirements.txt)" \
+    if bin=$(python_tools mypy mypy==2.5.0 types-psutil==7.2.2.20261223 "$(cat examples/python/requirements.txt)" \
         "$(cat examples/verify/python/requirements.txt)"); then
         "$bin/mypy" --strict examples/python examples/verify/python scripts/schema benches/*.py deploy/*.py packaging/*.py
         "$bin/mypy" --strict scripts/reference

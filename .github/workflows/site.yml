@@ -19,7 +19,7 @@ jobs:
       contents: read
       pages: read
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --init
     steps:
       - uses: actions/checkout@v5
@@ -28,9 +28,13 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - name: Install Python
+        run: |
+          micromamba create --yes --prefix /opt/python --channel conda-forge "python=$(cat .python-version)"
+          echo /opt/python/bin >>"$GITHUB_PATH"
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: 26
       - id: pages
         uses: actions/configure-pages@v5
       - run: scripts/site/build --source-url "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_SHA" --base-path "$BASE_PATH/"

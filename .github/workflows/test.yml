@@ -48,7 +48,7 @@ jobs:
     timeout-minutes: 180
     # The tests install Debian's packages, mount file systems, and kill processes whose children an init must reap.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -60,16 +60,22 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - name: Install Python
+        run: |
+          micromamba create --yes --prefix /opt/python --channel conda-forge "python=$(cat .python-version)"
+          echo /opt/python/bin >>"$GITHUB_PATH"
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: 26
       - if: matrix.step == 'interop-long'
         uses: actions/setup-go@v5
         with:
-          go-version: stable
+          go-version: "1.27"
           cache: false
       - if: matrix.step == 'interop-long'
-        run: apt-get update && apt-get install -y --no-install-recommends default-jdk-headless maven
+        run: |
+          micromamba create --yes --prefix /opt/java --channel conda-forge openjdk=25 maven
+          echo /opt/java/bin >>"$GITHUB_PATH"
       - uses: Swatinem/rust-cache@v2
         with:
           save-if: ${{ matrix.step == '--full' }}

@@ -27,7 +27,7 @@ EMPTY_TREE = "4b825dc642cb6eb9a060e54bf8d69288fbee4904"
 class Handler(BaseHTTPRequestHandler):
     """Receives webhooks at /NAME, and serves the upstream repositories at /NAME.git."""
 
-    def __init__(self, load: "Load", *arguments: Any) -> None:
+    def __init__(self, load: Load, *arguments: Any) -> None:
         self.load = load
         super().__init__(*arguments)
 

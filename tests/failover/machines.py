@@ -11,11 +11,10 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from http.client import HTTPException
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import psutil
 
-T = TypeVar("T")
 Command = Sequence[str | Path]
 
 PATIENCE_S = 120
@@ -58,11 +57,11 @@ def get(url: str, token: str = "") -> tuple[int, bytes]:
             return response.status, response.read()
     except urllib.error.HTTPError as error:
         return error.code, b""
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return 0, b""
 
 
-def wait_for(description: str, poll: Callable[[], T | None]) -> T:
+def wait_for[T](description: str, poll: Callable[[], T | None]) -> T:
     """Returns the first true value of `poll`."""
     deadline = time.monotonic() + PATIENCE_S
     while not (value := poll()):

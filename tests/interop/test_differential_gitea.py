@@ -41,7 +41,7 @@ class Webhook:
     summary: str = field(compare=False)
 
     @classmethod
-    def read(cls, request: Request) -> "Webhook":
+    def read(cls, request: Request) -> Webhook:
         event = request.headers["x-gitea-event"]
         body = request.payload
         match event:

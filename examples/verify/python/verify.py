@@ -14,7 +14,7 @@ def receive(body: bytes, headers: dict[str, str]) -> int:
     """Returns the status of the response."""
     try:
         webhook.verify(body, headers)
-    except (WebhookVerificationError, ValueError):
+    except WebhookVerificationError, ValueError:
         return 401
     # A real receiver stores the id and queues the work here.
     print("verified", headers["webhook-id"], flush=True)

@@ -40,7 +40,7 @@ class Api:
     token: str | None
 
     @classmethod
-    def admin(cls, surehook: Surehook) -> "Api":
+    def admin(cls, surehook: Surehook) -> Api:
         return cls(surehook.port, surehook("token", "create", "--admin", "--note", "ops")["token"])
 
     @property
@@ -68,7 +68,7 @@ class Api:
     def items(self, path: str) -> list[Any]:
         return self("GET", path)["items"]
 
-    def reader(self, repository: str) -> "Api":
+    def reader(self, repository: str) -> Api:
         return Api(self.port, self("POST", "/tokens", {"read": [repository]})["token"])
 
     def operations(self) -> list[tuple[str, str, str]]:

@@ -67,7 +67,7 @@ class Buildbot:
         return int(max(request["claimed_at"] - request["submitted_at"] for request in claimed))
 
     @contextmanager
-    def master(self) -> Iterator["Buildbot"]:
+    def master(self) -> Iterator[Buildbot]:
         log = self.directory / "twistd.log"
         log.write_text("")
         command = [installed("buildbot") / "bin/buildbot", "start", "--nodaemon", self.directory]

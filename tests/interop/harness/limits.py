@@ -73,7 +73,7 @@ class Route:
     def __init__(self, port: int, path: str, headers: dict[str, str]) -> None:
         self.port, self.path, self.headers = port, path, headers
 
-    def with_headers(self, headers: dict[str, str]) -> "Route":
+    def with_headers(self, headers: dict[str, str]) -> Route:
         return Route(self.port, self.path, self.headers | headers)
 
     def begin(self, data: bytes, length: int | None = None) -> socket.socket:

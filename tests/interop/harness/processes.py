@@ -9,9 +9,8 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 Command = Sequence[str | Path]
 
 TIMEOUT_S = 180
@@ -39,7 +38,7 @@ def run(command: Command, status: int = 0, **options: Any) -> str:
     return done.stdout.strip()
 
 
-def wait_for(description: str, poll: Callable[[], T | None], pause_s: float = 0.1) -> T:
+def wait_for[T](description: str, poll: Callable[[], T | None], pause_s: float = 0.1) -> T:
     """Returns the first true value of `poll`."""
     deadline = time.monotonic() + TIMEOUT_S
     while True:

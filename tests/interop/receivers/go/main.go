@@ -11,7 +11,7 @@ import (
 	"github.com/go-playground/webhooks/v6/gitea"
 	"github.com/go-playground/webhooks/v6/github"
 	"github.com/go-playground/webhooks/v6/gitlab"
-	gogithub "github.com/google/go-github/v74/github"
+	gogithub "github.com/google/go-github/v94/github"
 )
 
 func main() {

@@ -6,23 +6,23 @@ import (
 	"log"
 	"os"
 
-	gogithub "github.com/google/go-github/v74/github"
+	gogithub "github.com/google/go-github/v94/github"
 )
 
 // statuses creates and reads commit statuses. test_statuses.py describes the input and output.
 func statuses(owner, name, sha string) {
 	ctx, api := context.Background(), os.Getenv("API")
-	client := must(gogithub.NewClient(nil).WithAuthToken(os.Getenv("TOKEN")).WithEnterpriseURLs(api, api))
+	client := must(gogithub.NewClient(gogithub.WithAuthToken(os.Getenv("TOKEN")), gogithub.WithEnterpriseURLs(api, api)))
 	result(client.Users.Get(ctx, ""))
 	fmt.Println(result(client.Repositories.Get(ctx, owner, name)).GetName())
 	for _, state := range []string{"pending", "success"} {
 		status := gogithub.RepoStatus{
 			State:       &state,
-			Context:     gogithub.Ptr("ci/test"),
-			Description: gogithub.Ptr("<b>caf\u00e9"),
-			TargetURL:   gogithub.Ptr("https://ci.example.com/1"),
+			Context:     new("ci/test"),
+			Description: new("<b>caf\u00e9"),
+			TargetURL:   new("https://ci.example.com/1"),
 		}
-		fmt.Println(result(client.Repositories.CreateStatus(ctx, owner, name, sha, &status)).GetState())
+		fmt.Println(result(client.Repositories.CreateStatus(ctx, owner, name, sha, status)).GetState())
 	}
 	for _, status := range result(client.Repositories.ListStatuses(ctx, owner, name, sha, nil)) {
 		if status.GetCreatedAt().IsZero() || status.GetCreator().GetLogin() == "" {
