@@ -6,7 +6,6 @@ import pwd
 import secrets
 import shutil
 import signal
-import sys
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -42,7 +41,7 @@ class Node(Machine):
             nobody = pwd.getpwnam("nobody")
             os.chown(home, nobody.pw_uid, nobody.pw_gid)
             account = {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": []}
-        command = [Path(sys.executable).with_name("patroni"), home / "patroni.yml"]
+        command = [Path(os.environ["DRILL_PATRONI"]), home / "patroni.yml"]
         super().__init__(name, command, root / f"{name}.log", cwd=home, **account)
 
     def settings(self, name: str, home: Path, raft_port: int, raft_ports: list[int]) -> dict[str, Any]:
