@@ -44,7 +44,7 @@ impl Poster {
         let digest = mac.finalize().into_bytes();
         let request = Request::post(url(endpoint, self.port))
             .header("content-type", "application/json")
-            .header("x-signature", format!("sha256={digest:x}"))
+            .header("x-signature", format!("sha256={}", hex::encode(digest)))
             .body(Full::new(body))?;
         let exchange = async {
             let response = self.client.request(request).await?;
