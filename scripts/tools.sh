@@ -65,9 +65,10 @@ conda_tools() (
     echo "$prefix/bin"
 )
 
-# shared_pip: installs pip once, and prints its path. A copy in every virtual environment would take seconds each.
+# shared_pip: installs pip once for each version of Python, and prints its path. A copy in every virtual environment
+# would take seconds each.
 shared_pip() (
-    prefix=$tools/pip
+    prefix=$tools/pip-$(python3 --version | cut -d ' ' -f 2)
     lock_tool pip
     if [ ! -e "$prefix/.installed" ]; then
         python3 -m venv "$prefix" >&2 || exit 1
@@ -76,16 +77,18 @@ shared_pip() (
     echo "$prefix/bin/pip"
 )
 
-# python_tools NAME REQUIREMENT...: installs Python packages once in a virtual environment, and prints its bin directory.
+# python_tools NAME REQUIREMENT...: installs Python packages in a virtual environment, and prints its bin directory.
+# Reuses the environment until the requirements or the version of Python change.
 python_tools() (
     prefix=$tools/$1
     lock_tool "$1"
     shift
-    if [ "$(cat "$prefix/.installed" 2>/dev/null)" != "$*" ]; then
+    contents="$(python3 --version) $*"
+    if [ "$(cat "$prefix/.installed" 2>/dev/null)" != "$contents" ]; then
         pip=$(shared_pip) || exit 1
-        python3 -m venv --without-pip "$prefix" >&2 || exit 1
+        python3 -m venv --clear --without-pip "$prefix" >&2 || exit 1
         "$pip" --python "$prefix/bin/python" install --quiet --disable-pip-version-check "$@" >&2 || exit 1
-        echo "$*" >"$prefix/.installed"
+        echo "$contents" >"$prefix/.installed"
     fi
     echo "$prefix/bin"
 )
