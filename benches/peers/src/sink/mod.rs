@@ -102,7 +102,9 @@ impl Arrival {
         let number = |bytes: &[u8]| bytes.iter().rev().fold(0u64, |sum, byte| sum << 8 | u64::from(*byte));
         let small = |bytes: &[u8]| u32::try_from(number(bytes)).unwrap_or(u32::MAX);
         bytes
-            .chunks_exact(31)
+            .as_chunks::<31>()
+            .0
+            .iter()
             .map(|record| Self {
                 at_ns: number(&record[..8]),
                 id: small(&record[8..12]),
