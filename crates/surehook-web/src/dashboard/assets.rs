@@ -6,7 +6,7 @@ use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
-use maud::{Markup, html};
+use maud::{Html, html};
 use sha2::{Digest as _, Sha256};
 
 const CSS: &str = "text/css; charset=utf-8";
@@ -41,7 +41,7 @@ pub(super) fn url(name: &str) -> String {
 }
 
 /// The elements that load the assets.
-pub(super) fn head() -> Markup {
+pub(super) fn head() -> Html {
     html! {
         link rel="icon" href=(url("icon.svg"));
         @for (name, media_type, _) in FILES {

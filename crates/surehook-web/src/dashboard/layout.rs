@@ -1,7 +1,7 @@
 //! A page's content, and the document and navigation around it.
 
 use jiff::Timestamp;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::incoming::Incoming;
 use super::screen::Screen;
@@ -53,7 +53,7 @@ pub(super) fn framed(visit: &Visit, screen: &Screen, notices: &[String]) -> Stri
     document(&visit.request, screen, Some(visit.session.now), content)
 }
 
-fn document(request: &Incoming, screen: &Screen, now: Option<Timestamp>, content: Markup) -> String {
+fn document(request: &Incoming, screen: &Screen, now: Option<Timestamp>, content: Html) -> String {
     let document = html! {
         (DOCTYPE)
         html lang="en" {
@@ -70,11 +70,11 @@ fn document(request: &Incoming, screen: &Screen, now: Option<Timestamp>, content
     ui::reveal_bidi(document.into_string())
 }
 
-fn brand() -> Markup {
+fn brand() -> Html {
     html! { a.brand href=(links::HOME) { img src=(assets::url("icon.svg")) alt="" width="26" height="26"; "surehook" } }
 }
 
-fn sidebar(visit: &Visit, screen: &Screen) -> Markup {
+fn sidebar(visit: &Visit, screen: &Screen) -> Html {
     let (menu, role) =
         if visit.is_admin() { (ADMIN_MENU, "Administrator") } else { (REPOSITORY_MENU, "Repository access") };
     let section = screen.section.or(visit.request.path.split('/').next());
@@ -101,7 +101,7 @@ fn sidebar(visit: &Visit, screen: &Screen) -> Markup {
     }
 }
 
-fn topbar(visit: &Visit, is_live: bool) -> Markup {
+fn topbar(visit: &Visit, is_live: bool) -> Html {
     html! {
         header.topbar {
             form.search role="search" action="search" {

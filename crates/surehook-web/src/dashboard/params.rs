@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::de::DeserializeOwned;
 use surehook_app::AppError;
 use surehook_app::pushes::labels::parse_commit;
@@ -28,7 +28,7 @@ impl Params {
     }
 
     /// A hidden field that makes a form return these initial values, so that only its edited fields are saved.
-    pub(super) fn original_field(&self) -> Markup {
+    pub(super) fn original_field(&self) -> Html {
         html! { input type="hidden" name="original" value=(self.encode()); }
     }
 

@@ -1,6 +1,6 @@
 //! What a handler returns: the content of a page, or a redirect.
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use surehook_app::AppError;
 use surehook_core::model::message::Warning;
 
@@ -11,10 +11,10 @@ use crate::status_of;
 #[derive(Default)]
 pub(super) struct Screen {
     pub(super) title: String,
-    pub(super) parent: Markup,
-    pub(super) subtitle: Markup,
-    pub(super) actions: Markup,
-    pub(super) body: Markup,
+    pub(super) parent: Html,
+    pub(super) subtitle: Html,
+    pub(super) actions: Html,
+    pub(super) body: Html,
     pub(super) is_live: bool,
     pub(super) section: Option<&'static str>,
     pub(super) tab_parameter: Option<&'static str>,
@@ -44,29 +44,29 @@ impl Screen {
         Self { tab_parameter: Some(name), ..self }
     }
 
-    pub(super) fn subtitle(self, subtitle: impl Render) -> Self {
+    pub(super) fn subtitle(self, subtitle: impl ToHtml) -> Self {
         Self { subtitle: html! { div.row.muted { (subtitle) } }, ..self }
     }
 
-    pub(super) fn actions(self, actions: Markup) -> Self {
+    pub(super) fn actions(self, actions: Html) -> Self {
         Self { actions: html! { div.row { (actions) } }, ..self }
     }
 
-    pub(super) fn body(self, body: Markup) -> Self {
+    pub(super) fn body(self, body: Html) -> Self {
         Self { body, ..self }
     }
 
     /// Responds with a page that stays as it is.
-    pub(super) fn show(self, body: Markup) -> Reply {
+    pub(super) fn show(self, body: Html) -> Reply {
         Reply::Screen(self.body(body))
     }
 
     /// Responds with a page that updates itself. Give the items of changing lists a `data-key`.
-    pub(super) fn show_live(self, body: Markup) -> Reply {
+    pub(super) fn show_live(self, body: Html) -> Reply {
         Self { is_live: true, ..self }.show(body)
     }
 
-    pub(super) fn heading(&self) -> Markup {
+    pub(super) fn heading(&self) -> Html {
         html! {
             div.heading {
                 div { (self.parent) h1 { (self.title) } (self.subtitle) }

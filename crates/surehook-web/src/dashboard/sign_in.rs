@@ -1,10 +1,10 @@
 //! Signing in with a token or a one-time link, and signing out.
 
 use axum::Router;
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{self, IntoResponse, Response};
 use axum::routing::get;
 use http::header::SET_COOKIE;
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::AppError;
 use surehook_app::access::sessions;
 
@@ -22,7 +22,7 @@ pub(super) fn routes() -> Router<WebState> {
 }
 
 /// Opening a link does not use it up, because chat programs and browsers fetch links for previews.
-async fn show(request: Incoming) -> Html<String> {
+async fn show(request: Incoming) -> response::Html<String> {
     let Some(code) = request.params.optional("code") else { return form(&request, token_fields(None)) };
     let fields = html! {
         p.muted { "This link signs this browser in as an administrator. It works once." }
@@ -56,7 +56,7 @@ async fn sign_out(visit: Visit) -> PageResult {
     Ok(Reply::redirect("sign-in"))
 }
 
-fn form(request: &Incoming, fields: Markup) -> Html<String> {
+fn form(request: &Incoming, fields: Html) -> response::Html<String> {
     let body = html! {
         div.card {
             form.stack method="post" action="sign-in" {
@@ -65,10 +65,10 @@ fn form(request: &Incoming, fields: Markup) -> Html<String> {
             }
         }
     };
-    Html(layout::standalone(request, &Screen::new("Sign in").body(body)))
+    response::Html(layout::standalone(request, &Screen::new("Sign in").body(body)))
 }
 
-fn token_fields(error: Option<&AppError>) -> Markup {
+fn token_fields(error: Option<&AppError>) -> Html {
     let token =
         Field::new("token", "Access token").hint("A token that surehook has issued. A forge's token does not work.");
     html! {

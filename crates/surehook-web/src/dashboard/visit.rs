@@ -1,6 +1,6 @@
 //! A signed-in request, and the controls that depend on it: forms, tabs, filters and paging.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::access::sessions::Session;
 use surehook_app::{App, AppError, Caller, ErrorKind, Page, PageRequest};
 use uuid::Uuid;
@@ -58,7 +58,7 @@ impl Visit {
     }
 
     /// A form that posts to `path`. An error appears at its field, or else above the last element.
-    pub(super) fn form(&self, path: &str, content: Markup) -> Markup {
+    pub(super) fn form(&self, path: &str, content: Html) -> Html {
         let back = self.params().optional("back").unwrap_or_else(|| self.request.own_url());
         html! {
             form.stack method="post" action=(path) {
@@ -69,17 +69,17 @@ impl Visit {
         }
     }
 
-    pub(super) fn button(&self, path: &str, label: &str) -> Markup {
+    pub(super) fn button(&self, path: &str, label: &str) -> Html {
         self.form(path, html! { button { (label) } })
     }
 
     /// A button for an action that cannot be undone. It asks `question` first.
-    pub(super) fn danger_button(&self, path: &str, label: &str, question: &str) -> Markup {
+    pub(super) fn danger_button(&self, path: &str, label: &str, question: &str) -> Html {
         self.form(path, html! { button.bad data-confirm=(question) { (label) } })
     }
 
     /// Links that set the query parameter `name`. `options` are values and labels.
-    pub(super) fn tabs(&self, name: &str, options: &[(&str, &str)]) -> Markup {
+    pub(super) fn tabs(&self, name: &str, options: &[(&str, &str)]) -> Html {
         html! {
             nav.tabs aria-label=(name) {
                 @for (value, label) in options {
@@ -91,13 +91,13 @@ impl Visit {
     }
 
     /// A form that reloads this page with `fields` as its query. Fails if the current query has another filter.
-    pub(super) fn filters(&self, fields: Markup) -> Result<Markup, AppError> {
+    pub(super) fn filters(&self, fields: Html) -> Result<Html, AppError> {
         let form = self.filter_form(fields, None);
         self.check_filters(&form)?;
         Ok(form)
     }
 
-    fn filter_form(&self, fields: Markup, tab_parameter: Option<&str>) -> Markup {
+    fn filter_form(&self, fields: Html, tab_parameter: Option<&str>) -> Html {
         let tab = tab_parameter.map(|name| (name, self.params().text(name)));
         let can_clear = self.filter_names().any(|name| Some(name) != tab_parameter);
         html! {
@@ -111,8 +111,9 @@ impl Visit {
     }
 
     /// A filter without a control would be ignored, or apply unseen until the form is next submitted.
-    fn check_filters(&self, form: &Markup) -> Result<(), AppError> {
-        let has_control = |name: &str| form.0.contains(&format!(" name=\"{name}\""));
+    fn check_filters(&self, form: &Html) -> Result<(), AppError> {
+        let form = form.clone().into_string();
+        let has_control = |name: &str| form.contains(&format!(" name=\"{name}\""));
         match self.filter_names().find(|name| !has_control(name)) {
             Some(name) => Err(AppError::invalid(format!("This list has no filter named {name:?}."))
                 .hint("Remove it from the address, or clear the filters.")),
@@ -129,9 +130,9 @@ impl Visit {
     pub(super) fn list<T>(
         &self,
         screen: Screen,
-        fields: Markup,
+        fields: Html,
         found: Result<Page<T>, AppError>,
-        render: impl FnOnce(&[T]) -> Markup,
+        render: impl FnOnce(&[T]) -> Html,
     ) -> PageResult {
         let fields = html! {
             (fields)
@@ -161,7 +162,7 @@ impl Visit {
         self.params().pairs().any(|(_, value)| !value.is_empty())
     }
 
-    pub(super) fn pager<T>(&self, page: &Page<T>) -> Markup {
+    pub(super) fn pager<T>(&self, page: &Page<T>) -> Html {
         let is_first = !self.params().has("cursor");
         html! {
             @if !is_first || page.next_cursor.is_some() {

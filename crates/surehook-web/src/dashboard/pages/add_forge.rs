@@ -1,6 +1,6 @@
 //! The form that adds a forge connection, and the steps that complete it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::forges::steps::{self, HookSetup};
 use surehook_app::forges::{self, AddForge, ForgeView, SavedForge};
 use surehook_app::wording::count;
@@ -89,7 +89,7 @@ pub(super) async fn create(visit: Visit) -> PageResult {
     }))
 }
 
-fn webhook(org: &str, hook: &HookSetup<'_>) -> Markup {
+fn webhook(org: &str, hook: &HookSetup<'_>) -> Html {
     let local_url = "This URL works only on surehook's machine. If the forge runs elsewhere, set public_url in \
         surehook's configuration and restart it. The connection's page then shows the new URL.";
     html! {
@@ -106,7 +106,7 @@ fn webhook(org: &str, hook: &HookSetup<'_>) -> Markup {
 }
 
 /// The fields for the id and the private key of a GitHub App.
-pub(super) fn app_fields(app_id: Option<i64>) -> Markup {
+pub(super) fn app_fields(app_id: Option<i64>) -> Html {
     let app_id = app_id.map(|id| id.to_string()).unwrap_or_default();
     html! {
         (Field::new("app_id", "App ID").hint("The app must be installed in the organization.").input(&app_id))
@@ -128,7 +128,7 @@ fn default_name(org: &str) -> String {
 }
 
 /// Sets the indented lines as code.
-fn step(text: &str) -> Markup {
+fn step(text: &str) -> Html {
     let is_code = |line: &str| line.starts_with("  ");
     let lines = Vec::from_iter(text.lines());
     let block = |lines: &[&str]| {

@@ -1,6 +1,6 @@
 //! Open and resolved alerts.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::alerts::{self, AlertQuery};
 use surehook_app::health::alerts::AlertView;
 use surehook_core::model::alerts::problem::Kind;
@@ -33,7 +33,7 @@ pub(super) async fn list(visit: Visit) -> PageResult {
     })
 }
 
-pub(super) fn item(alert: &AlertView) -> Markup {
+pub(super) fn item(alert: &AlertView) -> Html {
     let (tone, state) = match (alert.resolved_at, alert.severity.as_deref()) {
         (Some(_), _) => (Tone::Good, "resolved"),
         (None, None | Some("warning")) => (Tone::Warning, "warning"),

@@ -1,6 +1,6 @@
 //! The log of administrative actions.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::access::audit::{self, AuditEntry, AuditQuery};
 
 use super::ui::{self, Field, Tone};
@@ -32,7 +32,7 @@ pub(super) async fn list(visit: Visit) -> PageResult {
     })
 }
 
-fn row(entry: &AuditEntry) -> Markup {
+fn row(entry: &AuditEntry) -> Html {
     let tone = match entry.outcome.as_str() {
         "succeeded" => Tone::Good,
         "failed" => Tone::Bad,

@@ -1,6 +1,6 @@
 //! The builds of a period: their totals, a chart, and a table by repository. Each figure links to its list.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::deliveries::statistics::{
     BuildCounts, REPOSITORIES_MAX, RepositoryBuilds, Statistics, StatisticsRange,
 };
@@ -37,7 +37,7 @@ const COLUMNS: [Column; 4] = [
 ];
 
 /// `endpoint` is the name of the endpoint to which the statistics are limited.
-pub(super) fn section(visit: &Visit, statistics: &Statistics, endpoint: Option<&str>) -> Markup {
+pub(super) fn section(visit: &Visit, statistics: &Statistics, endpoint: Option<&str>) -> Html {
     html! {
         (totals(statistics, endpoint))
         @if let Some(at) = statistics.builds_stored_since {
@@ -51,7 +51,7 @@ pub(super) fn section(visit: &Visit, statistics: &Statistics, endpoint: Option<&
     }
 }
 
-fn totals(statistics: &Statistics, endpoint: Option<&str>) -> Markup {
+fn totals(statistics: &Statistics, endpoint: Option<&str>) -> Html {
     let Statistics { range, builds, build_start, builds_by_repository, .. } = statistics;
     let is_listed = builds_by_repository.iter().all(|row| row.endpoint.is_some());
     let filters = [("endpoint", endpoint.unwrap_or_default())];
@@ -72,7 +72,7 @@ fn totals(statistics: &Statistics, endpoint: Option<&str>) -> Markup {
     }
 }
 
-fn chart(Statistics { range, build_buckets, .. }: &Statistics) -> Markup {
+fn chart(Statistics { range, build_buckets, .. }: &Statistics) -> Html {
     let series = |name, tone, value: fn(&BuildCounts) -> i64| Series {
         name,
         tone,
@@ -95,7 +95,7 @@ fn chart(Statistics { range, build_buckets, .. }: &Statistics) -> Markup {
     }
 }
 
-fn table(visit: &Visit, Statistics { range, builds_by_repository: rows, .. }: &Statistics) -> Markup {
+fn table(visit: &Visit, Statistics { range, builds_by_repository: rows, .. }: &Statistics) -> Html {
     let shown = if visit.params().has("repositories") { rows.len() } else { rows.len().min(REPOSITORIES_SHOWN) };
     let has_several_endpoints = rows.iter().any(|row| row.endpoint != rows[0].endpoint);
     let titles = Vec::from_iter(["Repository"].into_iter().chain(COLUMNS.iter().map(|column| column.title)));
@@ -110,7 +110,7 @@ fn table(visit: &Visit, Statistics { range, builds_by_repository: rows, .. }: &S
     }
 }
 
-fn table_row(row: &RepositoryBuilds, range: StatisticsRange, names_endpoint: bool) -> Markup {
+fn table_row(row: &RepositoryBuilds, range: StatisticsRange, names_endpoint: bool) -> Html {
     let repository = if row.is_deleted { row.repository_id.to_string() } else { row.repository.clone() };
     let filters = row.endpoint.as_deref().map(|endpoint| [("repository", repository.as_str()), ("endpoint", endpoint)]);
     let filters = filters.as_ref().map(<[(&str, &str); 2]>::as_slice);
@@ -130,7 +130,7 @@ fn table_row(row: &RepositoryBuilds, range: StatisticsRange, names_endpoint: boo
 
 impl Column {
     /// The figure, linked to its list. Without `filters`, no list has exactly its builds.
-    fn render(&self, counts: &BuildCounts, range: StatisticsRange, filters: Option<&[(&str, &str)]>) -> Markup {
+    fn render(&self, counts: &BuildCounts, range: StatisticsRange, filters: Option<&[(&str, &str)]>) -> Html {
         let value = (self.value)(counts);
         let Some(filters) = filters.filter(|_| value > 0) else {
             return html! { span.muted[value == 0] { (ui::number(value)) } };

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 use surehook_app::AppError;
 use surehook_app::builds::unbuilt_heads::UnbuiltHeadView;
 use surehook_app::builds::{self, DismissBuilds, ExpectationState, ForgetExcuses};
@@ -94,7 +94,7 @@ async fn missing_heads(visit: &Visit) -> Result<Vec<UnbuiltHeadView>, AppError> 
 }
 
 /// One row for each push that these builds belong to.
-pub(super) async fn table(visit: &Visit, builds: &[ExpectedBuildView]) -> Result<Markup, AppError> {
+pub(super) async fn table(visit: &Visit, builds: &[ExpectedBuildView]) -> Result<Html, AppError> {
     let mut listed = Vec::new();
     for build in builds {
         listed.push((build, actions(visit, build).await?));
@@ -130,7 +130,7 @@ async fn forget(visit: Visit) -> PageResult {
 }
 
 /// `listed` has each build with its actions.
-fn row(event_id: Uuid, events: &[EventView], listed: &[(&ExpectedBuildView, Markup)]) -> Markup {
+fn row(event_id: Uuid, events: &[EventView], listed: &[(&ExpectedBuildView, Html)]) -> Html {
     let builds = Vec::from_iter(listed.iter().filter(|(build, _)| build.event_id == event_id));
     let Some((first, _)) = builds.first() else { return html! {} };
     // A missing build outlasts its event.
@@ -156,11 +156,11 @@ fn row(event_id: Uuid, events: &[EventView], listed: &[(&ExpectedBuildView, Mark
     let row = events.iter().find(|event| event.event_id == event_id).and_then(PushRow::of).unwrap_or(expired);
     let extra =
         html! { @for (build, actions) in &builds { (particulars(build, row.outcome, builds.len())) (actions) } };
-    PushRow { extra, ..row }.render()
+    PushRow { extra, ..row }.to_html()
 }
 
 /// What the push's outcome does not say about one of its `listed` builds.
-fn particulars(build: &ExpectedBuildView, outcome: &PushOutcome, listed: usize) -> Markup {
+fn particulars(build: &ExpectedBuildView, outcome: &PushOutcome, listed: usize) -> Html {
     let name = build.endpoint_name.as_str();
     html! {
         @if listed > 1 || outcome.endpoint.as_deref() != Some(name) { small { (name) ": " (build.result().to_string()) } }
@@ -169,7 +169,7 @@ fn particulars(build: &ExpectedBuildView, outcome: &PushOutcome, listed: usize) 
 }
 
 /// An administrator's buttons for a missing build, after the state of its redelivery. Empty for any other build.
-pub(super) async fn actions(visit: &Visit, build: &ExpectedBuildView) -> Result<Markup, AppError> {
+pub(super) async fn actions(visit: &Visit, build: &ExpectedBuildView) -> Result<Html, AppError> {
     if build.state != ExpectationState::Missing || !visit.is_admin() {
         return Ok(html! {});
     }
@@ -207,13 +207,13 @@ pub(super) async fn actions(visit: &Visit, build: &ExpectedBuildView) -> Result<
 }
 
 /// Its question names the build, because the rows of a live list can move before the click.
-pub(super) fn dismiss_button(visit: &Visit, path: &str, subject: &str, commit: &str) -> Markup {
+pub(super) fn dismiss_button(visit: &Visit, path: &str, subject: &str, commit: &str) -> Html {
     let question = format!("Dismiss the missing build of {subject} at {commit:.7}?");
     visit.form(path, html! { button data-confirm=(question) { "Dismiss" } })
 }
 
 /// The updates of which an endpoint has learned to expect no build. They are ordered by repository.
-pub(super) fn excused(visit: &Visit, endpoint: &str, updates: &[ExcusedUpdates]) -> Markup {
+pub(super) fn excused(visit: &Visit, endpoint: &str, updates: &[ExcusedUpdates]) -> Html {
     let rows = html! {
         @for group in updates.chunk_by(|one, other| one.repository == other.repository) {
             @let repository = group[0].repository.as_str();

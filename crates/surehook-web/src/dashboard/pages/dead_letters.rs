@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::AppError;
 use surehook_app::deliveries::causes::{self, CauseGroup};
 use surehook_app::deliveries::dead_letters::{
@@ -132,7 +132,7 @@ fn letters(number: i64) -> String {
     count(number, "dead letter", "dead letters")
 }
 
-fn cause(group: &CauseGroup) -> Markup {
+fn cause(group: &CauseGroup) -> Html {
     let endpoint = group.endpoint_id.to_string();
     let review = links::with_query("dead-letters/replay", [("endpoint", endpoint.as_str()), ("cause", &group.cause)]);
     let description = html! {
@@ -152,7 +152,7 @@ fn cause(group: &CauseGroup) -> Markup {
     ui::issue(&review, Tone::Bad, description, actions)
 }
 
-fn confirmation(visit: &Visit, selection: &Params, preview: &ReplayPreview) -> Markup {
+fn confirmation(visit: &Visit, selection: &Params, preview: &ReplayPreview) -> Html {
     let path = |verb: &str| links::with_query(&format!("dead-letters/{verb}"), selection.pairs());
     let new_id =
         Field::new("new_id", "Use new delivery ids").hint("For a receiver that would drop them as duplicates.");
@@ -186,7 +186,7 @@ fn confirmation(visit: &Visit, selection: &Params, preview: &ReplayPreview) -> M
 }
 
 /// `marks` has the reasons for which a replay skips them.
-fn table(letters: &[DeadLetterView], marks: &HashMap<Uuid, &'static str>) -> Markup {
+fn table(letters: &[DeadLetterView], marks: &HashMap<Uuid, &'static str>) -> Html {
     let rows = html! {
         @for letter in letters {
             @let path = links::delivery(letter.delivery_id);
@@ -205,7 +205,7 @@ fn table(letters: &[DeadLetterView], marks: &HashMap<Uuid, &'static str>) -> Mar
 }
 
 /// Explains the counts of skipped items.
-pub(super) fn skipped(counts: &BTreeMap<String, i64>) -> Markup {
+pub(super) fn skipped(counts: &BTreeMap<String, i64>) -> Html {
     let explain = |(reason, count): (&String, &i64)| {
         let reason = match reason.as_str() {
             "outdated" => "outdated by a higher tag or a newer event of the same ref or pull request",

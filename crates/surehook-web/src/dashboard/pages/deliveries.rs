@@ -1,6 +1,6 @@
 //! Lists and shows deliveries, and acts on one. Repository tokens see only their states.
 
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 use surehook_app::deliveries::offers::{self, RedeliveryOffer};
 use surehook_app::deliveries::replay::{self, ReplayOptions};
 use surehook_app::deliveries::{self, AttemptView, DeliveryQuery, DeliveryStatus, DeliveryView};
@@ -32,7 +32,7 @@ pub(super) fn routes() -> Routes {
         .route("/-/deliveries/{id}/dismiss", action(dismiss))
 }
 
-pub(super) fn table(deliveries: &[DeliveryView]) -> Markup {
+pub(super) fn table(deliveries: &[DeliveryView]) -> Html {
     let rows = html! {
         @for delivery in deliveries {
             @let path = links::delivery(delivery.delivery_id);
@@ -127,7 +127,7 @@ async fn show(visit: Visit) -> PageResult {
     }))
 }
 
-fn redelivery_buttons(visit: &Visit, delivery: &DeliveryView, offer: RedeliveryOffer) -> Markup {
+fn redelivery_buttons(visit: &Visit, delivery: &DeliveryView, offer: RedeliveryOffer) -> Html {
     let path = format!("{}/redeliver", links::delivery(delivery.delivery_id));
     match offer {
         RedeliveryOffer::None => html! {},
@@ -155,14 +155,14 @@ async fn history(
     delivery: &DeliveryView,
     attempts: &[AttemptView],
     request: Option<TestRequest>,
-) -> Result<Markup, AppError> {
+) -> Result<Html, AppError> {
     let progress = visit.caller().delivery_progress(delivery.delivery_id).await?;
     let endpoint = visit.is_admin().then(|| links::endpoint(delivery.endpoint_id));
     let details = ui::facts([
         ("Endpoint", html! { a href=[endpoint] { (delivery.endpoint_name) } }),
         ("URL", html! { @if visit.is_admin() { (Mask::Hide.url(&delivery.webhook_url)) } }),
-        ("Webhook", delivery.webhook_name.render()),
-        ("Attempts", delivery.attempts.render()),
+        ("Webhook", delivery.webhook_name.to_html()),
+        ("Attempts", delivery.attempts.to_html()),
         ("Delivery id", html! { code { (delivery.delivery_id) } }),
     ]);
     Ok(html! {

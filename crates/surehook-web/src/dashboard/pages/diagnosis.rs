@@ -1,6 +1,6 @@
 //! Shows why a delivery waits or failed, with a button for each suggested step.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::deliveries::next_steps::Diagnosis;
 use surehook_app::diagnosis::Action;
 use uuid::Uuid;
@@ -11,7 +11,7 @@ use super::{Visit, links};
 pub(super) const OUT_OF_ORDER_QUESTION: &str =
     "Send this event after a newer one? The receiver may build or deploy the older commit.";
 
-pub(super) fn panel(visit: &Visit, tone: Tone, diagnosis: &Diagnosis) -> Markup {
+pub(super) fn panel(visit: &Visit, tone: Tone, diagnosis: &Diagnosis) -> Html {
     let content = html! {
         strong { (diagnosis.summary) }
         @if let Some(cause) = &diagnosis.cause { p { (cause.message) " " (ui::with_code(&cause.fix)) } }
@@ -22,7 +22,7 @@ pub(super) fn panel(visit: &Visit, tone: Tone, diagnosis: &Diagnosis) -> Markup 
     ui::notice(tone, content)
 }
 
-fn control(visit: &Visit, action: &Action) -> Markup {
+fn control(visit: &Visit, action: &Action) -> Html {
     let label = action.label();
     let on_delivery = |id: &Uuid, verb: &str| format!("{}/{verb}", links::delivery(*id));
     let on_endpoint = |name: &str, verb: &str| format!("{}/{verb}", links::endpoint(name));

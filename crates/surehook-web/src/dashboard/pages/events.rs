@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 use surehook_app::deliveries::DeliveryStatus;
 use surehook_app::pushes::build_list;
 use surehook_app::pushes::events::{EventQuery, EventView};
@@ -22,7 +22,7 @@ pub(super) fn routes() -> Routes {
     Routes::new().route("/-/events", page(list)).route("/-/events/{id}", page(show)).route("/-/push", page(open_push))
 }
 
-pub(super) fn table(events: &[EventView]) -> Markup {
+pub(super) fn table(events: &[EventView]) -> Html {
     let rows = html! {
         @for event in events {
             @if let Some(row) = PushRow::of(event) { (row) } @else { (other_row(event)) }
@@ -31,7 +31,7 @@ pub(super) fn table(events: &[EventView]) -> Markup {
     ui::table("Events", &["Event", "Result", "Recorded"], rows)
 }
 
-fn other_row(event: &EventView) -> Markup {
+fn other_row(event: &EventView) -> Html {
     let title = status::title(&event.aggregate_name, &event.push, &event.event_type);
     html! {
         tr.push data-key=(event.event_id) {
@@ -86,7 +86,7 @@ async fn list(visit: Visit) -> PageResult {
 }
 
 /// The filters that find an application's events. A repository token sees none of those.
-pub(super) fn type_and_aggregate_fields(visit: &Visit) -> Markup {
+pub(super) fn type_and_aggregate_fields(visit: &Visit) -> Html {
     let params = visit.params();
     html! {
         (Field::new("event_type", "Event type").input(params.text("event_type")))
@@ -142,7 +142,7 @@ async fn show(visit: Visit) -> PageResult {
     }))
 }
 
-fn delivery_counts(EventView { statuses, .. }: &EventView) -> Markup {
+fn delivery_counts(EventView { statuses, .. }: &EventView) -> Html {
     let counts = [
         (DeliveryStatus::Failed, statuses.failed),
         (DeliveryStatus::Pending, statuses.pending),
@@ -163,7 +163,7 @@ fn delivery_counts(EventView { statuses, .. }: &EventView) -> Markup {
 }
 
 /// `actions` are those for missing builds, by endpoint.
-fn progress_table(lines: &[EndpointProgress], actions: &HashMap<Uuid, Markup>) -> Markup {
+fn progress_table(lines: &[EndpointProgress], actions: &HashMap<Uuid, Html>) -> Html {
     if lines.is_empty() {
         let advice = html! { p { "An administrator can add one, and send it earlier events with a backfill." } };
         return ui::empty("No endpoint subscribes to this event", advice);
@@ -194,7 +194,7 @@ fn progress_table(lines: &[EndpointProgress], actions: &HashMap<Uuid, Markup>) -
     }
 }
 
-fn commits(push: &PushEvent) -> Markup {
+fn commits(push: &PushEvent) -> Html {
     let shown = push.commits.len().min(COMMITS_SHOWN);
     let omitted = push.total_commits.saturating_sub(shown as u64);
     let list = html! {
@@ -215,7 +215,7 @@ fn commits(push: &PushEvent) -> Markup {
     html! { @if shown > 0 { (ui::card("Commits", list)) } }
 }
 
-fn details(event: &EventView, push: Option<&PushEvent>) -> Markup {
+fn details(event: &EventView, push: Option<&PushEvent>) -> Html {
     let filter = |name: &str, value: &str| html! { a href=(links::with_query("events", [(name, value)])) { (value) } };
     let mut facts = vec![
         ("Type", filter("event_type", &event.event_type)),
@@ -228,7 +228,7 @@ fn details(event: &EventView, push: Option<&PushEvent>) -> Markup {
             ("Ref", html! { code { (push.name) } @if push.forced { " " (ui::badge(Tone::Warning, "Forced")) } }),
             ("Before", html! { @if !push.created { code { (push.before) } } }),
             ("After", html! { @if !push.deleted { code { (push.after) } } }),
-            ("Sequence", push.sequence.render()),
+            ("Sequence", push.sequence.to_html()),
         ]);
     }
     let deliveries = links::with_query("deliveries", [("event", event.event_id.to_string().as_str())]);

@@ -1,6 +1,6 @@
 //! The checklist that leads to the first delivered webhook, for each source of events.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::access::tokens;
 use surehook_app::alerts::overview::Overview;
 use surehook_app::repositories::{self, watches};
@@ -52,7 +52,7 @@ enum Action {
 }
 
 /// The last step is never done, because the overview replaces the checklist after the first delivery.
-pub(super) async fn checklist(visit: &Visit, overview: &Overview) -> Result<Markup, AppError> {
+pub(super) async fn checklist(visit: &Visit, overview: &Overview) -> Result<Html, AppError> {
     let app = visit.admin()?;
     let setup = Setup::read(app, overview).await?;
     let chosen = visit.params().text("source").parse().ok().or_else(|| setup.source());
@@ -191,7 +191,7 @@ fn link(path: impl Into<String>, label: &'static str) -> Action {
 }
 
 impl Step {
-    fn item(&self) -> Markup {
+    fn item(&self) -> Html {
         let description = html! { strong { (self.title) } small { (self.text) } };
         match &self.action {
             _ if self.is_done => ui::issue(self.title, Tone::Good, description, ui::badge(Tone::Good, "Done")),

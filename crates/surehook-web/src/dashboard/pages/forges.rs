@@ -1,6 +1,6 @@
 //! Lists forge connections, and shows the state of one.
 
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 use surehook_app::forges::{self, ForgeHealth, ForgeView, SyncForge, UpdateForge, steps};
 use surehook_app::wording::count;
 
@@ -118,7 +118,7 @@ fn problems(forge: &ForgeView) -> Vec<String> {
     problems
 }
 
-fn skipped(visit: &Visit, forge: &ForgeView) -> Markup {
+fn skipped(visit: &Visit, forge: &ForgeView) -> Html {
     html! {
         @for skipped in forge.skipped.iter().take(PROBLEMS_SHOWN_MAX) {
             (ui::notice(Tone::Warning, html! {
@@ -132,10 +132,10 @@ fn skipped(visit: &Visit, forge: &ForgeView) -> Markup {
     }
 }
 
-fn repositories(forge: &ForgeView) -> Markup {
+fn repositories(forge: &ForgeView) -> Html {
     let unless_zero = |number: usize| html! { @if number > 0 { (number) } };
     let facts = ui::facts([
-        ("Followed", forge.repositories.render()),
+        ("Followed", forge.repositories.to_html()),
         ("Awaiting the first fetch", unless_zero(forge.pending)),
         ("Being imported", unless_zero(forge.importing)),
         ("Excluded", unless_zero(forge.excluded)),
@@ -146,7 +146,7 @@ fn repositories(forge: &ForgeView) -> Markup {
     html! { (facts) div.row { a.button href=(all) { "Show repositories" } } }
 }
 
-fn hooks(forge: &ForgeView) -> Markup {
+fn hooks(forge: &ForgeView) -> Html {
     html! {
         (ui::facts([("Last webhook", ui::time_or(forge.last_hook_at, "Never")), ("Rejected webhooks", rejected_hooks(forge))]))
         p.muted {
@@ -157,22 +157,22 @@ fn hooks(forge: &ForgeView) -> Markup {
     }
 }
 
-fn settings(forge: &ForgeView) -> Markup {
+fn settings(forge: &ForgeView) -> Html {
     ui::facts([
-        ("Kind", forge.kind.as_str().render()),
-        ("URL", forge.url.render()),
-        ("Organization", forge.org.render()),
+        ("Kind", forge.kind.as_str().to_html()),
+        ("URL", forge.url.to_html()),
+        ("Organization", forge.org.to_html()),
         ("GitHub App", html! { @if let Some(id) = forge.app_id { (id) } }),
-        ("Poll interval", ui::duration(i64::from(forge.budget.sweep_s) * 1000).render()),
-        ("Longest delay", ui::duration(i64::from(forge.budget.longest_delay_s) * 1000).render()),
-        ("Clone URL from", forge.clone_url_from.as_str().render()),
-        ("Included names", forge.includes.join(", ").render()),
-        ("Excluded names", forge.excludes.join(", ").render()),
+        ("Poll interval", ui::duration(i64::from(forge.budget.sweep_s) * 1000).to_html()),
+        ("Longest delay", ui::duration(i64::from(forge.budget.longest_delay_s) * 1000).to_html()),
+        ("Clone URL from", forge.clone_url_from.as_str().to_html()),
+        ("Included names", forge.includes.join(", ").to_html()),
+        ("Excluded names", forge.excludes.join(", ").to_html()),
     ])
 }
 
 /// Counting stops when the rejections become a problem.
-fn rejected_hooks(forge: &ForgeView) -> Markup {
+fn rejected_hooks(forge: &ForgeView) -> Html {
     match (forge.hooks_rejected, &forge.hook_error) {
         (0, _) => html! { span.muted { "None" } },
         (rejected, None) => ui::badge(Tone::Warning, rejected),
@@ -180,7 +180,7 @@ fn rejected_hooks(forge: &ForgeView) -> Markup {
     }
 }
 
-fn status_badge(forge: &ForgeView) -> Markup {
+fn status_badge(forge: &ForgeView) -> Html {
     let tone = match forge.status.known() {
         Some(ForgeHealth::Healthy) => Tone::Good,
         Some(ForgeHealth::Paused) => Tone::Neutral,

@@ -1,6 +1,6 @@
 //! Shows the health of an endpoint or a repository, and the problems behind it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::health::{self, HealthProblem, HealthState};
 use surehook_core::model::alerts::problem::Kind;
 
@@ -18,18 +18,18 @@ pub(super) fn tone(health: HealthState, problems: &[HealthProblem]) -> Tone {
     }
 }
 
-pub(super) fn badge(health: HealthState, problems: &[HealthProblem]) -> Markup {
+pub(super) fn badge(health: HealthState, problems: &[HealthProblem]) -> Html {
     ui::badge(tone(health, problems), ui::label(&health.to_string()))
 }
 
 /// A table cell with the badge and its causes.
-pub(super) fn cell(health: HealthState, problems: &[HealthProblem]) -> Markup {
+pub(super) fn cell(health: HealthState, problems: &[HealthProblem]) -> Html {
     let causes = health::causes(problems);
     html! { td { (badge(health, problems)) @if !causes.is_empty() { small { (ui::label(&causes)) } } } }
 }
 
 /// The problems that are not notices. `subject` is the query parameter that selects the endpoint or repository in a list.
-pub(super) fn panel<'a>(problems: impl IntoIterator<Item = &'a HealthProblem>, subject: (&str, &str)) -> Markup {
+pub(super) fn panel<'a>(problems: impl IntoIterator<Item = &'a HealthProblem>, subject: (&str, &str)) -> Html {
     let items = Vec::from_iter(problems.into_iter().filter(|problem| !problem.is_notice()));
     html! {
         @if !items.is_empty() {
@@ -38,7 +38,7 @@ pub(super) fn panel<'a>(problems: impl IntoIterator<Item = &'a HealthProblem>, s
     }
 }
 
-fn item(problem: &HealthProblem, subject: (&str, &str)) -> Markup {
+fn item(problem: &HealthProblem, subject: (&str, &str)) -> Html {
     let deliveries = |status: &str| links::with_query("deliveries", [subject, ("status", status)]);
     let endpoint = Some(subject).filter(|(parameter, _)| *parameter == "endpoint");
     let (path, label) = match Kind::parse(&problem.kind) {

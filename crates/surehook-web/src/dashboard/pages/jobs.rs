@@ -1,6 +1,6 @@
 //! The progress of replays, backfills and purges.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::PageRequest;
 use surehook_app::deliveries::DeliveryQuery;
 use surehook_app::jobs::{self, JobKind, JobQuery, JobState, JobView};
@@ -111,14 +111,14 @@ fn progress(job: &JobView) -> String {
     format!("{} of {} {}", ui::number(job.items_done), ui::number(job.items_total), job.done_word())
 }
 
-fn failures(job: &JobView) -> Markup {
+fn failures(job: &JobView) -> Html {
     let Some(failed) = job.items_failed.filter(|failed| *failed > 0) else { return html! {} };
     let letters = links::with_query("dead-letters", [("endpoint", job.endpoint_name.as_deref().unwrap_or_default())]);
     let summary = format!("{} of {} could not be delivered.", ui::number(failed), ui::number(job.items_done));
     ui::notice(Tone::Bad, html! { p { (summary) " " a href=(letters) { "See the dead letters" } } })
 }
 
-fn state_badge(job: &JobView) -> Markup {
+fn state_badge(job: &JobView) -> Html {
     let tone = match (job.state, job.items_failed) {
         (JobState::Done, Some(failed @ 1..)) => return ui::badge(Tone::Bad, format!("{} failed", ui::number(failed))),
         (JobState::Running, _) => Tone::Busy,

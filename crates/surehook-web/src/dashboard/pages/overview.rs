@@ -1,6 +1,6 @@
 //! The home page: problems first, then the latest pushes, charts, and endpoints by health.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::alerts::overview::{self, EndpointSummary, Overview, ProblemView};
 use surehook_app::health::alerts::AlertView;
 use surehook_app::health::{HealthProblem, causes};
@@ -42,7 +42,7 @@ pub(super) async fn show(visit: Visit) -> PageResult {
     let backlog = Backlog { pending, oldest_pending_at, dead_letters };
     let only_alerts = overview.endpoints.iter().all(|endpoint| endpoint.is_for_alerts || endpoint.only_alerts);
     let charts = statistics::section(&visit, None, backlog, only_alerts).await?;
-    let offer = if latest_pushes.0.is_empty() { check_offer(&visit, &overview.endpoints) } else { None };
+    let offer = if ui::is_empty(&latest_pushes) { check_offer(&visit, &overview.endpoints) } else { None };
     let is_all_clear = offer.is_none() && overview.unbuilt_heads.is_empty();
     Ok(screen.actions(statistics::range_tabs(&visit)).show_live(html! {
         @if is_all_clear || !problems.is_empty() { (attention(&problems)) }
@@ -60,7 +60,7 @@ pub(super) async fn show(visit: Visit) -> PageResult {
 }
 
 /// The card of the latest pushes, or, in an installation without any, that of the latest events. The other is empty.
-async fn latest(visit: &Visit) -> Result<(Markup, Markup), AppError> {
+async fn latest(visit: &Visit) -> Result<(Html, Html), AppError> {
     let page = PageRequest::first(EVENTS_SHOWN);
     let changes = visit.caller().changes(EventQuery::default(), page.clone()).await?.items;
     if !changes.is_empty() {
@@ -72,7 +72,7 @@ async fn latest(visit: &Visit) -> Result<(Markup, Markup), AppError> {
 }
 
 /// Before the first push, only the check can show that a build is missing. `None` if no endpoint is there to watch builds.
-fn check_offer(visit: &Visit, endpoints: &[EndpointSummary]) -> Option<Markup> {
+fn check_offer(visit: &Visit, endpoints: &[EndpointSummary]) -> Option<Html> {
     let mut items = Vec::new();
     for endpoint in endpoints.iter().filter(|endpoint| endpoint.withholds_webhooks).take(PROBLEMS_SHOWN) {
         let path = format!("{}/check-builds", links::endpoint(endpoint.endpoint_id));
@@ -91,7 +91,7 @@ fn is_unused(endpoint: &EndpointSummary) -> bool {
 }
 
 /// One item per affected endpoint, which also stands for the alerts about its backlog, and one per other problem.
-fn problems(overview: &Overview) -> Vec<Markup> {
+fn problems(overview: &Overview) -> Vec<Html> {
     let has_own_item = |endpoint: &EndpointSummary, problem: &HealthProblem| {
         let mut listed = overview.alerts.items.iter().filter(|alert| !is_about_backlog(alert));
         listed.any(|alert| alert.kind == problem.kind && alert.name == endpoint.name)
@@ -120,7 +120,7 @@ fn is_about_backlog(alert: &AlertView) -> bool {
     matches!(Kind::parse(&alert.kind), Some(DeadLetters | EndpointGone | EndpointFailing | CircuitOpen | OldestPending))
 }
 
-fn notices(overview: &Overview) -> Markup {
+fn notices(overview: &Overview) -> Html {
     let notices = Vec::from_iter(overview.problems.iter().filter(|problem| problem.severity == NOTICE));
     html! {
         @if !notices.is_empty() {
@@ -129,7 +129,7 @@ fn notices(overview: &Overview) -> Markup {
     }
 }
 
-fn problem_item(problem: &ProblemView) -> Markup {
+fn problem_item(problem: &ProblemView) -> Html {
     let description = html! {
         strong data-problem=(problem.kind) title=(problem.cause) {
             (ui::label(&problem.kind)) @if problem.count > 1 { " (" (problem.count) ")" }
@@ -139,7 +139,7 @@ fn problem_item(problem: &ProblemView) -> Markup {
     ui::issue(&problem.kind, if problem.severity == NOTICE { Tone::Warning } else { Tone::Bad }, description, html! {})
 }
 
-fn endpoint_problem(endpoint: &EndpointSummary, alerts: &[&AlertView]) -> Markup {
+fn endpoint_problem(endpoint: &EndpointSummary, alerts: &[&AlertView]) -> Html {
     let EndpointSummary { name, health: state, problems, pending, dead_letters, .. } = endpoint;
     let mut others = problems.clone();
     others.retain(|problem| problem.kind != Kind::DeadLetters.name());
@@ -161,7 +161,7 @@ fn endpoint_problem(endpoint: &EndpointSummary, alerts: &[&AlertView]) -> Markup
     ui::issue(name, health::tone(*state, problems), description, actions)
 }
 
-fn attention(problems: &[Markup]) -> Markup {
+fn attention(problems: &[Html]) -> Html {
     if problems.is_empty() {
         return ui::notice(Tone::Good, html! { strong { "Nothing needs attention." } });
     }
@@ -181,7 +181,7 @@ fn attention(problems: &[Markup]) -> Markup {
     ui::card("Needs attention", list)
 }
 
-fn endpoint_table(endpoints: &[EndpointSummary]) -> Markup {
+fn endpoint_table(endpoints: &[EndpointSummary]) -> Html {
     let rows = html! {
         @for endpoint in endpoints.iter().take(ENDPOINTS_SHOWN) {
             tr data-key=(endpoint.endpoint_id) {

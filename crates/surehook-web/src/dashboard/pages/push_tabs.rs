@@ -1,6 +1,6 @@
 //! The tabs and the menu that filter the list of pushes by the result of a build.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::pushes::build_list::BuildFilter;
 
 use super::ui::{self, Icon};
@@ -30,7 +30,7 @@ const UNLISTED: &[(&str, &str)] =
 /// The filters that stay when the state changes.
 const KEPT_FILTERS: [&str; 6] = ["endpoint", "repository", "ref", "commit", "since", "until"];
 
-pub(super) fn render(params: &Params, selected: &str) -> Markup {
+pub(super) fn render(params: &Params, selected: &str) -> Html {
     let current = |state: &str| (state == selected).then_some("true");
     let is_tab_selected = TABS.iter().any(|(state, _)| *state == selected);
 

@@ -1,7 +1,7 @@
 //! The list of pushes and pull requests with their results. Repository tokens can use it.
 
 use jiff::Timestamp;
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 use surehook_app::pushes::changes::ChangeView;
 use surehook_app::pushes::events::{EventQuery, EventView};
 use surehook_app::pushes::progress::{PushOutcome, PushResult};
@@ -19,7 +19,7 @@ pub(super) struct PushRow<'a> {
     pub(super) change: &'a ChangeView,
     pub(super) outcome: &'a PushOutcome,
     /// Shown below the result.
-    pub(super) extra: Markup,
+    pub(super) extra: Html,
 }
 
 pub(super) async fn list(visit: Visit) -> PageResult {
@@ -39,7 +39,7 @@ pub(super) async fn list(visit: Visit) -> PageResult {
 }
 
 /// The heading of the list, with the tabs that filter it by the result of a build. `state` is the applied filter.
-pub(super) fn screen(visit: &Visit, state: &str, actions: Markup) -> Screen {
+pub(super) fn screen(visit: &Visit, state: &str, actions: Html) -> Screen {
     let params = visit.params();
     // A repository token lists the builds of one repository at a time.
     let has_tabs = visit.is_admin() || params.has("repository");
@@ -49,15 +49,15 @@ pub(super) fn screen(visit: &Visit, state: &str, actions: Markup) -> Screen {
         .actions(html! { @if has_tabs { (push_tabs::render(params, state)) (actions) } })
 }
 
-pub(super) fn table(events: &[EventView]) -> Markup {
+pub(super) fn table(events: &[EventView]) -> Html {
     table_of_rows(html! { @for row in events.iter().filter_map(PushRow::of) { (row) } })
 }
 
-pub(super) fn table_of_rows(rows: Markup) -> Markup {
+pub(super) fn table_of_rows(rows: Html) -> Html {
     ui::table("Pushes", &["Push", "Result", "Pushed"], rows)
 }
 
-pub(super) fn badges(outcome: &PushOutcome) -> Markup {
+pub(super) fn badges(outcome: &PushOutcome) -> Html {
     html! {
         (ui::badge(style(&outcome.result).0, ui::label(&outcome.result.to_string())))
         @if outcome.is_rescued {
@@ -70,7 +70,7 @@ pub(super) fn badges(outcome: &PushOutcome) -> Markup {
 }
 
 /// The repository, ref, commit and author.
-pub(super) fn origin(repository: &str, change: &ChangeView) -> Markup {
+pub(super) fn origin(repository: &str, change: &ChangeView) -> Html {
     html! {
         bdi { (repository) } " "
         bdi.chip { (change.short_ref()) } " "
@@ -95,8 +95,8 @@ impl<'a> PushRow<'a> {
     }
 }
 
-impl Render for PushRow<'_> {
-    fn render(&self) -> Markup {
+impl ToHtml for PushRow<'_> {
+    fn append_html_to(&self, output: &mut Output) {
         let outcome = self.outcome;
         let (tone, icon) = style(&outcome.result);
         // The reasons for the other results are about the change, or name the build.
@@ -113,7 +113,7 @@ impl Render for PushRow<'_> {
         );
         let endpoint = outcome.endpoint.as_ref().filter(|_| is_about_endpoint);
         let own_build = outcome.target_url.as_ref().filter(|_| outcome.result != PushResult::Covered);
-        html! {
+        output.push(html! {
             tr.push data-key=(self.event_id) {
                 td {
                     div.change {
@@ -135,7 +135,7 @@ impl Render for PushRow<'_> {
                 }
                 td { (ui::time(self.pushed_at)) }
             }
-        }
+        });
     }
 }
 
@@ -159,7 +159,7 @@ fn style(result: &OpenEnum<PushResult>) -> (Tone, Icon) {
     }
 }
 
-pub(super) fn filter_fields(visit: &Visit) -> Markup {
+pub(super) fn filter_fields(visit: &Visit) -> Html {
     let params = visit.params();
     html! {
         (Field::new("repository", "Repository").input(params.text("repository")))

@@ -1,6 +1,6 @@
 //! Follows a remote, and shows and changes the upstream of a followed repository.
 
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 use surehook_app::forges::remotes::{
     self, FetchRemote, FollowRemote, RemoteAccess, RemoteHealth, RemoteQuery, RemoteView, SavedRemote, UpdateRemote,
 };
@@ -24,7 +24,7 @@ pub(super) fn routes() -> Routes {
 }
 
 /// The failing remotes, for the list of repositories.
-pub(super) async fn failures(visit: &Visit) -> Result<Markup, AppError> {
+pub(super) async fn failures(visit: &Visit) -> Result<Html, AppError> {
     let failing =
         remotes::list(visit.admin()?, RemoteQuery { failing: true }, PageRequest::first(FAILURES_LISTED_MAX)).await?;
     let rows = html! {
@@ -44,12 +44,12 @@ pub(super) async fn failures(visit: &Visit) -> Result<Markup, AppError> {
 }
 
 /// The upstream, for the page of a followed repository.
-pub(super) async fn upstream(visit: &Visit, name: &str) -> Result<Markup, AppError> {
+pub(super) async fn upstream(visit: &Visit, name: &str) -> Result<Html, AppError> {
     let remote = remotes::show(visit.admin()?, name).await?;
     let facts = ui::facts([
         ("Polls", status_badge(&remote)),
         ("Forge", html! { @if let Some(forge) = &remote.forge { a href=(links::forge(forge)) { (forge) } } }),
-        ("Interval", ui::duration(i64::from(remote.interval_s) * 1000).render()),
+        ("Interval", ui::duration(i64::from(remote.interval_s) * 1000).to_html()),
         ("Last success", ui::time(remote.last_success_at)),
         ("Last webhook", ui::time_or(remote.last_hook_at, "Never")),
     ]);
@@ -82,7 +82,7 @@ pub(super) async fn upstream(visit: &Visit, name: &str) -> Result<Markup, AppErr
     Ok(ui::card("Upstream", content))
 }
 
-pub(super) fn confirm_gone_button(visit: &Visit, name: &str) -> Markup {
+pub(super) fn confirm_gone_button(visit: &Visit, name: &str) -> Html {
     let question = format!("Was {name} deleted in the forge? Its alert ends, and its mirror is kept.");
     visit.danger_button(&format!("remotes/gone/{name}"), "Confirm deletion", &question)
 }
@@ -197,7 +197,7 @@ fn values(remote: &RemoteView) -> Params {
     values
 }
 
-pub(super) fn shared_fields(values: &Params) -> Markup {
+pub(super) fn shared_fields(values: &Params) -> Html {
     let url = values.text("url");
     let interval_s = values.optional("interval").unwrap_or_else(|| remotes::DEFAULT_INTERVAL_S.to_string());
     html! {
@@ -227,7 +227,7 @@ fn access(form: &Params) -> RemoteAccess {
     }
 }
 
-fn status_badge(remote: &RemoteView) -> Markup {
+fn status_badge(remote: &RemoteView) -> Html {
     let tone = match remote.status.known() {
         Some(RemoteHealth::Healthy) => Tone::Good,
         Some(RemoteHealth::Paused) => Tone::Neutral,

@@ -1,6 +1,6 @@
 //! Lists, creates and shows repositories.
 
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 use surehook_app::AppError;
 use surehook_app::endpoints::{Receivers, receivers_of};
 use surehook_app::health::HealthState;
@@ -112,7 +112,7 @@ async fn show(visit: Visit) -> PageResult {
     }))
 }
 
-async fn subscribers(visit: &Visit, repository: &RepositorySummary) -> Result<Markup, AppError> {
+async fn subscribers(visit: &Visit, repository: &RepositorySummary) -> Result<Html, AppError> {
     let Receivers { shown, total, selects_pushes, sends_pushes } =
         receivers_of(visit.admin()?, repository.repository_id, ENDPOINTS_SHOWN_MAX).await?;
     // Elsewhere, the Git server can send webhooks of its own.
@@ -124,7 +124,7 @@ async fn subscribers(visit: &Visit, repository: &RepositorySummary) -> Result<Ma
     })
 }
 
-pub(super) fn table(repositories: &[RepositorySummary]) -> Markup {
+pub(super) fn table(repositories: &[RepositorySummary]) -> Html {
     let rows = html! {
         @for repository in repositories {
             tr data-key=(repository.repository_id) {
@@ -146,7 +146,7 @@ pub(super) fn push_command(repository: &RepositoryDetails) -> String {
     format!("git push {} HEAD", shell_quote(&repository.clone_url))
 }
 
-fn push_instructions(repository: &RepositoryDetails) -> Markup {
+fn push_instructions(repository: &RepositoryDetails) -> Html {
     let steps = html! {
         @if repository.summary.origin == ListedOrigin::Hosted {
             p { "Add an endpoint and create a token. Then push, with the token as the password:" }
@@ -158,19 +158,19 @@ fn push_instructions(repository: &RepositoryDetails) -> Markup {
     ui::empty("Waiting for a push", steps)
 }
 
-fn details(repository: &RepositoryDetails) -> Markup {
+fn details(repository: &RepositoryDetails) -> Html {
     let RepositoryDetails { summary, clone_url, default_branch, public_read, protected_branches, .. } = repository;
     let protected = html! {
         @for pattern in protected_branches { code.chip { (pattern) } " " }
         @if protected_branches.is_empty() && summary.origin == ListedOrigin::Hosted { span.muted { "None" } }
     };
     let facts = ui::facts([
-        ("State", ui::label(&summary.state.to_string()).render()),
-        ("Origin", ui::label(&summary.origin.to_string()).render()),
-        ("Default branch", default_branch.as_deref().unwrap_or_default().render()),
-        ("Public read", if *public_read { "Yes, without a token" } else { "No" }.render()),
+        ("State", ui::label(&summary.state.to_string()).to_html()),
+        ("Origin", ui::label(&summary.origin.to_string()).to_html()),
+        ("Default branch", default_branch.as_deref().unwrap_or_default().to_html()),
+        ("Public read", if *public_read { "Yes, without a token" } else { "No" }.to_html()),
         ("Protected branches", protected),
-        ("Object format", summary.object_format.render()),
+        ("Object format", summary.object_format.to_html()),
         ("Added", ui::time(summary.created_at)),
     ]);
     html! { (ui::code(clone_url)) (facts) }

@@ -1,6 +1,6 @@
 //! Finds repositories, endpoints and events from one term. Repository tokens can use this page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::lookup::ids::Kind;
 use surehook_app::pushes::search::{NAMES_FOUND_MAX, NameMatches, SearchQuery};
 
@@ -37,7 +37,7 @@ pub(super) async fn show(visit: Visit) -> PageResult {
     }))
 }
 
-fn name_tables(names: &NameMatches, text: &str) -> Markup {
+fn name_tables(names: &NameMatches, text: &str) -> Html {
     let more = |shown: usize, path: &str, filter: &str| {
         let all = links::with_query(path, [(filter, text)]);
         html! { @if shown == NAMES_FOUND_MAX as usize { p { a href=(all) { "All matching " (path) } } } }

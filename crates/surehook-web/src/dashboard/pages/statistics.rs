@@ -1,7 +1,7 @@
 //! The key figures and charts, for all endpoints or for one.
 
 use jiff::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::AppError;
 use surehook_app::deliveries::statistics::{self, Bucket, Statistics, StatisticsQuery, StatisticsRange};
 use surehook_app::endpoints::EndpointRecord;
@@ -19,7 +19,7 @@ pub(super) struct Backlog {
     pub(super) dead_letters: i64,
 }
 
-pub(super) fn range_tabs(visit: &Visit) -> Markup {
+pub(super) fn range_tabs(visit: &Visit) -> Html {
     visit.tabs("range", &[("1h", "1 hour"), ("", "24 hours"), ("7d", "7 days"), ("30d", "30 days")])
 }
 
@@ -29,7 +29,7 @@ pub(super) async fn section(
     endpoint: Option<&EndpointRecord>,
     backlog: Backlog,
     only_alerts: bool,
-) -> Result<Markup, AppError> {
+) -> Result<Html, AppError> {
     let range = visit.params().typed("range")?.unwrap_or_default();
     let query = StatisticsQuery { range, endpoint: endpoint.map(|endpoint| endpoint.endpoint_id.to_string()) };
     let statistics = statistics::show(visit.admin()?, query).await?;
@@ -52,7 +52,7 @@ pub(super) async fn section(
 }
 
 /// Releases before 0.10.0 kept the statistics of webhooks for a week, so a month can be incomplete after an upgrade.
-fn start_of_records(Statistics { range, buckets, .. }: &Statistics) -> Markup {
+fn start_of_records(Statistics { range, buckets, .. }: &Statistics) -> Html {
     let is_recorded = |bucket: &Bucket| bucket.backlog.is_some() || bucket.outcomes.p50_ms.is_some();
     let first = buckets.iter().position(is_recorded).unwrap_or_default();
     html! {
@@ -62,7 +62,7 @@ fn start_of_records(Statistics { range, buckets, .. }: &Statistics) -> Markup {
     }
 }
 
-fn webhook_figures(Statistics { totals, .. }: &Statistics, backlog: &Backlog) -> Markup {
+fn webhook_figures(Statistics { totals, .. }: &Statistics, backlog: &Backlog) -> Html {
     let failures =
         html! { (ui::number(totals.failed_attempts)) " failed attempt" @if totals.failed_attempts != 1 { "s" } };
     let oldest = html! {
@@ -80,7 +80,7 @@ fn webhook_figures(Statistics { totals, .. }: &Statistics, backlog: &Backlog) ->
     }
 }
 
-fn charts(Statistics { range, buckets, .. }: &Statistics) -> Markup {
+fn charts(Statistics { range, buckets, .. }: &Statistics) -> Html {
     let series = |name, tone, value: fn(&Bucket) -> Option<i64>| Series {
         name,
         tone,

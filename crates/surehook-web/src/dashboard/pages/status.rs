@@ -1,6 +1,6 @@
 //! The words and colors by which every page shows states and pushes.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::deliveries::{DeliveryStatus, DeliveryView};
 use surehook_app::pushes::labels::{PushSummary, alert_kind};
 use surehook_app::pushes::progress::ProgressState;
@@ -26,7 +26,7 @@ pub(super) fn of_delivery(delivery: &DeliveryView) -> (Tone, &'static str) {
     }
 }
 
-pub(super) fn delivery_badge(delivery: &DeliveryView) -> Markup {
+pub(super) fn delivery_badge(delivery: &DeliveryView) -> Html {
     let (tone, word) = of_delivery(delivery);
     ui::badge(tone, ui::label(word))
 }
@@ -57,7 +57,7 @@ pub(super) fn title(source: &str, push: &PushSummary, event_type: &str) -> Strin
 }
 
 /// The repository, ref and commit, or the kind of an alert.
-pub(super) fn origin(repository: &str, push: &PushSummary) -> Markup {
+pub(super) fn origin(repository: &str, push: &PushSummary) -> Html {
     html! {
         span {
             @if let Some(kind) = alert_kind(repository) { (ui::label(&kind)) } @else { bdi { (repository) } }
@@ -68,6 +68,6 @@ pub(super) fn origin(repository: &str, push: &PushSummary) -> Markup {
 }
 
 /// The first cell of a row about an event. The whole row links to `path`.
-pub(super) fn event_cell(path: &str, repository: &str, push: &PushSummary, event_type: &str) -> Markup {
+pub(super) fn event_cell(path: &str, repository: &str, push: &PushSummary, event_type: &str) -> Html {
     html! { td { a.row-link href=(path) { (title(repository, push, event_type)) } small { (origin(repository, push)) } } }
 }

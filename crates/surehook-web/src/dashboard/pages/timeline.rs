@@ -1,6 +1,6 @@
 //! The history of a delivery, from its event through each attempt to the next step.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::deliveries::{AttemptView, DeliveryStatus, DeliveryView};
 use surehook_app::pushes::progress::EndpointProgress;
 use surehook_app::views::mask::Mask;
@@ -13,7 +13,7 @@ use super::{links, status};
 /// A long outage causes hundreds of attempts.
 const ATTEMPTS_SHOWN: usize = 50;
 
-pub(super) fn of_delivery(delivery: &DeliveryView, attempts: &[AttemptView], progress: &EndpointProgress) -> Markup {
+pub(super) fn of_delivery(delivery: &DeliveryView, attempts: &[AttemptView], progress: &EndpointProgress) -> Html {
     let (omitted, shown) = attempts.split_at(attempts.len().saturating_sub(ATTEMPTS_SHOWN));
     html! {
         ol.timeline {
@@ -30,7 +30,7 @@ pub(super) fn of_delivery(delivery: &DeliveryView, attempts: &[AttemptView], pro
     }
 }
 
-fn start(delivery: &DeliveryView) -> Markup {
+fn start(delivery: &DeliveryView) -> Html {
     let heading = html! {
         h3 { @if let Some(name) = delivery.push.short_ref() { "Pushed to " (name) } @else { "Event recorded" } }
         // A replay has its own, later time.
@@ -40,7 +40,7 @@ fn start(delivery: &DeliveryView) -> Markup {
     entry("event", Tone::Busy, Icon::Commit, heading, html! { a href=(links::event(delivery.event_id)) { (title) } })
 }
 
-fn attempt(attempt: &AttemptView, is_replay: bool, is_latest: bool) -> Markup {
+fn attempt(attempt: &AttemptView, is_replay: bool, is_latest: bool) -> Html {
     let tone = match attempt.ends.as_ref().and_then(surehook_app::OpenEnum::known) {
         Some(DeliveryStatus::Published) => Tone::Good,
         Some(DeliveryStatus::Failed) => Tone::Bad,
@@ -66,11 +66,11 @@ fn attempt(attempt: &AttemptView, is_replay: bool, is_latest: bool) -> Markup {
     entry(&attempt.started_at.to_string(), tone, tone.icon(), heading, content)
 }
 
-fn next_step(waiting: &EndpointProgress) -> Markup {
+fn next_step(waiting: &EndpointProgress) -> Html {
     let heading = html! { h3 { (ui::label(waiting.word())) } };
     entry("next", Tone::Neutral, Icon::Clock, heading, html! { p.muted { (waiting.detail) } })
 }
 
-fn entry(key: &str, tone: Tone, icon: Icon, heading: Markup, content: Markup) -> Markup {
+fn entry(key: &str, tone: Tone, icon: Icon, heading: Html, content: Html) -> Html {
     html! { li data-key=(key) { (ui::symbol(tone, icon)) div.stack { div.row { (heading) } (content) } } }
 }

@@ -1,6 +1,6 @@
 //! Lists, creates and revokes access tokens.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::access::tokens::{self, CreateToken, TokenView};
 
 use super::ui::{self, Field, Tone};
@@ -71,7 +71,7 @@ async fn revoke(visit: Visit) -> PageResult {
     Ok(visit.done("Revoked the token."))
 }
 
-fn row(visit: &Visit, token: &TokenView) -> Markup {
+fn row(visit: &Visit, token: &TokenView) -> Html {
     let name = token.note.as_deref().unwrap_or("Unnamed");
     let is_own = visit.caller().actor().token_id == Some(token.token_id);
     let consequence = if is_own { "You will be signed out." } else { "It stops working immediately." };

@@ -1,6 +1,6 @@
 //! The card of the heads that checks have found without a build. They have no event, so no list of pushes shows them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::builds::ExpectationState;
 use surehook_app::builds::unbuilt_heads::{HEADS_LISTED_MAX, UnbuiltHeadView};
 
@@ -10,7 +10,7 @@ use super::{Visit, builds, links};
 const TITLE: &str = "Found by the check of builds";
 
 /// Shows up to `shown` heads, and links to the others. Empty without heads.
-pub(super) fn card(visit: &Visit, heads: &[UnbuiltHeadView], shown: usize) -> Markup {
+pub(super) fn card(visit: &Visit, heads: &[UnbuiltHeadView], shown: usize) -> Html {
     if heads.is_empty() {
         return html! {};
     }
@@ -28,7 +28,7 @@ pub(super) fn card(visit: &Visit, heads: &[UnbuiltHeadView], shown: usize) -> Ma
     ui::card(TITLE, list)
 }
 
-fn item(visit: &Visit, head: &UnbuiltHeadView, names_endpoint: bool) -> Markup {
+fn item(visit: &Visit, head: &UnbuiltHeadView, names_endpoint: bool) -> Html {
     let is_missing = head.state == ExpectationState::Missing;
     let (tone, consequence) = match (is_missing, head.may_alert) {
         (false, _) => (Tone::Busy, " · alerts unless its build starts in time"),

@@ -1,6 +1,6 @@
 //! The watched directories on the repositories page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::AppError;
 use surehook_app::repositories::watches::{self, UnwatchDirectory, WatchView};
 
@@ -10,7 +10,7 @@ use super::{PageResult, Reply, Visit};
 const SKIPPED_SHOWN_MAX: usize = 5;
 
 /// Empty unless a directory is watched.
-pub(super) async fn section(visit: &Visit) -> Result<Markup, AppError> {
+pub(super) async fn section(visit: &Visit) -> Result<Html, AppError> {
     let watches = watches::list(visit.admin()?).await?;
     let rows = html! { @for watch in &watches { (row(visit, watch)) } };
     let table = ui::table("Watched directories", &["Directory", "State", "Repositories", "Actions"], rows);
@@ -26,7 +26,7 @@ pub(super) async fn unwatch(visit: Visit) -> PageResult {
     Ok(Reply::done("repositories", format!("Stopped watching {}.", ended.value.path), ended.warnings))
 }
 
-fn row(visit: &Visit, watch: &WatchView) -> Markup {
+fn row(visit: &Visit, watch: &WatchView) -> Html {
     let state = match (&watch.unavailable_reason, watch.skipped.len()) {
         (Some(_), _) => ui::badge(Tone::Bad, "Unavailable"),
         _ if watch.write_error.is_some() => ui::badge(Tone::Bad, "Unwritable"),

@@ -1,7 +1,7 @@
 //! Draws time series as SVG. Each bucket is one unit wide, and the plot is 100 units high.
 
 use jiff::Timestamp;
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 use surehook_app::deliveries::statistics::StatisticsRange;
 
 use super::{Tone, local_time, machine_time};
@@ -31,15 +31,15 @@ pub(crate) struct Series {
     pub(crate) values: Vec<Option<i64>>,
 }
 
-impl Render for Chart<'_> {
-    fn render(&self) -> Markup {
+impl ToHtml for Chart<'_> {
+    fn append_html_to(&self, output: &mut Output) {
         let width = self.starts.len();
         let peak = self.peak();
         let format = self.value_format;
         let top = axis_top(peak);
         let description = format!("{}, at most {}. Use the arrow keys to read values.", self.title, format(peak));
         let ticks = [self.starts.first(), self.starts.get(width / 2), self.starts.last()];
-        html! {
+        output.push(html! {
             figure.card.chart {
                 figcaption {
                     h2 { (self.title) }
@@ -66,7 +66,7 @@ impl Render for Chart<'_> {
                     @for tick in ticks.into_iter().flatten() { (local_time(*tick, self.time_format)) }
                 }
             }
-        }
+        });
     }
 }
 
@@ -112,7 +112,7 @@ fn bars(series: &Series, below: &[Series], top: i64) -> String {
     series.values.iter().enumerate().filter_map(bar).collect()
 }
 
-fn line(series: &Series, top: i64) -> Markup {
+fn line(series: &Series, top: i64) -> Html {
     let points: Vec<_> =
         series.values.iter().enumerate().filter_map(|(bucket, value)| Some((bucket, y((*value)?, top)))).collect();
     html! {

@@ -1,6 +1,6 @@
 //! Form controls with their labels and hints.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::AppError;
 
 /// Describes a control. Its name is also its id, and must be unique on the page.
@@ -41,19 +41,19 @@ impl<'a> Field<'a> {
         Self { error, ..self }
     }
 
-    pub(crate) fn input(self, value: &str) -> Markup {
+    pub(crate) fn input(self, value: &str) -> Html {
         self.typed_input("text", value)
     }
 
-    pub(crate) fn number(self, value: &str) -> Markup {
+    pub(crate) fn number(self, value: &str) -> Html {
         self.typed_input("number", value)
     }
 
-    pub(crate) fn password(self) -> Markup {
+    pub(crate) fn password(self) -> Html {
         self.typed_input("password", "")
     }
 
-    pub(crate) fn textarea(self, value: &str) -> Markup {
+    pub(crate) fn textarea(self, value: &str) -> Html {
         self.labeled(html! {
             textarea id=(self.name) name=(self.name) rows="3" placeholder=[self.example] required[self.is_required]
                 spellcheck="false" aria-describedby=[self.hint_id()] { (value) }
@@ -61,7 +61,7 @@ impl<'a> Field<'a> {
     }
 
     /// `options` are values and labels.
-    pub(crate) fn select(self, chosen: &str, options: &[(&str, &str)]) -> Markup {
+    pub(crate) fn select(self, chosen: &str, options: &[(&str, &str)]) -> Html {
         self.labeled(html! {
             select id=(self.name) name=(self.name) aria-describedby=[self.hint_id()] {
                 @for (value, label) in options { option value=(value) selected[*value == chosen] { (label) } }
@@ -69,7 +69,7 @@ impl<'a> Field<'a> {
         })
     }
 
-    pub(crate) fn checkbox(self, is_checked: bool) -> Markup {
+    pub(crate) fn checkbox(self, is_checked: bool) -> Html {
         html! {
             div.checkbox {
                 input type="checkbox" id=(self.name) name=(self.name) checked[is_checked]
@@ -80,7 +80,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    fn typed_input(self, kind: &str, value: &str) -> Markup {
+    fn typed_input(self, kind: &str, value: &str) -> Html {
         let list = (!self.suggestions.is_empty()).then(|| format!("{}-suggestions", self.name));
         let descriptions = Vec::from_iter(self.error.map(|_| "problem".to_owned()).into_iter().chain(self.hint_id()));
         let described_by = (!descriptions.is_empty()).then(|| descriptions.join(" "));
@@ -93,7 +93,7 @@ impl<'a> Field<'a> {
         })
     }
 
-    fn labeled(self, control: Markup) -> Markup {
+    fn labeled(self, control: Html) -> Html {
         html! {
             div.field {
                 label for=(self.name) { (self.label) }
@@ -104,7 +104,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    fn hint_text(self) -> Markup {
+    fn hint_text(self) -> Html {
         html! { @if let Some(hint) = self.hint { small id=[self.hint_id()] { (hint) } } }
     }
 

@@ -1,6 +1,6 @@
 //! Line icons on a grid of 16 by 16.
 
-use maud::{Markup, Render, html};
+use maud::{Output, ToHtml, html};
 
 /// A decoration. Text beside it carries the meaning.
 #[derive(Clone, Copy)]
@@ -27,8 +27,8 @@ pub(crate) enum Icon {
     Tray,
 }
 
-impl Render for Icon {
-    fn render(&self) -> Markup {
+impl ToHtml for Icon {
+    fn append_html_to(&self, output: &mut Output) {
         let outline = match self {
             Self::Alert => "M8 1.8 14.6 13.5H1.4ZM8 6.3v2.8M8 11.3v.1",
             Self::Bolt => "M9 1.5 3 9h4.5L7 14.5 13 7H8.5Z",
@@ -51,6 +51,6 @@ impl Render for Icon {
             Self::Theme => "M6.5 2A6.2 6.2 0 1 0 14 9.5 5.7 5.7 0 0 1 6.5 2Z",
             Self::Tray => "M1.8 9 4 3h8l2.2 6v4H1.8ZM1.8 9h3.7l1 1.5h3l1-1.5h3.7",
         };
-        html! { svg.icon viewBox="0 0 16 16" aria-hidden="true" { path d=(outline) {} } }
+        output.push(html! { svg.icon viewBox="0 0 16 16" aria-hidden="true" { path d=(outline) {} } });
     }
 }

@@ -6,7 +6,7 @@ mod field;
 mod icon;
 mod text;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use surehook_app::AppError;
 use surehook_app::wording::split_lead;
 use surehook_core::model::message::{Interface, Setting, Warning};
@@ -40,16 +40,16 @@ impl Tone {
     }
 }
 
-pub(super) fn card(title: &str, content: Markup) -> Markup {
+pub(super) fn card(title: &str, content: Html) -> Html {
     html! { section.card data-key=(title) { h2 { (title) } div.stack { (content) } } }
 }
 
 /// A card that is closed at first.
-pub(super) fn collapsed(title: &str, content: Markup) -> Markup {
+pub(super) fn collapsed(title: &str, content: Html) -> Html {
     html! { details.card data-key=(title) { summary { (title) } div.stack { (content) } } }
 }
 
-pub(super) fn table(label: &str, columns: &[&str], rows: Markup) -> Markup {
+pub(super) fn table(label: &str, columns: &[&str], rows: Html) -> Html {
     html! {
         div.table tabindex="0" {
             table aria-label=(label) {
@@ -60,19 +60,19 @@ pub(super) fn table(label: &str, columns: &[&str], rows: Markup) -> Markup {
     }
 }
 
-pub(super) fn badge(tone: Tone, text: impl Render) -> Markup {
+pub(super) fn badge(tone: Tone, text: impl ToHtml) -> Html {
     html! { span class={ "badge " (tone) } { (text) } }
 }
 
-pub(super) fn symbol(tone: Tone, icon: Icon) -> Markup {
+pub(super) fn symbol(tone: Tone, icon: Icon) -> Html {
     html! { span class={ "symbol " (tone) } { (icon) } }
 }
 
-pub(super) fn notice(tone: Tone, content: Markup) -> Markup {
+pub(super) fn notice(tone: Tone, content: Html) -> Html {
     html! { div class={ "notice " (tone) } { (tone.icon()) div.stack { (content) } } }
 }
 
-pub(super) fn warnings(warnings: &[String]) -> Markup {
+pub(super) fn warnings(warnings: &[String]) -> Html {
     html! { @for warning in warnings { (notice(Tone::Warning, prose(warning))) } }
 }
 
@@ -98,7 +98,7 @@ pub(super) fn or_at(field: &str) -> impl Fn(AppError) -> AppError {
 }
 
 /// `errors.js` moves it to its field.
-pub(super) fn problem(error: &AppError) -> Markup {
+pub(super) fn problem(error: &AppError) -> Html {
     let hint = error.hint.as_ref().map(|hint| hint.spell(Interface::Dashboard)).unwrap_or_default();
     let content = html! {
         strong { (masked(&error.message.spell(Interface::Dashboard))) }
@@ -108,23 +108,28 @@ pub(super) fn problem(error: &AppError) -> Markup {
 }
 
 /// Replaces a list that has no items.
-pub(super) fn empty(title: &str, next_step: Markup) -> Markup {
+pub(super) fn empty(title: &str, next_step: Html) -> Html {
     html! { div.empty { (symbol(Tone::Busy, Icon::Tray)) strong { (title) } (next_step) } }
 }
 
+/// maud does not lend out a fragment's text, so this copies it.
+pub(super) fn is_empty(fragment: &Html) -> bool {
+    fragment.clone().into_string().is_empty()
+}
+
 /// Names and values. Empty values are omitted.
-pub(super) fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, Markup)>) -> Markup {
+pub(super) fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, Html)>) -> Html {
     html! {
         dl.facts {
             @for (name, value) in facts {
-                @if !value.0.is_empty() { dt { (name) } dd data-key=(name) { (value) } }
+                @if !is_empty(&value) { dt { (name) } dd data-key=(name) { (value) } }
             }
         }
     }
 }
 
 /// A new secret, with instructions and a link onward.
-pub(super) fn secret(title: &str, value: &str, instructions: &str, next: &str) -> Markup {
+pub(super) fn secret(title: &str, value: &str, instructions: &str, next: &str) -> Html {
     let content = html! {
         p { strong { "Copy it now: it is shown only once. " } (instructions) }
         (code(value))
@@ -134,12 +139,12 @@ pub(super) fn secret(title: &str, value: &str, instructions: &str, next: &str) -
 }
 
 /// An item of a list with the class `issues`.
-pub(super) fn issue(key: &str, tone: Tone, description: Markup, actions: Markup) -> Markup {
+pub(super) fn issue(key: &str, tone: Tone, description: Html, actions: Html) -> Html {
     html! { li data-key=(key) { (symbol(tone, tone.icon())) div.stack { (description) } div.row { (actions) } } }
 }
 
 /// The first sentence about a problem. The others, and the steps to take, are folded.
-pub(super) fn problem_details(details: &str, steps: &[String]) -> Markup {
+pub(super) fn problem_details(details: &str, steps: &[String]) -> Html {
     let (lead, rest) = split_lead(details);
     let summary = match (rest.is_empty(), steps.is_empty()) {
         (true, true) => return prose(lead),
@@ -158,11 +163,11 @@ pub(super) fn problem_details(details: &str, steps: &[String]) -> Markup {
 }
 
 /// A request or response.
-pub(super) fn http_message(first_line: &str, headers: &[(String, String)], content: &str) -> Markup {
+pub(super) fn http_message(first_line: &str, headers: &[(String, String)], content: &str) -> Html {
     let head = headers.iter().fold(first_line.to_owned(), |head, (name, value)| format!("{head}\n{name}: {value}"));
     html! { (code(&head)) @if !content.is_empty() { (body(content)) } }
 }
 
-pub(super) fn figure(name: &str, value: impl Render, detail: impl Render) -> Markup {
+pub(super) fn figure(name: &str, value: impl ToHtml, detail: impl ToHtml) -> Html {
     html! { div.card { dt { (name) } dd { strong { (value) } small { (detail) } } } }
 }

@@ -1,7 +1,7 @@
 //! Formats times, numbers, messages and HTTP bodies.
 
 use jiff::Timestamp;
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 use surehook_app::views::mask::Mask;
 use surehook_core::model::json::Document;
 
@@ -9,16 +9,16 @@ use surehook_core::model::json::Document;
 const BODY_BYTES_MAX: usize = 128 * 1024;
 
 /// A time that the browser shows relative to now.
-pub(crate) fn time(at: Timestamp) -> Markup {
+pub(crate) fn time(at: Timestamp) -> Html {
     local_time(at, "")
 }
 
-pub(crate) fn time_or(at: Option<Timestamp>, otherwise: &str) -> Markup {
+pub(crate) fn time_or(at: Option<Timestamp>, otherwise: &str) -> Html {
     at.map_or_else(|| html! { span.muted { (otherwise) } }, time)
 }
 
 /// A time that the browser shows in its own zone, in one of the formats of `page.js`.
-pub(crate) fn local_time(at: Timestamp, format: &str) -> Markup {
+pub(crate) fn local_time(at: Timestamp, format: &str) -> Html {
     html! { time datetime=(machine_time(at)) data-format=(format) { (at.strftime("%b %-d %H:%M UTC")) } }
 }
 
@@ -45,14 +45,14 @@ pub(crate) fn label(identifier: &str) -> String {
 }
 
 /// Like [`with_code`], without the credentials in the message's URLs.
-pub(crate) fn masked(message: &str) -> Markup {
+pub(crate) fn masked(message: &str) -> Html {
     with_code(&Mask::Hide.text(message))
 }
 
 /// A message whose text between backticks is set as code.
-pub(crate) fn with_code(message: &str) -> Markup {
+pub(crate) fn with_code(message: &str) -> Html {
     if !message.matches('`').count().is_multiple_of(2) {
-        return message.render();
+        return message.to_html();
     }
     html! {
         @for (index, part) in message.split('`').enumerate() {
@@ -62,7 +62,7 @@ pub(crate) fn with_code(message: &str) -> Markup {
 }
 
 /// A message as a paragraph. A suggested command at its end is set as code.
-pub(crate) fn prose(message: &str) -> Markup {
+pub(crate) fn prose(message: &str) -> Html {
     match message.split_once(": surehook ") {
         Some((lead, arguments)) => html! { p { (masked(lead)) ": " code.chip { "surehook " (masked(arguments)) } } },
         None => html! { p { (masked(message)) } },
@@ -70,12 +70,12 @@ pub(crate) fn prose(message: &str) -> Markup {
 }
 
 /// Preformatted text with a button that copies it.
-pub(crate) fn code(text: &str) -> Markup {
+pub(crate) fn code(text: &str) -> Html {
     html! { div.code { pre tabindex="0" { (text) } button.quiet.needs-script type="button" { "Copy" } } }
 }
 
 /// A request or response body. JSON is indented.
-pub(crate) fn body(text: &str) -> Markup {
+pub(crate) fn body(text: &str) -> Html {
     let json = (text.len() <= BODY_BYTES_MAX).then(|| Document::parse(text.as_bytes()));
     let json = json.flatten().map(|value| format!("{value:#}"));
     let text = json.as_deref().unwrap_or(text);
@@ -98,7 +98,10 @@ mod tests {
 
     #[test]
     fn commands_in_backticks_are_set_as_code() {
-        assert_eq!(prose("Start `surehook serve` <now>.").0, "<p>Start <code>surehook serve</code> &lt;now&gt;.</p>");
-        assert_eq!(prose("The branch a`b is held.").0, "<p>The branch a`b is held.</p>");
+        assert_eq!(
+            prose("Start `surehook serve` <now>.").into_string(),
+            "<p>Start <code>surehook serve</code> &lt;now&gt;.</p>"
+        );
+        assert_eq!(prose("The branch a`b is held.").into_string(), "<p>The branch a`b is held.</p>");
     }
 }

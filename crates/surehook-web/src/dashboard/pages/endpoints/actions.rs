@@ -1,6 +1,6 @@
 //! Creates, changes, tests and removes endpoints.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::endpoints::kinds::APPLICATION_TYPES;
 use surehook_app::endpoints::probe::{self, TestAttempt, TestSubject};
 use surehook_app::endpoints::{self, CreateEndpoint, EndpointPatch, SavedEndpoint};
@@ -134,7 +134,7 @@ pub(super) async fn test(visit: Visit) -> PageResult {
     }))
 }
 
-fn exchange(attempt: &TestAttempt) -> Markup {
+fn exchange(attempt: &TestAttempt) -> Html {
     html! {
         (ui::card(&format!("Result after {} ms", attempt.duration_ms), html! {
             @if let Some(response) = &attempt.response {
@@ -151,14 +151,9 @@ fn exchange(attempt: &TestAttempt) -> Markup {
 }
 
 /// A generated secret is shown in the response itself, because the notices of a redirect are stored.
-fn result(
-    SavedEndpoint { detail, secret, .. }: SavedEndpoint,
-    title: &str,
-    instructions: &str,
-    report: Markup,
-) -> Reply {
+fn result(SavedEndpoint { detail, secret, .. }: SavedEndpoint, title: &str, instructions: &str, report: Html) -> Reply {
     let path = links::endpoint(detail.endpoint.record.endpoint_id);
-    if secret.is_none() && report.0.is_empty() {
+    if secret.is_none() && ui::is_empty(&report) {
         return Reply::done(path, format!("{title}."), detail.warnings);
     }
     Screen::new(title).show(html! {

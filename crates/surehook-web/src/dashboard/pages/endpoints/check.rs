@@ -1,6 +1,6 @@
 //! Shows how an endpoint's expected status compares with existing builds.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::endpoints::{self, EndpointRecord};
 use surehook_app::{App, builds};
 
@@ -15,7 +15,7 @@ pub(super) async fn show(visit: Visit) -> PageResult {
 }
 
 /// Runs the check. Empty if the endpoint expects no status, and only a warning if the check fails.
-pub(super) async fn report(app: &App, endpoint: &EndpointRecord) -> Markup {
+pub(super) async fn report(app: &App, endpoint: &EndpointRecord) -> Html {
     if endpoint.options.expect_status.is_none() {
         return html! {};
     }

@@ -1,6 +1,6 @@
 //! The checkboxes for the event types of a forge's format. Other formats accept any type, so they have a text field.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::AppError;
 use surehook_app::endpoints::alert_only;
 use surehook_capture::payload::formats::Format;
@@ -15,7 +15,7 @@ use crate::dashboard::ui::Field;
 const MARKER: &str = "has_event_checkboxes";
 
 /// The controls for the endpoint's format. A new endpoint has those of every format, and the style sheet shows one set.
-pub(super) fn controls(values: &Params) -> Markup {
+pub(super) fn controls(values: &Params) -> Html {
     let field = Field::new("event_types", "Event types")
         .hint("One type or glob per line, such as push or order.*. For all of an application's events, enter ?*");
     let text_field = field.textarea(values.text("event_types"));
@@ -50,7 +50,7 @@ pub(super) fn change(form: &Params, original: &Params) -> Result<Option<Vec<Stri
     Ok(Some(checked))
 }
 
-fn checkboxes(forge: ForgeKind, values: &Params) -> Markup {
+fn checkboxes(forge: ForgeKind, values: &Params) -> Html {
     let checked = initially_checked(forge, values);
     let is_prominent = |name: &String| {
         let is_ref_update = Relayed::new(forge, name, None).is_none();

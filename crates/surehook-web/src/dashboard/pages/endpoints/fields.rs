@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use surehook_app::AppError;
 use surehook_app::endpoints::{EndpointPatch, EndpointView};
@@ -204,14 +204,14 @@ fn statuses(lines: &[String]) -> Result<Vec<u16>, AppError> {
     lines.iter().map(|line| line.parse().map_err(|_| invalid(line))).collect()
 }
 
-pub(super) fn repository(values: &Params, scopes: &[String]) -> Markup {
+pub(super) fn repository(values: &Params, scopes: &[String]) -> Html {
     let field = Field::new("repository", "Repository")
         .hint("Names or globs, separated by commas, such as tools/ci, web/*, team/svc-*. Enter * for all. A leading ! excludes.");
     field.suggest(scopes).input(values.text("repository"))
 }
 
 /// Selects the events that an application publishes.
-pub(super) fn application() -> Markup {
+pub(super) fn application() -> Html {
     let scope = Field::new("repository", "Scope")
         .hint("A glob of aggregate names. Leave empty for all, or for OWNER/* if you enter an owner.");
     let types = Field::new("event_types", "Event types").hint("One per line. Leave empty for all.");
@@ -222,7 +222,7 @@ pub(super) fn application() -> Markup {
     }
 }
 
-pub(super) fn receiver(values: &Params, secret_hint: &str, needs_url: bool) -> Markup {
+pub(super) fn receiver(values: &Params, secret_hint: &str, needs_url: bool) -> Html {
     let url = Field::new("url", "URL").example("https://ci.example.com/github-webhook/");
     let url = if needs_url { url.required() } else { url };
     let private = Field::new("allow_private", "Allow private addresses")
@@ -235,13 +235,13 @@ pub(super) fn receiver(values: &Params, secret_hint: &str, needs_url: bool) -> M
     }
 }
 
-pub(super) fn owner(values: &Params) -> Markup {
+pub(super) fn owner(values: &Params) -> Html {
     let hint = "The customer who runs this receiver. An owner turns off the endpoint's alerts, also for missing builds, \
                 and cannot be changed or removed.";
     Field::new("owner", "Owner").hint(hint).input(values.text("owner"))
 }
 
-pub(super) fn filters(values: &Params) -> Markup {
+pub(super) fn filters(values: &Params) -> Html {
     let globs = |name, label, example| Field::new(name, label).example(example).textarea(values.text(name));
     let aggregate = Field::new("aggregate_id", "Aggregate id")
         .hint("Instead of a repository: the id under which your application publishes events.");
@@ -261,7 +261,7 @@ pub(super) fn filters(values: &Params) -> Markup {
     ui::collapsed("Filters", fields)
 }
 
-pub(super) fn builds(values: &Params) -> Markup {
+pub(super) fn builds(values: &Params) -> Html {
     let send = Field::new("send", "Send webhooks")
         .hint("To send only missing builds or none, the CI server keeps the forge's webhook. The last two are for deploy hooks. A new endpoint without a URL only alerts.");
     let fields = html! {
@@ -272,13 +272,13 @@ pub(super) fn builds(values: &Params) -> Markup {
     if values.has("expect_status") { ui::card("Builds", fields) } else { ui::collapsed("Builds", fields) }
 }
 
-pub(super) fn expected_status(value: &str) -> Markup {
+pub(super) fn expected_status(value: &str) -> Html {
     let context = Field::new("expect_status", "Expected status")
         .hint("A glob for the name of the CI's commit status; * matches any. Saving compares it with existing builds.");
     context.example("ci/*").input(value)
 }
 
-pub(super) fn build_rules(values: &Params) -> Markup {
+pub(super) fn build_rules(values: &Params) -> Html {
     let number = |name, label, hint| Field::new(name, label).hint(hint).number(values.text(name));
     let pull_requests = Field::new("expect_pull_requests", "Pull requests that need a build");
     let expected = Field::new("expect_builds", "Updates that need a build")
@@ -297,7 +297,7 @@ pub(super) fn build_rules(values: &Params) -> Markup {
     }
 }
 
-pub(super) fn request(values: &Params, has_template: bool) -> Markup {
+pub(super) fn request(values: &Params, has_template: bool) -> Html {
     let list = |name, label, hint| Field::new(name, label).hint(hint).textarea(values.text(name));
     let prefix = Field::new("signature_prefix", "X-Signature prefix");
     let second_secret = Field::new("secret_next", "Second secret").hint("Starts a rotation with a secret of your own.");
@@ -327,7 +327,7 @@ pub(super) fn request(values: &Params, has_template: bool) -> Markup {
     ui::collapsed("Request", fields)
 }
 
-pub(super) fn retries(values: &Params) -> Markup {
+pub(super) fn retries(values: &Params) -> Html {
     let number = |name, label, hint| Field::new(name, label).hint(hint).number(values.text(name));
     let checkbox = |name, label, hint| Field::new(name, label).hint(hint).checkbox(values.has(name));
     let statuses = Field::new("accept_statuses", "Accepted statuses").hint("Besides 2xx, one per line.");
@@ -374,7 +374,7 @@ mod tests {
             request(&values, true),
             owner(&values),
         ];
-        let form = sections.map(Markup::into_string).concat() + &retries(&values).into_string();
+        let form = sections.map(Html::into_string).concat() + &retries(&values).into_string();
         let schema = json!(EndpointPatch::schema());
         let mut missing: Vec<_> = schema["properties"].as_object().unwrap().keys().collect();
         missing.retain(|name| !form.contains(&format!("name=\"{name}\"")));
@@ -399,7 +399,7 @@ mod tests {
             owner(&values),
             crate::dashboard::pages::remotes::shared_fields(&values),
         ];
-        let forms = sections.map(Markup::into_string).concat();
+        let forms = sections.map(Html::into_string).concat();
         let lacks_field =
             |setting: &&Setting| setting.label().is_some_and(|label| !forms.contains(&format!("\">{label}</label>")));
         // The page that adds an endpoint renders these itself.

@@ -1,6 +1,6 @@
 //! The form that adds or edits an endpoint.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use surehook_app::endpoints::{EndpointView, alert_only};
 use surehook_app::forges::ForgeView;
 use surehook_app::repositories::{self, ListedOrigin, RepositoryQuery};
@@ -92,7 +92,7 @@ async fn is_for_local_repository(visit: &Visit) -> Result<bool, AppError> {
 }
 
 /// A forge has webhooks of its own, so the mode has no default, and the form appears only after it is chosen.
-fn beside_forge(visit: &Visit, forge: &ForgeView, scopes: &[String]) -> Markup {
+fn beside_forge(visit: &Visit, forge: &ForgeView, scopes: &[String]) -> Html {
     let given = visit.params();
     let chosen = MODES.into_iter().map(|(mode, ..)| mode).find(|mode| *mode == given.text("send"));
     let choices = html! {
@@ -114,7 +114,7 @@ fn beside_forge(visit: &Visit, forge: &ForgeView, scopes: &[String]) -> Markup {
     }
 }
 
-fn fields_of_mode(mode: &str, given: &Params, forge: &ForgeView, scopes: &[String]) -> Markup {
+fn fields_of_mode(mode: &str, given: &Params, forge: &ForgeView, scopes: &[String]) -> Html {
     let blank = Params::default();
     let sends = mode != "never";
     // A receiver of every webhook may be a chat or a deployment, which reports no status.
@@ -143,7 +143,7 @@ fn fields_of_mode(mode: &str, given: &Params, forge: &ForgeView, scopes: &[Strin
 }
 
 /// Links to the variants of the form. `chosen` has one value for each.
-fn purposes(chosen: [bool; 3]) -> Markup {
+fn purposes(chosen: [bool; 3]) -> Html {
     let variants = [("", "For pushes"), ("?events=on", "For an application"), ("?alerts=on", "For alerts")];
     html! {
         nav.tabs aria-label="Purpose" {

@@ -7,7 +7,7 @@ mod fields;
 mod form;
 
 use jiff::Timestamp;
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 use surehook_app::deliveries::{DeliveryQuery, DeliveryStatus, explain};
 use surehook_app::diagnosis::Action;
 use surehook_app::endpoints::{self, DeployedRefView, EndpointDetail, EndpointView};
@@ -42,11 +42,11 @@ pub(super) fn routes() -> Routes {
         .route("/-/endpoints/{id}/remove", action(actions::remove))
 }
 
-pub(super) fn dead_letters_link(name: &str) -> Markup {
+pub(super) fn dead_letters_link(name: &str) -> Html {
     html! { a.button href=(links::with_query("dead-letters", [("endpoint", name)])) { "Review dead letters" } }
 }
 
-pub(super) fn last_success(at: Option<Timestamp>, only_alerts: bool) -> Markup {
+pub(super) fn last_success(at: Option<Timestamp>, only_alerts: bool) -> Html {
     ui::time_or(at, if only_alerts { "Only alerts" } else { "Never" })
 }
 
@@ -119,7 +119,7 @@ async fn show(visit: Visit) -> PageResult {
     }))
 }
 
-fn deployments(refs: &[DeployedRefView]) -> Markup {
+fn deployments(refs: &[DeployedRefView]) -> Html {
     let rows = html! {
         @for deployed in refs {
             tr {
@@ -133,7 +133,7 @@ fn deployments(refs: &[DeployedRefView]) -> Markup {
     ui::card("Deployments", ui::table("Deployments", &["Ref", "Last sent", "Accepted", "Ahead"], rows))
 }
 
-async fn latest_pushes(visit: &Visit, endpoint: &EndpointView) -> Result<Markup, AppError> {
+async fn latest_pushes(visit: &Visit, endpoint: &EndpointView) -> Result<Html, AppError> {
     let name = endpoint.record.name.as_str();
     let query = BuildQuery { endpoint: Some(name.to_owned()), ..BuildQuery::default() };
     let latest = visit.caller().builds(query, PageRequest::first(LATEST_SHOWN)).await?.items;
@@ -149,7 +149,7 @@ async fn latest_pushes(visit: &Visit, endpoint: &EndpointView) -> Result<Markup,
     })
 }
 
-async fn latest_deliveries(visit: &Visit, endpoint: &EndpointView) -> Result<Markup, AppError> {
+async fn latest_deliveries(visit: &Visit, endpoint: &EndpointView) -> Result<Html, AppError> {
     let id = endpoint.record.endpoint_id.to_string();
     let query = DeliveryQuery { endpoint: Some(id.clone()), ..DeliveryQuery::default() };
     let latest = visit.caller().deliveries(query, PageRequest::first(LATEST_SHOWN)).await?.items;
@@ -166,7 +166,7 @@ async fn latest_deliveries(visit: &Visit, endpoint: &EndpointView) -> Result<Mar
 }
 
 /// Diagnoses the delivery at the front of a stalled queue.
-async fn delay(visit: &Visit, endpoint: &EndpointView) -> Result<Markup, AppError> {
+async fn delay(visit: &Visit, endpoint: &EndpointView) -> Result<Html, AppError> {
     if !matches!(endpoint.health, HealthState::Blocked | HealthState::Failing | HealthState::Delayed) {
         return Ok(html! {});
     }
@@ -183,7 +183,7 @@ async fn delay(visit: &Visit, endpoint: &EndpointView) -> Result<Markup, AppErro
     Ok(diagnosis::panel(visit, health::tone(endpoint.health, &endpoint.problems), &explanation.diagnosis))
 }
 
-fn problems(endpoint: &EndpointView) -> Markup {
+fn problems(endpoint: &EndpointView) -> Html {
     let tone = health::tone(endpoint.health, &endpoint.problems);
     // The diagnosis and the notices below say more about these.
     let is_explained = |problem: &HealthProblem| {
@@ -213,11 +213,11 @@ fn problems(endpoint: &EndpointView) -> Markup {
     }
 }
 
-pub(super) fn table(endpoints: &[EndpointView]) -> Markup {
+pub(super) fn table(endpoints: &[EndpointView]) -> Html {
     table_of(&Vec::from_iter(endpoints.iter().map(row)))
 }
 
-fn table_of(rows: &[Markup]) -> Markup {
+fn table_of(rows: &[Html]) -> Html {
     ui::table(
         "Endpoints",
         &["Endpoint", "Health", "Receives", "Format", "Pending", "Dead letters", "Last success"],
@@ -225,7 +225,7 @@ fn table_of(rows: &[Markup]) -> Markup {
     )
 }
 
-fn row(endpoint: &EndpointView) -> Markup {
+fn row(endpoint: &EndpointView) -> Html {
     let record = &endpoint.record;
     html! {
         tr data-key=(record.endpoint_id) {
@@ -244,7 +244,7 @@ fn row(endpoint: &EndpointView) -> Markup {
     }
 }
 
-fn scope_summary(scopes: &[String]) -> Markup {
+fn scope_summary(scopes: &[String]) -> Html {
     let (shown, others) = scopes.split_at(scopes.len().min(3));
     html! {
         @for scope in shown { code.chip { (scope) } " " }
@@ -252,7 +252,7 @@ fn scope_summary(scopes: &[String]) -> Markup {
     }
 }
 
-fn controls(visit: &Visit, endpoint: &EndpointView) -> Markup {
+fn controls(visit: &Visit, endpoint: &EndpointView) -> Html {
     let path = links::endpoint(endpoint.record.endpoint_id);
     let is_paused = endpoint.health == HealthState::Paused;
     let verb = if is_paused { "resume" } else { "pause" };
@@ -270,15 +270,15 @@ fn controls(visit: &Visit, endpoint: &EndpointView) -> Markup {
     }
 }
 
-fn settings(endpoint: &EndpointView) -> Markup {
+fn settings(endpoint: &EndpointView) -> Html {
     let EndpointView { record, filter, .. } = endpoint;
     let chips = |items: &[String]| html! { @for item in items { code.chip { (item) } " " } };
-    let about_requests = |value: Markup| html! { @if !record.url.is_empty() { (value) } };
+    let about_requests = |value: Html| html! { @if !record.url.is_empty() { (value) } };
     ui::facts([
         ("Owner", chips(record.options.owner.as_slice())),
         ("Alerts", html! { @if record.options.owner.is_some() { "Off, because it has an owner" } }),
         ("Receives", chips(&endpoint.scopes())),
-        ("Format", record.format.render()),
+        ("Format", record.format.to_html()),
         ("Event types", chips(record.event_types.as_deref().unwrap_or_default())),
         ("Branches", chips(&filter.branches)),
         ("Tags", chips(&filter.tags)),
@@ -308,14 +308,14 @@ fn settings(endpoint: &EndpointView) -> Markup {
             "Client certificate",
             html! { @if let Some(found) = &record.options.client_certificate { (found.to_string()) } },
         ),
-        ("Order", about_requests(if record.options.ordered { "Per repository" } else { "Any" }.render())),
-        ("Timeout", about_requests(ui::duration(record.options.timeout_ms.into()).render())),
-        ("Retry period", about_requests(span_words(record.options.max_age_s.unsigned_abs().into()).render())),
-        ("Rejection limit", about_requests(record.options.max_attempts.render())),
+        ("Order", about_requests(if record.options.ordered { "Per repository" } else { "Any" }.to_html())),
+        ("Timeout", about_requests(ui::duration(record.options.timeout_ms.into()).to_html())),
+        ("Retry period", about_requests(span_words(record.options.max_age_s.unsigned_abs().into()).to_html())),
+        ("Rejection limit", about_requests(record.options.max_attempts.to_html())),
     ])
 }
 
-fn rotation(visit: &Visit, EndpointView { record, .. }: &EndpointView) -> Markup {
+fn rotation(visit: &Visit, EndpointView { record, .. }: &EndpointView) -> Html {
     let path = links::endpoint(record.endpoint_id);
     let question = "Stop signing with the old secret? The receiver must have the new one.";
     html! {
