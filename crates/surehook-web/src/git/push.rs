@@ -330,14 +330,19 @@ impl Push {
 
         let path = self.granted.repository.path.clone();
         let all_exist = surehook_core::blocking::run(move || {
-            let opened = surehook_git::open_options().open(path);
-            opened.map(|repository| deleted.iter().all(|id| repository.has_object(id).unwrap_or(false)))
+            let repository = surehook_git::open_options().open(path)?;
+            for id in deleted {
+                if !repository.has_object(id)? {
+                    return Ok(false);
+                }
+            }
+            gix::Result::Ok(true)
         });
         match all_exist.await {
             Ok(Ok(true)) => Ok(()),
             Ok(Ok(false)) => Err(BodyFault::BlindDeletion),
-            Ok(Err(error)) => Err(self.unrecorded("the repository cannot be opened", &error)),
-            Err(error) => Err(self.unrecorded("the repository cannot be opened", &error)),
+            Ok(Err(error)) => Err(self.unrecorded("the repository cannot be read", &error)),
+            Err(error) => Err(self.unrecorded("the repository cannot be read", &error)),
         }
     }
 

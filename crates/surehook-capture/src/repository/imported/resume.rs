@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
 
 use gix::ObjectId;
 use surehook_git::imported::{Hook, ImportedRepository};
@@ -162,10 +163,13 @@ impl Importer<'_> {
     /// Whether `found` has an object that a ref of `row` last pointed at. An empty history fits any repository.
     async fn shares_history(&self, row: &Repository, found: &ImportedRepository) -> Result<bool, ImportError> {
         let values = self.captured_values(row).await?;
-        let opened = surehook_git::open_options().open(&found.path);
-        let has_any =
-            |repository: gix::Repository| values.values().any(|id| repository.has_object(id).unwrap_or(false));
-        Ok(values.is_empty() || opened.is_ok_and(has_any))
+        if values.is_empty() {
+            return Ok(true);
+        }
+
+        // A repository that cannot be read must not be taken for another one: it would lose its endpoints for good.
+        let has_any = read_as_owner(found, move |path| has_any_object(path, values.values()));
+        Ok(has_any.await?)
     }
 
     /// The last captured value of each existing ref.
@@ -180,11 +184,30 @@ impl Importer<'_> {
 }
 
 async fn read_baseline(found: &ImportedRepository) -> Result<Cursors, CaptureError> {
-    let path = found.path.clone();
     let kind = found.object_format;
-    let read = move || Owner::read(&path, || snapshot::baseline(&path, kind)).map_err(|error| error.to_string())?;
-    let refs = surehook_core::blocking::run(read).await.map_err(|error| CaptureError::Broken(error.to_string()))?;
-    refs.map_err(CaptureError::Unavailable)
+    read_as_owner(found, move |path| snapshot::baseline(path, kind)).await
+}
+
+async fn read_as_owner<T: Send + 'static>(
+    found: &ImportedRepository,
+    read: impl FnOnce(&Path) -> Result<T, String> + Send + 'static,
+) -> Result<T, CaptureError> {
+    let path = found.path.clone();
+    let read = move || Owner::read(&path, || read(&path)).map_err(|error| error.to_string())?;
+    let result = surehook_core::blocking::run(read).await.map_err(|error| CaptureError::Broken(error.to_string()))?;
+    result.map_err(CaptureError::Unavailable)
+}
+
+/// Blocking.
+fn has_any_object<'a>(git_dir: &Path, ids: impl Iterator<Item = &'a ObjectId>) -> Result<bool, String> {
+    let unreadable = |error| format!("cannot read the objects of {}: {error}", git_dir.display());
+    let repository = surehook_git::open_options().open(git_dir).map_err(unreadable)?;
+    for id in ids {
+        if repository.has_object(id).map_err(unreadable)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn count_changes(before: &BTreeMap<Vec<u8>, ObjectId>, now: &Cursors) -> usize {

@@ -38,6 +38,7 @@ impl<'r> OpenObjects<'r> {
 }
 
 impl MirrorObjects for OpenObjects<'_> {
+    /// An object that cannot be read counts as missing, so that it is downloaded again.
     fn contains(&self, id: ObjectId) -> bool {
         self.is_valid(id) && self.repository.has_object(id).unwrap_or(false)
     }

@@ -81,3 +81,24 @@ async fn a_failed_reimport_can_be_repeated() {
     std::fs::remove_file(broken).unwrap();
     assert_eq!(test.world.json(&["repo", "import", &path])["resumed"], true);
 }
+
+#[tokio::test]
+async fn a_repository_with_an_unreadable_index_is_not_taken_for_another() {
+    let test = Fixture::new().await;
+    let path = test.import().await;
+    test.push(&path).await;
+    let id = test.webhook(1).await["repository"]["id"].clone();
+    test.world.run(&["repo", "detach", "app"]);
+    test.world.git.at(&path).ok(["repack", "-a", "-d", "-q"]).await;
+
+    let files = std::fs::read_dir(format!("{path}/objects/pack")).unwrap();
+    let index = files.map(|file| file.unwrap().path()).find(|file| file.extension().unwrap() == "idx").unwrap();
+    let intact = index.with_extension("intact");
+    std::fs::rename(&index, &intact).unwrap();
+    std::fs::write(&index, "damaged").unwrap();
+    let import = ["repo", "import", &path, "--name", "renamed"];
+    assert_contains(&test.stderr(1, &import), "cannot read the objects");
+
+    std::fs::rename(&intact, &index).unwrap();
+    assert_eq!(test.world.json(&import)["repository_id"], id);
+}
