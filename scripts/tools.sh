@@ -65,10 +65,17 @@ conda_tools() (
     echo "$prefix/bin"
 )
 
-# shared_pip: installs pip once for each version of Python, and prints its path. A copy in every virtual environment
-# would take seconds each.
+# python_directory: prints the directory for this version of Python, because a virtual environment works with no other.
+python_directory() (
+    version=$(python3 --version) || exit 1
+    directory=$tools/python-${version#Python }
+    mkdir -p "$directory" && echo "$directory"
+)
+
+# shared_pip PYTHON_DIRECTORY: installs pip once, and prints its path. A copy in every virtual environment would take
+# seconds each.
 shared_pip() (
-    prefix=$tools/pip-$(python3 --version | cut -d ' ' -f 2)
+    prefix=$1/pip
     lock_tool pip
     if [ ! -e "$prefix/.installed" ]; then
         python3 -m venv "$prefix" >&2 || exit 1
@@ -78,20 +85,25 @@ shared_pip() (
 )
 
 # python_tools NAME REQUIREMENT...: installs Python packages in a virtual environment, and prints its bin directory.
-# Reuses the environment until the requirements or the version of Python change.
+# Reuses the environment until the requirements change.
 python_tools() (
-    prefix=$tools/$1
+    directory=$(python_directory) || exit 1
+    prefix=$directory/$1
     lock_tool "$1"
     shift
-    contents="$(python3 --version) $*"
-    if [ "$(cat "$prefix/.installed" 2>/dev/null)" != "$contents" ]; then
-        pip=$(shared_pip) || exit 1
+    if [ "$(cat "$prefix/.installed" 2>/dev/null)" != "$*" ]; then
+        pip=$(shared_pip "$directory") || exit 1
         python3 -m venv --clear --without-pip "$prefix" >&2 || exit 1
         "$pip" --python "$prefix/bin/python" install --quiet --disable-pip-version-check "$@" >&2 || exit 1
-        echo "$contents" >"$prefix/.installed"
+        echo "$*" >"$prefix/.installed"
     fi
     echo "$prefix/bin"
 )
+
+# have_python: whether Python is new enough for the tests, and can create virtual environments.
+have_python() {
+    python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null
+}
 
 # npm_package NAME@VERSION: unpacks one npm package once, without its dependencies, and prints its directory.
 npm_package() (
