@@ -220,7 +220,12 @@ impl Installation {
         self.until(case, "heartbeat after the repair", || self.monitor.requests().len() > sent).await;
         if !case.page.is_empty() {
             self.until(case, "resolution", || self.incidents(from).iter().all(|(_, is_resolved)| *is_resolved)).await;
-            assert_eq!(self.incidents(from).len(), 1, "{}: {:#?}", case.dependency, self.incidents(from));
+            let mut incidents = self.incidents(from);
+            if case.dependency == "keys" {
+                // The worker's polls fail too. That pages if it is noticed before the self-check's third failure.
+                incidents.retain(|(page, _)| page["kind"] != "worker_stuck");
+            }
+            assert_eq!(incidents.len(), 1, "{}: {incidents:#?}", case.dependency);
         }
     }
 }
