@@ -67,8 +67,8 @@ conda_tools() (
 
 # python_directory: prints the directory for this version of Python, because a virtual environment works with no other.
 python_directory() (
-    version=$(python3 --version) || exit 1
-    directory=$tools/python-${version#Python }
+    python_version=$(python3 --version) || exit 1
+    directory=$tools/python-${python_version#Python }
     mkdir -p "$directory" && echo "$directory"
 )
 
