@@ -22,8 +22,6 @@ use crate::world::{DEADLINE, Running};
 const CLIENTS: usize = 4;
 /// The owner removes stale locks after this many kills.
 const KILLS_BETWEEN_CLEANUPS: usize = 5;
-/// Enough to make a capture a suspect, which then runs apart from the startup.
-const SUSPECT_CRASHES: u64 = 2;
 /// Programs that may be killed, if their command line names this test's directory.
 const VICTIMS: [&str; 4] = ["git", "ssh", "sshd", "sh"];
 
@@ -129,7 +127,7 @@ async fn kill_random_process(state: &Storm, server: &mut Running, rng: &mut Seed
     if rng.one_in(3) {
         server.signal("KILL");
         server.ended().await;
-        prevent_suspension(state).await;
+        state.fixture.world.prevent_suspension().await;
         *server = state.fixture.world.serve();
         return "server";
     }
@@ -147,17 +145,6 @@ async fn kill_random_process(state: &Storm, server: &mut Running, rng: &mut Seed
     // It may have ended by itself.
     let _ = Pid::from_raw(process).map(|pid| kill_process(pid, Signal::KILL));
     if is_client { "client side" } else { "repository side" }
-}
-
-/// On a slow machine, five kills in a row can hit one capture. That is a crash loop, which rightly suspends it.
-async fn prevent_suspension(state: &Storm) {
-    let world = &state.fixture.world;
-    let id: String = world.sql.query_one("SELECT repository_id::text FROM repositories", &[]).await.unwrap().get(0);
-    // The marker's length counts the crashes.
-    let marker = std::fs::File::options().write(true).open(world.data().join(format!("repositories/.capture-{id}")));
-    if let Ok(marker) = marker {
-        marker.set_len(marker.metadata().unwrap().len().min(SUSPECT_CRASHES)).unwrap();
-    }
 }
 
 /// The processes whose command line names this test's directory, and whether each is on the client's side.

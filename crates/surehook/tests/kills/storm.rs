@@ -185,6 +185,7 @@ async fn kill_and_restart(
         let _ = Pid::from_raw(process.cast_signed()).map(|pid| kill_process(pid, Signal::KILL));
     }
     server.ended().await;
+    world.prevent_suspension().await;
     let server = world.serve();
     state.address.lock().unwrap().clone_from(&server.address);
     server
