@@ -87,7 +87,8 @@ step_lint_scripts() {
     fi
     if bin=$(python_tools mypy mypy==2.5.0 types-psutil==7.2.2.20261223 "$(cat examples/python/requirements.txt)" \
         "$(cat examples/verify/python/requirements.txt)"); then
-        "$bin/mypy" --strict examples/python examples/verify/python scripts/schema benches/*.py deploy/*.py packaging/*.py
+        "$bin/mypy" --strict examples/python examples/verify/python scripts/schema scripts/*.py benches/*.py deploy/*.py \
+            packaging/*.py
         "$bin/mypy" --strict scripts/reference
         "$bin/mypy" --strict scripts/site
         "$bin/mypy" --strict tests/failover/drill.py
