@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 use crate::AppError;
 
 /// The oldest release whose processes keep working on this release's schema.
-const PREVIOUS_RELEASE: &str = "0.11.0";
+const PREVIOUS_RELEASE: &str = "0.12.0";
 /// Most migrations end sooner, and never need a second connection.
 const BLOCKER_CHECK_DELAY: Duration = Duration::from_secs(3);
 /// Shorter than one attempt of a migration to get its locks. Between attempts, nothing blocks it.

@@ -254,14 +254,14 @@ async fn only_running_processes_from_before_the_previous_release_have_a_warning(
     let workers = "
         INSERT INTO outbox_workers (worker_id, node, version, heartbeat_at)
         SELECT gen_random_uuid(), node, version, now() + age::interval
-          FROM (VALUES ('a', NULL, '1 h'), ('b', '0.10.0', '1 h'), ('c', '0.11.0', '1 h'), ('d', '0.12.0', '1 h'),
+          FROM (VALUES ('a', NULL, '1 h'), ('b', '0.11.0', '1 h'), ('c', '0.12.0', '1 h'), ('d', '0.13.0', '1 h'),
                        ('e', '0.9.0', '-1 h')) AS given (node, version, age)";
     installation.execute(workers).await;
     let subjects = async |migration_time| {
         let warnings = installation.warnings(migration_time).await;
         Vec::from_iter(warnings.iter().map(|warning| warning.split(',').next().unwrap().to_owned()))
     };
-    assert_eq!(subjects(Duration::ZERO).await, ["a runs surehook 0.2.0 or earlier", "b runs surehook 0.10.0"]);
+    assert_eq!(subjects(Duration::ZERO).await, ["a runs surehook 0.2.0 or earlier", "b runs surehook 0.11.0"]);
     let after_a_long_migration = subjects(Duration::from_secs(7200)).await;
     assert_eq!(after_a_long_migration[2..], ["e runs surehook 0.9.0"]);
 }
