@@ -17,7 +17,7 @@ import rows
 import scenario_1
 from comparison import differences
 from conversions import CONVERSIONS
-from corrections import NEW_DOCTOR_FAILURE, corrected, corrected_listings, in_order_of_delivery, unmasked
+from corrections import NEW_DOCTOR_FAILURE, corrected, corrected_listings, current_command, in_order_of_delivery
 from fixture import Fixture
 from installation import Installation, concurrently, http, wait_for
 from scenario_1 import git_url
@@ -171,13 +171,22 @@ class SinceFormat1:
                 self.assert_listing_is_the_same(line)
 
     def assert_listing_is_the_same(self, line: str) -> None:
-        self.assert_contains(self.site.cli(unmasked(line)), self.listing(line), line)
+        self.assert_contains(self.site.cli(current_command(self.number, line)), self.listing(line), line)
 
     def listing(self, line: str) -> Any:
         if line != "event list":
             return self.listings[line]
         positions = json.loads(self.site.sql("SELECT json_object_agg(event_id, position_in_call) FROM outbox_events"))
         return in_order_of_delivery(self.listings[line], positions)
+
+    def is_current_format(self) -> bool:
+        """Whether the build has no other migrations or functions than this format, as just after a release."""
+        if self.number < formats.numbers()[-1]:
+            return False
+        history = "SELECT component, text_hash FROM surehook_migrations ORDER BY 1, 2"
+        with Installation(os.environ["SUREHOOK_BINARY"]) as new_site:
+            new_site.migrate()
+            return new_site.sql(history) == self.site.sql(history)
 
     def assert_only_migrate_upgrades(self, before: rows.Tables) -> None:
         site = self.site
@@ -197,7 +206,8 @@ class SinceFormat1:
     def assert_rows_survive(self, check_listings: Callable[[], None] = lambda: None) -> None:
         self.fixture.load()
         before = rows.read(self.site)
-        self.assert_only_migrate_upgrades(before)
+        if not self.is_current_format():
+            self.assert_only_migrate_upgrades(before)
         self.site.migrate()
         check_listings()
         comparison = rows.Comparison(before, rows.read(self.site), CONVERSIONS)
@@ -268,4 +278,4 @@ class SinceFormat1:
             for row in expected:
                 if "next_attempt_at" in row and row["delivery_id"] in waiting:
                     row["next_attempt_at"] = None
-            self.assert_contains(self.site.cli(unmasked(line)), expected, line)
+            self.assert_contains(self.site.cli(current_command(self.number, line)), expected, line)

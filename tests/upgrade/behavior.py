@@ -112,6 +112,7 @@ class Normalizer:
         text = UUID.sub(lambda found: found[0] if uuid.UUID(found[0]) in self.stored_ids else "<new id>", text)
         text = re.sub(r"(surehook[/-])\d+\.\d+\.\d+", r"\1<version>", text)
         text = re.sub(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)?", self.date, text)
+        text = re.sub(r"\b\d{16}\b", self.unix_microseconds, text)
         return re.sub(r"\b\d{10}\b", self.unix_time, text)
 
     def date(self, found):
@@ -119,7 +120,14 @@ class Normalizer:
 
     def unix_time(self, found):
         """The result must be a number, because it can be outside a JSON string."""
-        return "-1" if self.since_s <= int(found[0]) <= time.time() + RECENT_S else found[0]
+        return "-1" if self.is_recent(int(found[0])) else found[0]
+
+    def unix_microseconds(self, found: re.Match[str]) -> str:
+        """X-Event-Order follows the time of its event."""
+        return "-1" if self.is_recent(int(found[0]) / 1e6) else found[0]
+
+    def is_recent(self, unix_time_s: float) -> bool:
+        return self.since_s <= unix_time_s <= time.time() + RECENT_S
 
 
 def signatures(request):

@@ -52,12 +52,6 @@ def name_the_forge_account(results):
             replace_text(body, "surehook pushed", f"{login} pushed")
 
 
-def link_to_the_runbook(results):
-    """Alerts linked to a page that only forwarded to the runbook."""
-    for alert in objects_with("runbook", results):
-        replace_text(alert, r"^docs/operating\b", "docs/runbook")
-
-
 def escape_data_that_was_marked_safe(results: dict[str, Any]) -> None:
     """With the setting `all`, which kept the rendering of 0.2.0, an event's data could add fields to a body."""
     escaped_bodies = {
@@ -83,7 +77,6 @@ def exempt_own_text_that_is_marked_safe(results: dict[str, Any]) -> None:
 CORRECTIONS = {
     show_pull_requests: (2,),
     name_the_forge_account: (3,),
-    link_to_the_runbook: (11,),
     escape_data_that_was_marked_safe: (2, 11),
     exempt_own_text_that_is_marked_safe: (3,),
 }
@@ -184,6 +177,7 @@ def in_order_of_delivery(events: list[dict[str, Any]], positions: dict[str, int]
     return [event for _, batch in batches for event in sorted(batch, key=lambda event: -positions[event["event_id"]])]
 
 
-def unmasked(line: str) -> str:
-    """The command that prints what `line` printed up to 0.11.0, whose JSON showed the credentials of endpoints."""
-    return f"{line} --reveal" if line.startswith(("endpoint ", "delivery ", "dlq ")) else line
+def current_command(number: int, line: str) -> str:
+    """The command that prints what `line` printed for a format. Up to 0.11.0, JSON showed the credentials of endpoints."""
+    showed_credentials = number <= 11 and line.startswith(("endpoint ", "delivery ", "dlq "))
+    return f"{line} --reveal" if showed_credentials else line

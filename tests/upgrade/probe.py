@@ -18,13 +18,14 @@ import scenario_8
 import scenario_9
 import scenario_10
 import scenario_11
-from installation import concurrently, http, wait_for
+import scenario_12
+from installation import Installation, concurrently, http, wait_for
 from scenario import SERVE
 from scenario_1 import SECRET, add_endpoint, git_url
 
 PULL_REQUEST_HEAD = "e" * 40
 # One has a detached repository, and one is disabled. The others select only failures, or withhold their webhooks.
-UNREACHED_ENDPOINTS = {"orphaned", "departed", "notices", "cautious", "trial-builds", "watching"}
+UNREACHED_ENDPOINTS = {"orphaned", "departed", "notices", "cautious", "trial-builds", "watching", "preview"}
 UNREACHED_ENDPOINTS |= {*scenario_2.FAILING, *scenario_6.WITHHOLDING}
 # Each release with templates has its own meaning of `| safe`.
 SAFE_TEMPLATES = {
@@ -67,6 +68,11 @@ def add_cases(site, number):
         add_endpoint(site, "rescuing", "--repo imported --expect-status ci/* --expect-within 1s --send if-missing")
     if number >= 7:
         add_endpoint(site, "unproven", "--repo imported --expect-status ci/* --expect-within 1s --expect-builds usual")
+
+
+def unreached_endpoints(site: Installation) -> set[str]:
+    """The endpoint that a customer has added has a URL outside the test."""
+    return UNREACHED_ENDPOINTS | {site.credentials["own endpoint"]}
 
 
 def wait_for_deliveries(site):
@@ -151,6 +157,8 @@ class Probe:
             steps.append(partial(self.push_and_fetch, scenario_10.UNSTARTED))
         if self.number >= 11:
             steps.append(partial(self.push_hosted, scenario_11.PLAIN))
+        if self.number >= 12:
+            steps += [self.deploy_branch, self.deploy_tag]
         return steps
 
     def push(self, url, name, options=()):
@@ -159,7 +167,7 @@ class Probe:
         return self.site.push(url, "main", f"probe/{name}", options, self.date)
 
     def push_hosted(self, name):
-        self.push(git_url(self.site, self.address, name, "admin"), name)
+        return self.push(git_url(self.site, self.address, name, "admin"), name)
 
     def push_on_disk(self, name, options=()):
         return self.push(self.site.root / f"{name}.git", name, options)
@@ -227,6 +235,20 @@ class Probe:
         self.push_on_disk(name)
         self.site.cli(f"repo fetch {name}")
 
+    def deploy_branch(self) -> None:
+        """The push follows a rollback."""
+        site, name = self.site, scenario_12.DEPLOYED
+        commit = self.push_hosted(name)
+        scenario_2.wait_for_push(site, commit)
+        scenario_3.report(site, self.address, name, commit, "success")
+        for hook in ("production", "staging"):
+            scenario_12.wait_for_deployment(site, hook, commit)
+
+    def deploy_tag(self) -> None:
+        commit = scenario_12.push_passing_tag(self.site, self.address, "v3.0.0", self.date)
+        for hook in ("publishing", "packaging"):
+            scenario_12.wait_for_deployment(self.site, hook, commit)
+
     def publish(self):
         self.site.sql("""SELECT outbox_enqueue('OrderPaid', 'order-1', '{"order":  2, "by": "é"}')""")
         if self.number >= 2:
@@ -245,3 +267,5 @@ class Probe:
             scenario_9.publish_release(self.site, "probed")
         if self.number >= 11:
             scenario_11.publish_note(self.site, 3)
+        if self.number >= 12:
+            scenario_12.publish_order(self.site, 3)

@@ -76,7 +76,8 @@ def record_behavior(binary, number):
         fixture = Fixture(number, site)
         results = behavior.observe(fixture, root)
         stored = {endpoint["name"] for endpoint in site.cli("endpoint list")}
-        unreached = stored - probe.UNREACHED_ENDPOINTS - {request["endpoint"] for request in site.receiver.requests}
+        reached = {request["endpoint"] for request in site.receiver.requests}
+        unreached = stored - probe.unreached_endpoints(site) - reached
         assert not unreached, f"the probe sends nothing to {unreached}"
     recordings.write(number, recordings.BEHAVIOR, {"root": root, "results": results})
     for earlier in formats.numbers()[:-1]:

@@ -21,6 +21,7 @@ import formats
 import incidents
 import scenario_2
 import scenario_3
+import scenario_12
 from installation import TIMEOUT_S, Installation, http, wait_for
 from receiver import GIT_TOKEN, GIT_USER
 from scenario import SERVE
@@ -35,10 +36,11 @@ LOCAL = ("ci/app", "imported", "watched/app")
 FETCHED = ("mirror", "acme/app")
 API_ROUTES = (*scenario_2.API_LISTS, *scenario_3.API_LISTS, "alerts", "endpoints", "events", "deliveries", "overview")
 PAGES = (*scenario_2.PAGES, *scenario_3.PAGES)
-# Its body is the same with every value of --template-safe.
 TEMPLATE = '{% set push %}{"after": "{{ after }}"}{% endset %}{{ push | safe }}'
 # These endpoints expect a build of each push to ci/app. The second has no URL.
-CHECKING = ("template", "watching")
+CHECKING = ("template", "watching", "production")
+# The `--send` of the deploy hooks of ci/app.
+DEPLOY_HOOKS = {"staging": "latest", "production": "if-passed --expect-status ci/*"}
 
 
 class Balancer:
@@ -164,11 +166,10 @@ class Clients:
 
     def publish(self, number):
         """It also repeats an earlier event, whose key can be from before the migration."""
-        is_migrated = self.site.sql("SELECT to_regproc('outbox_publish_json') IS NOT NULL") == "t"
-        function, text = ("outbox_publish_json", "a\0b") if is_migrated else ("outbox_publish", "")
         for each in (number, number // 2):
-            payload = json.dumps({"number": each, "text": text})
-            self.site.sql(f"SELECT {function}('Counted', 'counter', '{payload}', idempotency_key => 'key-{each}')")
+            payload = json.dumps({"number": each, "text": "a\0b"})
+            arguments = f"'Counted', 'counter', '{payload}', idempotency_key => 'key-{each}'"
+            self.site.sql(f"SELECT outbox_publish_json({arguments})")
         time.sleep(PAUSE_S)
 
     def read(self, _number):
@@ -205,7 +206,7 @@ def set_up(site, address):
     scenario_3.create_upstream(site, "acme/app", is_empty=True)
     (site.root / "forge-token").write_text(forge.TOKEN)
     access = f"--url {site.receiver.url} --token-file forge-token --interval 1h"
-    connection = site.cli(f"forge add acme --kind github --org acme {access} --push-body-from mirror")
+    connection = site.cli(f"forge add acme --kind github --org acme {access}")
     site.credentials["acme hook id"] = connection["hook_url"].rpartition("/")[2]
     site.credentials["acme hook secret"] = connection["hook_secret"]
     with site.receiver.forge.edit() as state:
@@ -213,11 +214,13 @@ def set_up(site, address):
 
     add_endpoint(site, "healthy", "--repo * --event-type push")
     (site.root / "template").write_text(TEMPLATE)
-    add_endpoint(site, "template", "--repo ci/app --template-file template --template-safe all --expect-status ci/*")
+    add_endpoint(site, "template", "--repo ci/app --template-file template --expect-status ci/*")
     site.cli("endpoint add watching --repo ci/app --expect-status *")
+    for name, send in DEPLOY_HOOKS.items():
+        add_endpoint(site, name, f"--repo ci/app --send {send}")
     add_endpoint(site, "relay", "--repo acme/* --format github --event-type pull_request")
     add_endpoint(site, "counter", "--aggregate counter")
-    wait_for_deadline(site, "watching")
+    wait_for_deadline(site, "production")
 
 
 def upgrade(site, new_binary):
@@ -256,7 +259,7 @@ def check_webhooks(site, clients):
     for commits in clients.commits.values():
         scenario_2.wait_for_push(site, commits[-1])
     site.wait_for_rows(0, "outbox_staged_events")
-    unsent = (*incidents.ENDPOINTS, "watching")
+    unsent = (*incidents.ENDPOINTS, *DEPLOY_HOOKS, "watching")
     site.wait_for_rows(0, f"outbox_status WHERE status <> 'published' AND endpoint_name NOT IN {unsent}")
 
     for name, commits in clients.commits.items():
@@ -274,6 +277,15 @@ def check_webhooks(site, clients):
     assert set(ids.values()) == {1}, "a webhook was repeated, although the release stopped gracefully"
 
 
+def check_deployments(site: Installation, clients: Clients) -> None:
+    """A deploy hook may miss any push but the last, and never gets an older one after a newer one."""
+    commits = clients.commits["ci/app"]
+    for name in DEPLOY_HOOKS:
+        scenario_12.wait_for_deployment(site, name, commits[-1])
+        sent = scenario_12.deployed_commits(site, name)
+        assert sent == [commit for commit in commits if commit in sent], name
+
+
 def check_health(site, clients):
     site.wait_for_rows(len(CHECKING) * len(clients.commits["ci/app"]), "expected_builds WHERE state = 'finished'")
     assert [alert for alert in site.cli("alert list --all") if alert["name"] not in incidents.ENDPOINTS] == []
@@ -289,6 +301,7 @@ def main(released_binary, new_binary):
         site.start_receiver()
         shutil.copy(formats.CONFIG, site.root)
         clients = upgrade(site, new_binary)
+        check_deployments(site, clients)
         check_webhooks(site, clients)
         check_health(site, clients)
         print(f"{len(site.receiver.requests)} webhooks arrived once and in order")

@@ -7,7 +7,11 @@ from installation import DATABASES, Installation
 
 # The start of the SQL comment of an object that remains only for processes of the previous release.
 UNUSED = re.compile(r"(Internal\. )?Unused(\.| since)")
-MIGRATIONS = "SELECT format('sql migration %s %s %s', component, name, text_hash) FROM surehook_migrations"
+# The history also has an entry for each release's functions, which the next release may change.
+MIGRATIONS = """
+SELECT format('sql migration %s %s %s', component, name, text_hash) FROM surehook_migrations
+ WHERE NOT starts_with(name, 'functions ')
+"""
 # A function has a line for each number of arguments that it takes, so a parameter can gain a default, but not lose it.
 CATALOG = """
 SELECT json_build_array(

@@ -18,6 +18,7 @@ import scenario_8
 import scenario_9
 import scenario_10
 import scenario_11
+import scenario_12
 from base_checks import SIGNATURE_HEADERS, STABLE_HEADERS, SinceFormat1
 from installation import concurrently, http, wait_for
 from scenario import SERVE
@@ -491,6 +492,88 @@ class SinceFormat11(SinceFormat10):
         self.assertEqual(self.site.sql(f"{partitions} = 'outbox_deliveries'::regclass AND {is_readable}"), "1")
 
 
+class SinceFormat12(SinceFormat11):
+    # The fixture has this on purpose.
+    known_problems = SinceFormat11.known_problems | {"deployment_held"}
+
+    def repository_checks(self) -> list[Callable[[str], None]]:
+        added = [
+            self.assert_branch_deployments_continue,
+            self.assert_tag_deployments_continue,
+            self.assert_held_deployment_can_pass,
+            self.assert_customer_manages_its_endpoints,
+            self.assert_view_grant_shows_no_code,
+        ]
+        return [*super().repository_checks(), *added]
+
+    def assert_branch_deployments_continue(self, address: str) -> None:
+        site, name = self.site, scenario_12.DEPLOYED
+        good, failed, building = (site.credentials[f"{kind} commit"] for kind in ("good", "failed", "building"))
+        deployed = {each["ref"]: each["commit"] for each in site.cli("endpoint show production")["deployed_refs"]}
+        self.assertEqual(deployed, {"refs/heads/main": good, "refs/heads/failing": None, "refs/heads/building": None})
+
+        # A rerun of the commit that was rolled back does not deploy it again.
+        scenario_3.report(site, address, name, site.credentials["bad commit"], "success")
+        for commit in (failed, building):
+            scenario_3.report(site, address, name, commit, "success")
+            scenario_12.wait_for_deployment(site, "production", commit)
+
+        self.clone(git_url(site, address, name, "admin"), f"work-{name}")
+        fixed = scenario_12.push_and_report(site, address, "main", "success")
+        for hook in ("production", "staging"):
+            scenario_12.wait_for_deployment(site, hook, fixed)
+        scenario_12.roll_back(site, "production", good)
+        scenario_12.wait_for_deployment(site, "production", good)
+
+        self.assertEqual(scenario_12.deployed_commits(site, "production"), [failed, building, fixed, good])
+        self.assertEqual(scenario_12.deployed_commits(site, "staging"), [site.credentials["develop commit"], fixed])
+
+    def assert_tag_deployments_continue(self, address: str) -> None:
+        site = self.site
+        lower = scenario_12.push_passing_tag(site, address, "v1.2.0")
+        scenario_12.wait_for_decision(site, "publishing", lower, "superseded")
+        higher = scenario_12.push_passing_tag(site, address, "v2.1.0")
+        for hook in ("publishing", "packaging"):
+            scenario_12.wait_for_deployment(site, hook, higher)
+        self.assertEqual(scenario_12.deployed_commits(site, "publishing"), [higher])
+        self.assertEqual(scenario_12.deployed_commits(site, "packaging")[0], site.credentials["v1.0.0 commit"])
+
+    def assert_held_deployment_can_pass(self, address: str) -> None:
+        site, commit = self.site, self.site.credentials["preview commit"]
+        self.assertEqual(scenario_12.deployed_commits(site, "preview"), [])
+        scenario_3.report(site, address, scenario_12.RELEASED, commit, "success")
+        scenario_12.wait_for_deployment(site, "preview", commit)
+        site.wait_for_rows(0, scenario_12.HELD_ALERT)
+
+    def assert_customer_manages_its_endpoints(self, address: str) -> None:
+        site, refused = self.site, self.site.credentials["refused order request"]
+        scenario_12.change_as_customer(site, address, f"deliveries/{refused['headers']['x-webhook-id']}/redeliver")
+        self.assert_arrives_again(refused)
+        [repeated] = self.arrivals(scenario_12.CUSTOMER, refused["body"])
+        for header in ("x-event-time", "x-event-order"):
+            self.assertEqual(repeated["headers"][header], refused["headers"][header])
+
+        # The token keeps its event types and its owner.
+        def status_of_adding(event_type: str) -> int:
+            body = {"name": "added", "settings": scenario_12.OWN_SETTINGS | {"event_types": [event_type]}}
+            return scenario_12.post_as_customer(site, address, "endpoints", body)[0]
+
+        self.assertEqual([status_of_adding("invoice.never"), status_of_adding("order.never")], [403, 201])
+        self.assertEqual(scenario_12.post_as_customer(site, address, "endpoints/customer/pause")[0], 404)
+
+        # The rotation's day has passed.
+        own = f"endpoint show {site.credentials['own endpoint']}"
+        wait_for("the end of the rotation", lambda: not site.cli(own)["rotating_secret"])
+
+    def assert_view_grant_shows_no_code(self, address: str) -> None:
+        site, name = self.site, scenario_12.DEPLOYED
+        headers = {"Authorization": f"Bearer {site.credentials['viewing']}"}
+        status, body, _ = http(f"http://{address}/api/v1/events?repository={name}", headers=headers)
+        self.assertEqual(status, 200, body)
+        self.assertIn(site.credentials["good commit"], body)
+        self.assertNotEqual(site.attempt("git", "ls-remote", git_url(site, address, name, "viewing")).returncode, 0)
+
+
 class Format1(OnlyFormat1, SinceFormat1, unittest.TestCase):
     number = 1
 
@@ -535,7 +618,12 @@ class Format11(SinceFormat11, unittest.TestCase):
     number = 11
 
 
-FORMATS = (Format1, Format2, Format3, Format4, Format5, Format6, Format7, Format8, Format9, Format10, Format11)
+class Format12(SinceFormat12, unittest.TestCase):
+    number = 12
+
+
+FORMATS = (Format1, Format2, Format3, Format4, Format5, Format6, Format7, Format8, Format9, Format10)
+FORMATS += (Format11, Format12)
 # Both compare every row. The first also compares the listings, each of which starts the binary.
 ROWS_AND_LISTINGS, ROWS = "test_migrations_keep_every_row", "check_rows_survive"
 DATA_CHECKS = (ROWS, "check_stored_data_survives", "check_backup_data_survives")
