@@ -101,20 +101,6 @@ impl World {
         points
     }
 
-    /// Lowers each repository's count of crashes. Call it between a random kill and the restart: on a slow machine, five
-    /// kills in a row can hit one capture. That is a crash loop, which rightly suspends it.
-    pub(crate) async fn prevent_suspension(&self) {
-        /// Enough to make a capture a suspect, which then runs apart from the startup.
-        const SUSPECT_CRASHES: u64 = 2;
-        for row in self.sql.query("SELECT repository_id::text FROM repositories", &[]).await.unwrap() {
-            let path = self.data().join(format!("repositories/.capture-{}", row.get::<_, &str>(0)));
-            // The marker's length counts the crashes.
-            if let Ok(marker) = std::fs::File::options().write(true).open(path) {
-                marker.set_len(marker.metadata().unwrap().len().min(SUSPECT_CRASHES)).unwrap();
-            }
-        }
-    }
-
     /// Changes a field of the product's `Timings` in the commands started from now on.
     pub(crate) fn set_timing(&mut self, name: &str, value: Duration) {
         let current = self.environment.iter().rfind(|(variable, _)| *variable == "TEST_TIMINGS");

@@ -17,6 +17,7 @@ use surehook_testkit::try_eventually;
 use tokio::sync::{RwLock, RwLockReadGuard};
 
 use super::support::Fixture;
+use crate::kills::suspensions::{confirm_suspended, leave_crash_loop, until_suspended};
 use crate::world::{DEADLINE, Running};
 
 const CLIENTS: usize = 4;
@@ -75,8 +76,12 @@ async fn storm(kills: usize) {
     let killing = async {
         let mut killed = BTreeMap::<&str, usize>::new();
         for n in 1..=kills {
+            confirm_suspended(&state.fixture.world).await;
             let victim = kill_random_process(&state, &mut server, &mut rng).await;
             *killed.entry(victim).or_default() += 1;
+            if n == kills / 2 {
+                suspend_capture(&state, &mut server).await;
+            }
             if n % KILLS_BETWEEN_CLEANUPS == 0 {
                 clean_up(&state, &mut rng).await;
             }
@@ -105,6 +110,7 @@ async fn until_consistent(state: &Storm) {
     let refs = ledger::refs(&bare).await;
     let mut reason = String::new();
     let consistent = try_eventually(DEADLINE, async || {
+        confirm_suspended(&state.fixture.world).await;
         let updates = ledger::events(&state.fixture.world.sql, "storm").await;
         match ledger::disagreement(&path, &refs, &updates, &state.tries.lock().unwrap()) {
             None => Some(()),
@@ -118,6 +124,16 @@ async fn until_consistent(state: &Storm) {
     assert!(consistent.is_some(), "{reason}\n{}", state.fixture.world.log_tail());
 }
 
+/// Kills the server as the last crash of a loop. Returns when the next one has suspended the capture.
+async fn suspend_capture(state: &Storm, server: &mut Running) {
+    let world = &state.fixture.world;
+    server.signal("KILL");
+    server.ended().await;
+    leave_crash_loop(world, "storm").await;
+    *server = world.serve();
+    until_suspended(world, "storm").await;
+}
+
 /// At a random moment, kills the server or a process of a push.
 async fn kill_random_process(state: &Storm, server: &mut Running, rng: &mut SeededRng) -> &'static str {
     let longest = Duration::from_millis(10 + rng.below(300));
@@ -127,7 +143,6 @@ async fn kill_random_process(state: &Storm, server: &mut Running, rng: &mut Seed
     if rng.one_in(3) {
         server.signal("KILL");
         server.ended().await;
-        state.fixture.world.prevent_suspension().await;
         *server = state.fixture.world.serve();
         return "server";
     }

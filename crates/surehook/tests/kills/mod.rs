@@ -4,3 +4,4 @@
 //! `SUREHOOK_SEED` repeats the random choices, but not the timing.
 
 mod storm;
+pub(crate) mod suspensions;

@@ -15,6 +15,7 @@ use surehook_testkit::rng::SeededRng;
 use surehook_testkit::{eventually, try_eventually};
 use tokio::sync::RwLockReadGuard;
 
+use super::suspensions::{confirm_suspended, leave_crash_loop, until_suspended};
 use crate::world::{DEADLINE, Running, World, block_on, descendants, script};
 
 const REPOSITORIES: [&str; 2] = ["left", "right"];
@@ -126,12 +127,24 @@ async fn storm(kills: usize) {
             // Also when this panics, the clients must come to their end.
             let _ends = StopOnDrop(&state.over);
             block_on(async {
-                for _ in 0..kills {
-                    server = kill_and_restart(&world, server, &state, &receiver, &mut rng).await;
+                for n in 1..=kills {
+                    kill(&world, server, &state, &receiver, &mut rng).await;
+                    let is_crash_loop = n == kills / 2;
+                    if is_crash_loop {
+                        leave_crash_loop(&world, REPOSITORIES[0]).await;
+                    }
+                    server = world.serve();
+                    state.address.lock().unwrap().clone_from(&server.address);
+                    if is_crash_loop {
+                        until_suspended(&world, REPOSITORIES[0]).await;
+                    }
                 }
                 // On a slow machine too few pushes may have succeeded, so the clients continue after the kills.
-                let through = || state.succeeded.load(Ordering::SeqCst);
-                eventually(DEADLINE, async || (through() > kills / 4).then_some(())).await;
+                eventually(DEADLINE, async || {
+                    confirm_suspended(&world).await;
+                    (state.succeeded.load(Ordering::SeqCst) > kills / 4).then_some(())
+                })
+                .await;
                 server
             })
         })
@@ -156,14 +169,8 @@ impl Drop for StopOnDrop<'_> {
     }
 }
 
-/// Kills the server at a random moment and starts the next one.
-async fn kill_and_restart(
-    world: &World,
-    mut server: Running,
-    state: &Storm,
-    receiver: &Receiver,
-    rng: &mut SeededRng,
-) -> Running {
+/// Kills the server at a random moment.
+async fn kill(world: &World, mut server: Running, state: &Storm, receiver: &Receiver, rng: &mut SeededRng) {
     // Wait for a number of pushes or requests, which scales with the machine's speed, or for a random time, which is
     // sometimes long enough for a takeover.
     let counted = rng.below(4);
@@ -178,6 +185,8 @@ async fn kill_and_restart(
     // After a long time without anything to count it is time to kill all the same.
     let longest = if counted < 3 { Duration::from_secs(10) } else { time };
     let _ = try_eventually(longest, async || (happened() >= enough).then_some(())).await;
+    confirm_suspended(world).await;
+
     let tree = if rng.one_in(2) { descendants(server.id()) } else { Vec::new() };
     server.signal("KILL");
     for process in tree {
@@ -185,10 +194,6 @@ async fn kill_and_restart(
         let _ = Pid::from_raw(process.cast_signed()).map(|pid| kill_process(pid, Signal::KILL));
     }
     server.ended().await;
-    world.prevent_suspension().await;
-    let server = world.serve();
-    state.address.lock().unwrap().clone_from(&server.address);
-    server
 }
 
 /// When everything has come to rest: transitions are events, and events have arrived.
@@ -205,11 +210,14 @@ async fn compare(world: &World, receiver: &Receiver, tries: &[PushLog; 2]) {
     world.drained().await;
     let suspects = replay_the_suspects(world).await;
     let mut reason = String::new();
-    let agreed = try_eventually(DEADLINE, async || match discrepancy(world, receiver, tries, &suspects).await {
-        None => Some(()),
-        Some(found) => {
-            reason = found;
-            None
+    let agreed = try_eventually(DEADLINE, async || {
+        confirm_suspended(world).await;
+        match discrepancy(world, receiver, tries, &suspects).await {
+            None => Some(()),
+            Some(found) => {
+                reason = found;
+                None
+            }
         }
     })
     .await;
