@@ -34,10 +34,8 @@ pub struct Actor {
     /// For an owner token, the owner whose endpoints and deliveries it can read.
     pub owner: Option<String>,
     /// Whether an owner token can also change them.
-    #[serde(default)]
     pub manage: bool,
     /// The event types that it can then select.
-    #[serde(default)]
     pub event_types: Vec<String>,
     pub channel: Channel,
 }

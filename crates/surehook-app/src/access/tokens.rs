@@ -62,18 +62,14 @@ row_view! {
         /// The repositories that it can only read.
         pub read: Vec<String>,
         /// The repositories whose results it can view, without their code or the payloads of their events.
-        #[serde(default)]
         pub view: Vec<String>,
         /// The repositories whose commit statuses it can report.
-        #[serde(default)]
         pub status: Vec<String>,
         /// The owner whose endpoints and deliveries it can read.
         pub owner: Option<String>,
         /// Whether it can also change that owner's endpoints, and send their deliveries again.
-        #[serde(default)]
         pub manage: bool,
         /// The event types that it can then select.
-        #[serde(default)]
         pub event_types: Vec<String>,
         pub created_at: Timestamp,
         /// Updated at most once a minute.

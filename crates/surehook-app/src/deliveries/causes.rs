@@ -18,7 +18,6 @@ pub struct CauseGroup {
     pub endpoint_id: Uuid,
     pub endpoint_name: String,
     /// If so, the dead letters can only be dismissed.
-    #[serde(default)]
     pub is_endpoint_removed: bool,
     /// The class of failure, such as `http_500` or `timeout`.
     pub cause: String,

@@ -51,7 +51,6 @@ pub struct DeliveryExplanation {
     /// The transaction that has locked the lane of a pending delivery.
     pub blocked_by: Option<LockHolder>,
     /// The build that the endpoint expects of it. The diagnosis includes it.
-    #[serde(default)]
     pub build: Option<DeliveryBuild>,
     pub diagnosis: Diagnosis,
     /// The diagnosis as sentences.

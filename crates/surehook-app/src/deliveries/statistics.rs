@@ -52,21 +52,17 @@ pub struct Statistics {
     pub bucket_s: i32,
     /// The outcomes of all buckets together.
     pub totals: Outcomes,
-    #[serde(default)]
     pub builds: BuildCounts,
     pub build_start: BuildStarts,
     /// Oldest first, without gaps. The last one is still in progress.
     pub buckets: Vec<Bucket>,
     /// `builds` over time, oldest first, without gaps. For 7 and 30 days, a bucket is a day in UTC. The first one begins
     /// with the range, and is shorter.
-    #[serde(default)]
     pub build_buckets: Vec<BuildBucket>,
     /// `builds` for each repository and endpoint, with the most losses first. At most 1,000 entries.
-    #[serde(default)]
     pub builds_by_repository: Vec<RepositoryBuilds>,
     /// The time of the oldest finished build, if that is more than a bucket after the start of the range. Earlier builds
     /// have then passed the retention period, or none was expected.
-    #[serde(default)]
     pub builds_stored_since: Option<Timestamp>,
 }
 

@@ -40,10 +40,8 @@ row_view! {
         #[schema(value_type = String)]
         pub status: DeliveryStatus,
         /// It is `skipped` because of the endpoint's `send`, which is not a failure.
-        #[serde(default)]
         pub is_withheld: bool = withheld.contains_key(&delivery.delivery_id),
         /// If it is withheld by an endpoint that sends `latest` or `if-passed`, what it waits for or what has superseded it.
-        #[serde(default)]
         pub deployment: Option<DeploymentProgress> = withheld.get(&delivery.delivery_id).cloned().flatten(),
         /// Attempts made, including those of replays.
         pub attempts: i32,
@@ -106,7 +104,6 @@ row_view! {
         /// The stored part of the response body, at most 16 KiB.
         pub response_body: Option<String>,
         /// The names and values of the response headers, at most 4 KiB and without credentials.
-        #[serde(default)]
         pub response_headers: Vec<(String, String)> = Vec::new(),
         pub started_at: Timestamp,
         pub duration_ms: i32,

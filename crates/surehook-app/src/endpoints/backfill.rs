@@ -58,7 +58,6 @@ pub struct BackfillPreview {
     /// Deliveries that would arrive after a newer event of the same repository.
     pub late: i64,
     /// Deliveries that would be skipped, because a higher tag or a newer event of their ref or pull request outdates them.
-    #[serde(default)]
     pub outdated: i64,
     pub counts: Vec<EventTypeCount>,
     /// Why events may be missing.

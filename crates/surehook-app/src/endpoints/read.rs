@@ -64,7 +64,6 @@ pub struct EndpointView {
     /// The name of the repository with the id `aggregate_id`.
     pub repository: Option<String>,
     /// Every scope, as repository names and globs. An exclusion starts with `!`. Empty for alerts and for an application's aggregate.
-    #[serde(default)]
     pub repositories: Vec<String>,
     /// Why its scopes match no repository. If only some of them match none, that is one of the `warnings`.
     pub scope_warning: Option<String>,
@@ -72,7 +71,6 @@ pub struct EndpointView {
     pub event_type_warning: Option<String>,
     pub health: HealthState,
     /// The problems from which `health` is derived, worst first.
-    #[serde(default)]
     pub problems: Vec<HealthProblem>,
     /// Pending deliveries.
     pub pending: i64,
@@ -94,20 +92,15 @@ pub struct EndpointDetail {
     pub windows: Vec<ConcurrencyView>,
     pub now: BacklogView,
     /// Its builds within the retention period. Null without `expect_status`.
-    #[serde(default)]
     pub builds: Option<BuildCounts>,
     /// `builds` for the 20 repositories with the most losses. `/statistics` has more, and other periods.
-    #[serde(default)]
     pub builds_by_repository: Vec<RepositoryBuilds>,
     /// Up to 20 contexts that were reported for its latest builds, whether or not `expect_status` matches them.
-    #[serde(default)]
     pub reported_contexts: Vec<String>,
     /// With `expect_builds` set to `usual`, the updates that it has learned not to expect builds of. It covers the
     /// 5,000 newest combinations of a person and a path pattern.
-    #[serde(default)]
     pub excused_updates: Vec<ExcusedUpdates>,
     /// With `send` set to `latest` or `if-passed`, the last commit sent of the 20 refs that were pushed last.
-    #[serde(default)]
     pub deployed_refs: Vec<DeployedRefView>,
     /// Settings that are valid but probably unintended, and steps left for the operator.
     #[schema(value_type = Vec<String>)]

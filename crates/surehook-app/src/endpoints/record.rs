@@ -37,7 +37,6 @@ pub struct EndpointRecord {
     /// Whether requests are signed with two secrets.
     pub rotating_secret: bool,
     /// When the old secret stops signing. Null unless a rotation finishes by itself, as one at an owned endpoint does.
-    #[serde(default)]
     pub rotation_ends_at: Option<Timestamp>,
     /// `active`, `paused` or `removed`.
     #[schema(value_type = String)]
@@ -46,7 +45,6 @@ pub struct EndpointRecord {
     pub state_reason: Option<String>,
     /// When it was disabled, or null. A disabled endpoint is `paused` and gets no new deliveries. After resuming it,
     /// start a backfill from this time.
-    #[serde(default)]
     pub disabled_at: Option<Timestamp>,
     #[serde(flatten)]
     pub options: OptionsView,
@@ -98,7 +96,6 @@ macro_rules! define_view {
             /// The certificates that are trusted in addition to the system roots.
             pub ca_subjects: Vec<String>,
             /// The certificate that is presented to the receiver.
-            #[serde(default)]
             pub client_certificate: Option<ClientCertificateView>,
             /// Private networks that the URL may resolve to without `allow_private`.
             pub allowed_ranges: Vec<String>,
@@ -184,7 +181,6 @@ pub struct FilterView {
     /// Whether pushes that ask to skip CI are dropped.
     pub skip_ci: bool,
     /// Whether the deletions of refs are dropped.
-    #[serde(default)]
     pub skip_deletions: bool,
 }
 

@@ -26,7 +26,6 @@ pub struct Exported {
     /// TOML, without secrets or settings that have their default.
     pub manifest: String,
     /// The settings that it lacks, because this server cannot read them, and anything else that affects applying it.
-    #[serde(default)]
     pub warnings: Vec<String>,
 }
 

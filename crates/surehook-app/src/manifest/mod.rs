@@ -75,7 +75,6 @@ pub struct Applied {
     /// Why the next change failed. The listed ones remain, and applying again continues from there.
     pub error: Option<String>,
     /// The line of the manifest that `error` concerns. Null for a removal.
-    #[serde(default)]
     pub error_line: Option<usize>,
     /// The resources that only `prune` would remove, such as `endpoint ci`.
     pub undeclared: Vec<String>,

@@ -128,10 +128,8 @@ row_view! {
         /// `finished` stands for any result, including that of a later push to the ref.
         pub state: ExpectationState = build.expectation.state,
         /// It is `expected`, and the CI server is working on builds that were delivered earlier, which postpones its deadline.
-        #[serde(default)]
         pub is_queued: bool = place.is_queued,
         /// While it is `expected` or `running`, the earlier builds of the endpoint's host that have no result.
-        #[serde(default)]
         pub builds_ahead: usize = place.builds_ahead,
         pub pushed_at: Timestamp = build.push.pushed_at,
         /// When its webhook was delivered. Without `is_sent`, when it was withheld.
@@ -139,28 +137,22 @@ row_view! {
         /// Whether surehook has delivered its webhook.
         pub is_sent: bool,
         /// When `if-missing` queued its webhook.
-        #[serde(default)]
         pub rescued_at: Option<Timestamp>,
         /// When the first status that covers the push arrived.
         pub started_at: Option<Timestamp> = build.expectation.started_at,
         /// Why surehook dismissed the build, for people. Null in other states, and if an operator dismissed it.
         pub reason: Option<String> = ending.map(|ending| ending.describe().to_owned()),
         /// It is `dismissed` although surehook cannot tell whether it needs a build. A late status still counts.
-        #[serde(default)]
         pub is_unconfirmed: bool = ending.is_some_and(Ending::is_unconfirmed),
         /// Why `if-missing` left a missing build to a person, for people.
-        #[serde(default)]
         pub unsent_reason: Option<String> =
             build.rescue_obstacle.filter(|_| !build.is_sent).map(|obstacle| obstacle.describe().to_owned()),
         /// The updates that need no build after this one is dismissed with `remember`, for people. Null if it cannot be
         /// remembered, and after the first 100 items of a page.
-        #[serde(default)]
         pub similar_updates: Option<String> = None,
         /// The result at this endpoint. Null if the event has expired, and after the first 100 items of a page.
-        #[serde(default)]
         pub outcome: Option<PushOutcome> = None,
         /// Its title and author. Null if the event has expired, and after the first 100 items of a page.
-        #[serde(default)]
         pub change: Option<ChangeView> = None,
     }
 }

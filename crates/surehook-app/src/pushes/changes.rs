@@ -32,7 +32,6 @@ pub struct ChangeView {
     pub total_commits: Option<u64>,
     pub is_forced: bool,
     /// The page of the commit or pull request on its forge. Always an HTTP or HTTPS URL.
-    #[serde(default)]
     pub url: Option<String>,
 }
 

@@ -72,15 +72,12 @@ row_view! {
         pub deliveries: i64,
         pub statuses: StatusCounts = counts.statuses.get(&event.event_id).copied().unwrap_or_default(),
         /// The number of endpoints that accepted the webhook, but have missed their build deadline.
-        #[serde(default)]
         pub missing_builds: i64 = counts.missing_builds.get(&event.event_id).copied().unwrap_or_default(),
         #[serde(flatten)]
         pub push: PushSummary = label.push,
         /// Null unless it is a push, or a new head of a pull request.
-        #[serde(default)]
         pub change: Option<ChangeView> = label.change,
         /// The result of that change. A list has it only with `outcomes`, and for its first 100 changes.
-        #[serde(default)]
         pub outcome: Option<PushOutcome> = None,
     }
 }
@@ -157,7 +154,6 @@ row_view! {
         /// `pending`, `published`, `failed`, `skipped` or `cancelled`.
         pub status: String,
         /// It is `skipped` because of the endpoint's `send`, which is not a failure.
-        #[serde(default)]
         pub is_withheld: bool = withheld.contains(&delivery.delivery_id),
     }
 }

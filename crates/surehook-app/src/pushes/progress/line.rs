@@ -47,36 +47,26 @@ pub struct EndpointProgress {
     /// The build's page, as the CI reported it. Always an HTTP or HTTPS URL.
     pub target_url: Option<String>,
     /// The state is `waiting`, and the CI server is working on builds that were delivered earlier.
-    #[serde(default)]
     pub is_queued: bool,
     /// The state is `delivered` or `not_sent`. No build has reported, and surehook cannot tell whether one is needed.
     /// Or its statuses are green, but it lacks a job that ran, or a workflow that is due.
     /// With the state `running`, the build still waits for an approval or another service after its deadline.
-    #[serde(default)]
     pub is_unconfirmed: bool,
     /// While the state is `waiting` or `running`, the earlier builds of the endpoint's host that have no result.
-    #[serde(default)]
     pub builds_ahead: usize,
     /// For a missing build, sentences about the CI server's response and the likely causes.
-    #[serde(default)]
     pub notes: Vec<String>,
     /// The build started after `if-missing` had sent its webhook.
-    #[serde(default)]
     pub is_rescued: bool,
     /// The build is or was missing.
-    #[serde(default)]
     pub was_missed: bool,
     /// The state is `failed`, because the CI server cancelled the build of this commit.
-    #[serde(default)]
     pub is_cancelled: bool,
     /// A later commit that contains this one, and was built instead. Without `is_cancelled`, the state is that of a later build.
-    #[serde(default)]
     pub covered_by: Option<String>,
     /// The state is `superseded`, because the pull request was closed without a build. Its commit has passed on a branch.
-    #[serde(default)]
     pub has_passed_on_branch: bool,
     /// Set at an endpoint that sends `latest` or `if-passed`. Only its build then counts for the push's result.
-    #[serde(default)]
     pub deployment: Option<DeploymentProgress>,
     /// One clause about the build, for a list.
     #[serde(skip)]

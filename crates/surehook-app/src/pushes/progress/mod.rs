@@ -62,16 +62,13 @@ pub struct CommitProgress {
     pub delivery_result: ProgressResult,
     /// The result at the endpoints that send `latest` or `if-passed`, which the other results ignore. It is `success` once
     /// each has accepted the commit's push or does not need it, and `failure` if one holds it or has a newer update.
-    #[serde(default = "no_deployment")]
     pub deploy_result: ProgressResult,
     /// For each ref, the latest push that contains the commit, and the pull requests whose head it is or was. Newest first,
     /// and empty if it has not been pushed.
     pub pushes: Vec<PushProgress>,
     /// The commit's statuses could not be read from its forge, so the builds are shown as they were last stored.
-    #[serde(default)]
     pub statuses_may_be_outdated: bool,
     /// It has no recorded push, because a ref already had it when the repository was connected to surehook.
-    #[serde(default)]
     pub predates_connection: bool,
     /// The database's time when this was read.
     pub as_of: Timestamp,
@@ -131,7 +128,7 @@ pub async fn of_commit(app: &App, commit: &str, query: CommitQuery) -> Result<Co
     let delivery_result = deliveries.max().unwrap_or(result);
     let deployments = pushes.iter().flat_map(|push| &push.endpoints).filter_map(|line| line.deployment.as_ref());
     let deploy_result = deployments.map(|deployment| deployment.state.result()).max();
-    let deploy_result = deploy_result.unwrap_or(if pushes.is_empty() { result } else { no_deployment() });
+    let deploy_result = deploy_result.unwrap_or(if pushes.is_empty() { result } else { ProgressResult::NotSent });
     Ok(CommitProgress {
         commit,
         result,
@@ -143,10 +140,6 @@ pub async fn of_commit(app: &App, commit: &str, query: CommitQuery) -> Result<Co
         predates_connection,
         as_of,
     })
-}
-
-fn no_deployment() -> ProgressResult {
-    ProgressResult::NotSent
 }
 
 /// For each ref, the latest push that contains the commit, newest first.

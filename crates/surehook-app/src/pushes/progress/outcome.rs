@@ -18,10 +18,8 @@ pub struct PushOutcome {
     #[schema(value_type = String)]
     pub result: OpenEnum<PushResult>,
     /// A later commit that contains this one, and was built instead.
-    #[serde(default)]
     pub covered_by: Option<String>,
     /// A build is or was missing.
-    #[serde(default)]
     pub was_missed: bool,
     /// A build started after `if-missing` had sent its webhook.
     pub is_rescued: bool,
@@ -30,7 +28,6 @@ pub struct PushOutcome {
     /// The reason for the result, for people.
     pub detail: String,
     /// What the push waits for, or what has superseded it, at the endpoints that deploy. For people.
-    #[serde(default)]
     pub deployments: Vec<String>,
     /// The page of the build that decides the result. Always an HTTP or HTTPS URL.
     pub target_url: Option<String>,
