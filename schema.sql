@@ -111,6 +111,7 @@
 --  96. crates/surehook-outbox/migrations/m0270_event_positions.sql
 --  97. crates/surehook-outbox/migrations/m0272_pending_notices.sql
 --  98. crates/surehook-outbox/migrations/m0280_rotation_deadlines.sql
+--  99. crates/surehook-outbox/migrations/m0290_unused_objects.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -249,9 +250,7 @@ CREATE TABLE endpoints (
     -- timeout_ms was set explicitly. Otherwise 10000 and 60000 both stand for the default: 10 s for an alert endpoint,
     -- and 60 s for any other.
     timeout_fixed boolean NOT NULL DEFAULT false,
-    -- Used only by release 0.11.0, during a rolling upgrade.
-    adaptive_timeout_ms integer,
-    -- Used only by release 0.11.0, during a rolling upgrade.
+    -- Unused. Release 0.12.0 still names it when it corrects times.
     slow_response_at timestamp with time zone,
     -- Settings for the application's router, such as filters and templates. NULL: the endpoint needs no router.
     routing jsonb,
@@ -284,8 +283,6 @@ CREATE TABLE endpoints (
     expect_pull_requests text NOT NULL DEFAULT 'all'::text,
     -- The state_reason of the last pause for 410 Gone. That pause lasts while the two are equal.
     gone_reason text,
-    -- Unused. Release 0.11.0 still reads it.
-    template_safe text NOT NULL DEFAULT 'own-text'::text,
     -- The values that an upgrade has chosen, by column. apply refuses a manifest that omits such a key, and empties
     -- this column after one that has them all.
     retained_settings jsonb NOT NULL DEFAULT '{}'::jsonb,
@@ -326,7 +323,6 @@ CREATE TABLE endpoints (
     CONSTRAINT endpoints_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT endpoints_accept_statuses_check CHECK ((200 <= ALL (accept_statuses)) AND (599 >= ALL (accept_statuses))
         AND array_position(accept_statuses, NULL::integer) IS NULL),
-    CONSTRAINT endpoints_adaptive_timeout_ms_check CHECK (adaptive_timeout_ms >= 100 AND adaptive_timeout_ms <= 120000),
     CONSTRAINT endpoints_aggregate_group_check CHECK (aggregate_group <> ''::text),
     CONSTRAINT endpoints_allowed_ranges_check CHECK (array_position(allowed_ranges, NULL::cidr) IS NULL),
     CONSTRAINT endpoints_ca_certificates_check CHECK (ca_certificates <> ''::text),
@@ -372,8 +368,6 @@ CREATE TABLE endpoints (
         'latest'::text, 'if-passed'::text])),
     CONSTRAINT endpoints_signature_prefix_check CHECK (signature_prefix = 'sha256='::text),
     CONSTRAINT endpoints_state_check CHECK (state = ANY (ARRAY['active'::text, 'paused'::text, 'removed'::text])),
-    CONSTRAINT endpoints_template_safe_check CHECK (template_safe = ANY (ARRAY['own-text'::text, 'none'::text,
-        'all'::text])),
     CONSTRAINT endpoints_timeout_ms_check CHECK (timeout_ms >= 100 AND timeout_ms <= 3600000),
     CONSTRAINT endpoints_url_check CHECK ((url ~ '^https?://'::text
         OR url ~ '^subscriber:[A-Za-z0-9][A-Za-z0-9._-]{0,99}$'::text AND format = 'native'::text OR url = ''::text
@@ -838,8 +832,6 @@ CREATE TABLE outbox_jobs (
     after_event_id uuid,
     -- Only dead letters with this cause; NULL: any.
     cause text,
-    -- Unused. Release 0.11.0 still writes it.
-    cause_checked_id uuid,
     -- For a backfill: by aggregate and ref, the order of the newest push that outdates others. The id of each outdated
     -- pull request event is also a key. NULL: outdated events are sent.
     newest_pushes jsonb,
@@ -965,7 +957,7 @@ CREATE TABLE outbox_lanes (
     parked_for text,
     -- While it is parked: the deliveries up to this number were pending in the backup.
     parked_seq bigint,
-    -- The epoch of the last claim by a worker that knows of gates. Release 0.11.0 does not set it.
+    -- Unused. Release 0.12.0 still writes it.
     claimed_epoch bigint,
     CONSTRAINT outbox_lanes_counts CHECK (strikes >= 0 AND unanswered >= 0 AND crashes >= 0 AND attempts >= strikes),
     CONSTRAINT outbox_lanes_idle CHECK (last_seq > done_seq OR owner IS NULL AND attempts = 0 AND crashes = 0
@@ -984,9 +976,6 @@ CREATE TRIGGER outbox_lanes_gone AFTER DELETE ON outbox_lanes REFERENCING OLD TA
     EXECUTE FUNCTION outbox_forget_lane_keys();
 CREATE TRIGGER outbox_lanes_set_turn BEFORE INSERT OR UPDATE ON outbox_lanes FOR EACH ROW
     WHEN (new.turn <> ((new.last_seq + new.done_seq + new.epoch) / 32)) EXECUTE FUNCTION outbox_set_lane_turn();
-CREATE TRIGGER outbox_lanes_ungated_claim BEFORE UPDATE OF owner ON outbox_lanes FOR EACH ROW
-    WHEN (new.epoch <> old.epoch AND new.owner IS NOT NULL AND new.claimed_epoch IS DISTINCT FROM new.epoch)
-    EXECUTE FUNCTION outbox_refuse_ungated_claim();
 ALTER TABLE outbox_lanes REPLICA IDENTITY FULL;
 
 -- Identifies the key that encrypts all secrets. Every row with a secret refers to it, so none can be written with
@@ -1962,50 +1951,18 @@ AS $function$
     SELECT CASE WHEN outbox_is_repository_event(event_type) THEN aggregate_id ELSE 'type:' || event_type END
 $function$;
 
--- Creates and locks lanes, and reserves the numbers of their new deliveries. Internal.
+-- Unused. Release 0.12.0 still calls it.
 CREATE OR REPLACE FUNCTION outbox_extend_lanes(endpoints uuid[], keys text[], sizes integer[], event_ids uuid[],
     worker uuid, claim_endpoints uuid[], claim_leases_ms integer[], OUT at timestamp with time zone,
     OUT lane_ids bigint[], OUT last_seqs bigint[], OUT claimed outbox_lanes[], OUT claimed_lanes integer[],
     OUT has_unclaimed boolean)
  RETURNS record
- LANGUAGE plpgsql
+ LANGUAGE sql
  SET search_path TO 'public', 'pg_temp'
 AS $function$
-DECLARE
-    places tid[];
-    lane record;
-BEGIN
-    <<attempt>>
-    WHILE endpoints IS NOT NULL LOOP
-        lane_ids := ARRAY(SELECT (SELECT k.lane_id FROM outbox_lane_keys AS k WHERE k.endpoint_id = endpoints[i] AND k.ordering_key = keys[i])
-                            FROM generate_subscripts(endpoints, 1) AS i);
-        IF array_position(lane_ids, NULL) IS NOT NULL THEN
-            PERFORM outbox_make_lanes(array_agg(endpoints[i]), array_agg(keys[i]), event_ids)
-               FROM generate_subscripts(endpoints, 1) AS i WHERE lane_ids[i] IS NULL;
-            CONTINUE;
-        END IF;
-        places := array_fill(NULL::tid, ARRAY[cardinality(endpoints)]);
-        last_seqs := array_fill(NULL::bigint, ARRAY[cardinality(endpoints)]);
-        FOR lane IN SELECT w.i, l.* FROM (SELECT i FROM generate_subscripts(lane_ids, 1) AS i ORDER BY lane_ids[i]) AS w
-                      LEFT JOIN LATERAL (SELECT x.ctid AS place, x.held_since, x.last_seq FROM outbox_lanes AS x
-                                          WHERE x.lane_id = lane_ids[w.i] ORDER BY x.turn DESC LIMIT 1 FOR UPDATE) AS l ON true LOOP
-            -- Retention deleted an idle lane in between.
-            CONTINUE attempt WHEN lane.place IS NULL;
-            places[lane.i] := lane.place;
-            CONTINUE WHEN lane.held_since IS NOT NULL OR sizes[lane.i] = 0;
-            last_seqs[lane.i] := lane.last_seq;
-        END LOOP;
-        EXIT;
-    END LOOP;
-    at := clock_timestamp();
-    has_unclaimed := coalesce(cardinality(endpoints), 0) > 0;
-    UPDATE outbox_lanes AS l
-       SET last_seq = l.last_seq + sizes[i],
-           held_since = CASE WHEN sizes[i] = 0 THEN at END,
-           ready_at = coalesce(l.ready_at, CASE WHEN sizes[i] > 0 THEN at END)
-      FROM unnest(places) WITH ORDINALITY AS u (place, i)
-     WHERE l.ctid = u.place AND l.held_since IS NULL;
-END $function$;
+    SELECT r.at, r.lane_ids, r.last_seqs, NULL::outbox_lanes[], NULL::integer[], coalesce(cardinality($1), 0) > 0
+      FROM outbox_reserve_deliveries($1, $2, $3, $4) AS r
+$function$;
 
 -- The class of a failed attempt, as in outbox_dlq.cause. Without a recorded cause, it is guessed from the messages of
 -- releases before 0.3.0.
@@ -2035,13 +1992,62 @@ CREATE OR REPLACE FUNCTION outbox_fan_out(event_types text[], aggregate_ids text
  RETURNS TABLE(event_position integer, event_id uuid, already boolean)
  LANGUAGE plpgsql
  SET plan_cache_mode TO 'force_generic_plan'
+ SET enable_seqscan TO 'off'
+ SET enable_bitmapscan TO 'off'
  SET jit TO 'off'
  SET search_path TO 'public', 'pg_temp'
 AS $function$
+DECLARE
+    n integer := cardinality(event_types);
+    -- For each event: its id, and whether its idempotency key was known, so that nothing is recorded.
+    ids uuid[];
+    done boolean[];
+    at timestamptz;
+    body_names jsonb;
+    matched record;
+    lanes record;
+    places tid[];
+    unused boolean;
 BEGIN
-    RETURN QUERY SELECT u.i::integer, u.id, u.done
-                   FROM outbox_record_events($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, NULL, NULL, NULL) AS r,
-                        unnest(r.ids, r.done) WITH ORDINALITY AS u (id, done, i);
+    IF n = 0 THEN
+        RETURN;
+    END IF;
+    IF cardinality(aggregate_ids) IS DISTINCT FROM n OR cardinality(payloads) IS DISTINCT FROM n THEN
+        RAISE EXCEPTION 'outbox_enqueue_many: event_types, aggregate_ids and payloads differ in length' USING ERRCODE = '22023';
+    END IF;
+    FOR i IN 1..n LOOP
+        ids[i] := coalesce(event_ids[i], outbox_uuid_v7());
+        done[i] := false;
+    END LOOP;
+    IF num_nonnulls(VARIADIC idempotency_keys) > 0 THEN
+        SELECT d.ids, d.is_known INTO ids, done
+          FROM outbox_store_idempotency_keys(idempotency_keys, event_types, aggregate_ids, aggregate_names, ids) AS d;
+    END IF;
+    IF cardinality(body_positions) > 0 THEN
+        SELECT jsonb_object_agg(concat(pos, ' ', format), names) INTO body_names
+          FROM (SELECT pos, format, jsonb_agg(webhook_name ORDER BY nth) AS names
+                  FROM unnest(body_positions, body_formats, body_webhook_names) WITH ORDINALITY AS b (pos, format, webhook_name, nth)
+                 GROUP BY pos, format) AS g;
+    END IF;
+    -- A key without a format marks an event that only a router may send.
+    IF 'RepositoryPushed' = ANY (event_types) THEN
+        SELECT coalesce(body_names, '{}') || coalesce(jsonb_object_agg(pos, '[]'::jsonb), '{}') INTO body_names
+          FROM unnest(event_types, payloads) WITH ORDINALITY AS u (type, payload, pos)
+         WHERE outbox_is_review_push(u.type, u.payload);
+    END IF;
+    matched := outbox_match_events(ids, event_types, aggregate_ids, aggregate_names, ordering_keys, done, rendered_formats, body_names, decisions);
+    lanes := outbox_reserve_deliveries(matched.endpoints, matched.keys, matched.sizes, ids);
+    at := lanes.at;
+    places := outbox_insert_events(ids, event_types, aggregate_ids, aggregate_names, ordering_keys, payloads, done, decisions, at);
+    IF cardinality(body_positions) > 0 THEN
+        INSERT INTO outbox_bodies (event_id, format, webhook_name, headers, body, created_at)
+        SELECT ids[b.pos], b.format, b.webhook_name, coalesce(b.headers, '{}')::jsonb, b.body, at
+          FROM unnest(body_positions, body_formats, body_webhook_names, body_headers, body_bytes) AS b (pos, format, webhook_name, headers, body)
+         WHERE NOT done[b.pos];
+    END IF;
+    unused := outbox_insert_deliveries(ids, aggregate_ids, places, matched.positions, matched.webhooks,
+                                       matched.endpoints, matched.starts, matched.sizes, lanes.lane_ids, lanes.last_seqs, at);
+    RETURN QUERY SELECT u.i::integer, u.id, u.is_known FROM unnest(ids, done) WITH ORDINALITY AS u (id, is_known, i);
 END $function$;
 
 -- Fans out one batch of published events. Internal: workers call it.
@@ -2333,22 +2339,6 @@ BEGIN
     END LOOP;
 END $function$;
 
--- Unused. Release 0.11.0 still calls it.
-CREATE OR REPLACE FUNCTION outbox_fan_out_staged(from_id bigint, until_id bigint, only_keys text[],
-    skipped_keys text[], events_max integer, lock_timeout_ms integer, worker uuid, claim_events_max integer,
-    offered_endpoints uuid[], offered_versions timestamp with time zone[], offered_leases_ms integer[])
- RETURNS TABLE(outcome text, events integer, last_id bigint, has_unclaimed boolean, needs_router boolean,
-    lane_id bigint, endpoint_id uuid, epoch bigint, done_seq bigint, last_seq bigint, others boolean, delivery_id uuid,
-    event_id uuid, event_type text, aggregate_id text, aggregate_name text, payload bytea,
-    created_at timestamp with time zone)
- LANGUAGE sql
- SET search_path TO 'public', 'pg_temp'
-AS $function$
-    SELECT outcome, events, last_id, has_unclaimed, needs_router, lane_id, endpoint_id, epoch, done_seq, last_seq, others,
-           delivery_id, event_id, event_type, aggregate_id, aggregate_name, payload, created_at
-      FROM outbox_fan_out_batch($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)
-$function$;
-
 -- The endpoints whose scopes include an aggregate, each once, with or without those that have the scope *. Internal.
 CREATE OR REPLACE FUNCTION outbox_find_by_scope(aggregate_id text, aggregate_name text, includes_unscoped boolean)
  RETURNS TABLE(endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
@@ -2519,7 +2509,8 @@ AS $function$
     SELECT strpos($1, '/') > 0 AND surehook_is_forge_name($1)
 $function$;
 
--- Inserts deliveries under the numbers that outbox_extend_lanes reserved. Returns whether there were any. Internal.
+-- Inserts deliveries under the numbers that outbox_reserve_deliveries reserved. Returns whether there were any.
+-- Internal.
 CREATE OR REPLACE FUNCTION outbox_insert_deliveries(ids uuid[], aggregate_ids text[], places tid[],
     positions integer[], webhooks text[], endpoints uuid[], starts integer[], sizes integer[], lane_ids bigint[],
     last_seqs bigint[], at timestamp with time zone)
@@ -2587,15 +2578,6 @@ BEGIN
                     WHERE CASE WHEN outbox_scope_matches(s.scope, $2, $3) THEN true
                                WHEN outbox_scope_matches_any_case(s.scope, $3) THEN outbox_ignores_case($3) END);
 END $function$;
-
--- Unused. Release 0.11.0 still calls it.
-CREATE OR REPLACE FUNCTION outbox_is_gone(state_reason text, gone_reason text)
- RETURNS boolean
- LANGUAGE sql
- IMMUTABLE
-AS $function$
-    SELECT (state_reason = gone_reason OR starts_with(state_reason, 'it answered 410')) IS TRUE
-$function$;
 
 -- Internal. Whether the event is a push, or was relayed from a forge.
 CREATE OR REPLACE FUNCTION outbox_is_repository_event(event_type text)
@@ -2985,10 +2967,10 @@ BEGIN
         HAVING count(*) > 0
     ), reserved AS MATERIALIZED (
         SELECT b.staged_ids, b.ids, b.aggregates, m.positions, m.webhooks, m.endpoints, m.starts, m.sizes, m.needs_router,
-               l.at, l.lane_ids, l.last_seqs, l.has_unclaimed
+               l.at, l.lane_ids, l.last_seqs, coalesce(cardinality(m.endpoints), 0) > 0 AS has_unclaimed
           FROM batch AS b,
                outbox_match_events(b.ids, b.types, b.aggregates, b.names, b.keys, NULL, NULL, NULL, NULL) AS m,
-               outbox_extend_lanes(m.endpoints, m.keys, m.sizes, b.ids, NULL, NULL, NULL) AS l
+               outbox_reserve_deliveries(m.endpoints, m.keys, m.sizes, b.ids) AS l
     ), inserted AS (
         -- width_bucket finds a position in a sorted array by binary search.
         INSERT INTO outbox_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, position_in_call, created_at)
@@ -3235,7 +3217,7 @@ EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
     RETURN NULL;
 END $function$;
 
--- Records events and their deliveries. Internal: producers call outbox_publish or outbox_enqueue.
+-- Unused. Only a call that runs during the upgrade from release 0.12.0 can reach it.
 CREATE OR REPLACE FUNCTION outbox_record_events(event_types text[], aggregate_ids text[], payloads bytea[],
     event_ids uuid[], aggregate_names text[], ordering_keys text[], idempotency_keys text[], rendered_formats text[],
     body_positions integer[], body_formats text[], body_webhook_names text[], body_headers text[], body_bytes bytea[],
@@ -3243,60 +3225,13 @@ CREATE OR REPLACE FUNCTION outbox_record_events(event_types text[], aggregate_id
     OUT done boolean[], OUT at timestamp with time zone, OUT claimed outbox_lanes[], OUT claimed_heads integer[],
     OUT has_unclaimed boolean, OUT needs_router boolean)
  RETURNS record
- LANGUAGE plpgsql
- SET plan_cache_mode TO 'force_generic_plan'
- SET enable_seqscan TO 'off'
- SET enable_bitmapscan TO 'off'
- SET jit TO 'off'
+ LANGUAGE sql
  SET search_path TO 'public', 'pg_temp'
 AS $function$
-DECLARE
-    n integer := cardinality(event_types);
-    body_names jsonb;
-    matched record;
-    lanes record;
-    places tid[];
-    unused boolean;
-BEGIN
-    IF n = 0 THEN
-        RETURN;
-    END IF;
-    IF cardinality(aggregate_ids) IS DISTINCT FROM n OR cardinality(payloads) IS DISTINCT FROM n THEN
-        RAISE EXCEPTION 'outbox_enqueue_many: event_types, aggregate_ids and payloads differ in length' USING ERRCODE = '22023';
-    END IF;
-    FOR i IN 1..n LOOP
-        ids[i] := coalesce(event_ids[i], outbox_uuid_v7());
-        done[i] := false;
-    END LOOP;
-    IF num_nonnulls(VARIADIC idempotency_keys) > 0 THEN
-        SELECT d.ids, d.is_known INTO ids, done
-          FROM outbox_store_idempotency_keys(idempotency_keys, event_types, aggregate_ids, aggregate_names, ids) AS d;
-    END IF;
-    IF cardinality(body_positions) > 0 THEN
-        SELECT jsonb_object_agg(concat(pos, ' ', format), names) INTO body_names
-          FROM (SELECT pos, format, jsonb_agg(webhook_name ORDER BY nth) AS names
-                  FROM unnest(body_positions, body_formats, body_webhook_names) WITH ORDINALITY AS b (pos, format, webhook_name, nth)
-                 GROUP BY pos, format) AS g;
-    END IF;
-    -- A key without a format marks an event that only a router may send.
-    IF 'RepositoryPushed' = ANY (event_types) THEN
-        SELECT coalesce(body_names, '{}') || coalesce(jsonb_object_agg(pos, '[]'::jsonb), '{}') INTO body_names
-          FROM unnest(event_types, payloads) WITH ORDINALITY AS u (type, payload, pos)
-         WHERE outbox_is_review_push(u.type, u.payload);
-    END IF;
-    matched := outbox_match_events(ids, event_types, aggregate_ids, aggregate_names, ordering_keys, done, rendered_formats, body_names, decisions);
-    lanes := outbox_extend_lanes(matched.endpoints, matched.keys, matched.sizes, ids, NULL, NULL, NULL);
-    at := lanes.at;
-    places := outbox_insert_events(ids, event_types, aggregate_ids, aggregate_names, ordering_keys, payloads, done, decisions, at);
-    IF cardinality(body_positions) > 0 THEN
-        INSERT INTO outbox_bodies (event_id, format, webhook_name, headers, body, created_at)
-        SELECT ids[b.pos], b.format, b.webhook_name, coalesce(b.headers, '{}')::jsonb, b.body, at
-          FROM unnest(body_positions, body_formats, body_webhook_names, body_headers, body_bytes) AS b (pos, format, webhook_name, headers, body)
-         WHERE NOT done[b.pos];
-    END IF;
-    unused := outbox_insert_deliveries(ids, aggregate_ids, places, matched.positions, matched.webhooks,
-                                       matched.endpoints, matched.starts, matched.sizes, lanes.lane_ids, lanes.last_seqs, at);
-END $function$;
+    SELECT array_agg(f.event_id ORDER BY f.event_position), array_agg(f.already ORDER BY f.event_position),
+           NULL::timestamptz, NULL::outbox_lanes[], NULL::integer[], NULL::boolean, NULL::boolean
+      FROM outbox_fan_out($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14) AS f
+$function$;
 
 -- Internal. Advances outbox_retention.removed_until.
 CREATE OR REPLACE FUNCTION outbox_record_removal()
@@ -3323,23 +3258,6 @@ AS $function$
       FROM encode(CASE event_type WHEN 'RepositoryPushed' THEN substr(payload, 1, 4096) END, 'escape') AS header,
            split_part(split_part(header, '"ref":"', 2), '"', 1) AS name
 $function$;
-
--- Internal. Keeps a worker of release 0.11.0 from claiming the lane of an endpoint that has a gate.
-CREATE OR REPLACE FUNCTION outbox_refuse_ungated_claim()
- RETURNS trigger
- LANGUAGE plpgsql
- SET search_path TO 'public', 'pg_temp'
-AS $function$
-BEGIN
-    IF NOT EXISTS (SELECT FROM endpoints WHERE endpoint_id = NEW.endpoint_id AND send IN ('latest', 'if-passed')) THEN
-        RETURN NEW;
-    END IF;
-    -- The worker would repeat its claim at once if the lane stayed due. With a fixed delay, its polls could always
-    -- come before those of the workers that may claim the lane.
-    UPDATE outbox_lanes SET ready_at = clock_timestamp() + random() * interval '500 milliseconds'
-     WHERE lane_id = NEW.lane_id;
-    RETURN NULL;
-END $function$;
 
 -- Publishes the new dead letters of endpoints with an owner, at most once an hour for each. Internal.
 CREATE OR REPLACE FUNCTION outbox_report_dead_letters()
@@ -3396,6 +3314,48 @@ BEGIN
         CONTINUE WHEN recovered.state = 'removed';
         PERFORM outbox_publish_transition('recovered', recovered.endpoint_id, recovered.name, recovered.owner, recovered.cause, recovered.began_at);
     END LOOP;
+END $function$;
+
+-- Creates and locks lanes, and reserves the numbers of their new deliveries. Internal.
+CREATE OR REPLACE FUNCTION outbox_reserve_deliveries(endpoints uuid[], keys text[], sizes integer[], event_ids uuid[],
+    OUT at timestamp with time zone, OUT lane_ids bigint[], OUT last_seqs bigint[])
+ RETURNS record
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+DECLARE
+    places tid[];
+    lane record;
+BEGIN
+    <<attempt>>
+    WHILE endpoints IS NOT NULL LOOP
+        lane_ids := ARRAY(SELECT (SELECT k.lane_id FROM outbox_lane_keys AS k WHERE k.endpoint_id = endpoints[i] AND k.ordering_key = keys[i])
+                            FROM generate_subscripts(endpoints, 1) AS i);
+        IF array_position(lane_ids, NULL) IS NOT NULL THEN
+            PERFORM outbox_make_lanes(array_agg(endpoints[i]), array_agg(keys[i]), event_ids)
+               FROM generate_subscripts(endpoints, 1) AS i WHERE lane_ids[i] IS NULL;
+            CONTINUE;
+        END IF;
+        places := array_fill(NULL::tid, ARRAY[cardinality(endpoints)]);
+        last_seqs := array_fill(NULL::bigint, ARRAY[cardinality(endpoints)]);
+        FOR lane IN SELECT w.i, l.* FROM (SELECT i FROM generate_subscripts(lane_ids, 1) AS i ORDER BY lane_ids[i]) AS w
+                      LEFT JOIN LATERAL (SELECT x.ctid AS place, x.held_since, x.last_seq FROM outbox_lanes AS x
+                                          WHERE x.lane_id = lane_ids[w.i] ORDER BY x.turn DESC LIMIT 1 FOR UPDATE) AS l ON true LOOP
+            -- Retention deleted an idle lane in between.
+            CONTINUE attempt WHEN lane.place IS NULL;
+            places[lane.i] := lane.place;
+            CONTINUE WHEN lane.held_since IS NOT NULL OR sizes[lane.i] = 0;
+            last_seqs[lane.i] := lane.last_seq;
+        END LOOP;
+        EXIT;
+    END LOOP;
+    at := clock_timestamp();
+    UPDATE outbox_lanes AS l
+       SET last_seq = l.last_seq + sizes[i],
+           held_since = CASE WHEN sizes[i] = 0 THEN at END,
+           ready_at = coalesce(l.ready_at, CASE WHEN sizes[i] > 0 THEN at END)
+      FROM unnest(places) WITH ORDINALITY AS u (place, i)
+     WHERE l.ctid = u.place AND l.held_since IS NULL;
 END $function$;
 
 -- The endpoints that may receive an alert or an event about an endpoint. One with an owner gets only the events about
@@ -3970,19 +3930,6 @@ EXCEPTION WHEN lock_not_available THEN
     RETURN;
 END $function$;
 
--- Unused. Only a call that runs during the upgrade from release 0.11.0 can reach it.
-CREATE OR REPLACE FUNCTION outbox_warn_of_reused_key(idempotency_key text, first_id uuid, event_type text,
-    aggregate_id text)
- RETURNS void
- LANGUAGE plpgsql
- SET search_path TO 'public', 'pg_temp'
-AS $function$
-BEGIN
-    RAISE WARNING 'idempotency key "%" belongs to a different event, so the % event of % was not published', idempotency_key, event_type, aggregate_id
-        USING DETAIL = format('The key was first used by event %s, which has another type or aggregate.', first_id),
-              HINT = 'Idempotency keys are global. Include the customer and everything else that identifies the event.';
-END $function$;
-
 -- Rejects an alert, or a push to one of surehook's repositories, from a role that may only publish.
 CREATE OR REPLACE FUNCTION surehook_check_producer()
  RETURNS trigger
@@ -4258,8 +4205,6 @@ CREATE TABLE alerts (
     opened_at timestamp with time zone NOT NULL DEFAULT now(),
     -- When the alert was resolved. NULL while it is open.
     resolved_at timestamp with time zone,
-    -- Unused. Release 0.11.0 still reads it.
-    told text DEFAULT 'muted'::text,
     -- The subject's name, or empty if it has none.
     name text NOT NULL DEFAULT ''::text,
     -- When the problem was last detected.
@@ -4281,11 +4226,9 @@ CREATE TABLE alerts (
     CONSTRAINT alerts_check CHECK (resolved_at >= opened_at),
     CONSTRAINT alerts_kind_check CHECK (kind ~ '^[a-z][a-z_]*$'::text),
     CONSTRAINT alerts_members_check CHECK (jsonb_typeof(members) = 'array'::text),
-    CONSTRAINT alerts_subject_check CHECK (subject <> ''::text),
-    CONSTRAINT alerts_told_check CHECK (told = ANY (ARRAY['open'::text, 'resolved'::text, 'muted'::text]))
+    CONSTRAINT alerts_subject_check CHECK (subject <> ''::text)
 );
 CREATE INDEX alerts_resolved ON alerts (resolved_at) WHERE resolved_at IS NOT NULL;
-CREATE INDEX alerts_untold ON alerts (opened_at) WHERE told IS NULL OR told = 'open'::text AND resolved_at IS NOT NULL;
 CREATE UNIQUE INDEX alerts_open_key ON alerts (kind, subject) WHERE resolved_at IS NULL;
 
 -- Administrative actions. Each new entry deletes some expired ones.
@@ -5190,8 +5133,6 @@ CREATE TABLE forges (
     app_id bigint,
     -- The headers that named the installation in the forge's latest webhook. Webhooks in its format repeat them.
     site_headers jsonb NOT NULL DEFAULT '{}'::jsonb,
-    -- Unused. Release 0.11.0 still reads it.
-    push_body_from text NOT NULL DEFAULT 'forge'::text,
     -- Globs of the only repositories to follow. Empty: all.
     includes text[] NOT NULL DEFAULT '{}'::text[],
     CONSTRAINT forges_pkey PRIMARY KEY (connection_id),
@@ -5203,7 +5144,6 @@ CREATE TABLE forges (
     CONSTRAINT forges_interval_s_check CHECK (interval_s > 0),
     CONSTRAINT forges_kind_check CHECK (kind = ANY (ARRAY['github'::text, 'gitea'::text, 'gitlab'::text])),
     CONSTRAINT forges_problem_check CHECK (problem = ANY (ARRAY['unreachable'::text, 'rejected'::text])),
-    CONSTRAINT forges_push_body_from_check CHECK (push_body_from = ANY (ARRAY['forge'::text, 'mirror'::text])),
     CONSTRAINT forges_retained_settings_check CHECK (jsonb_typeof(retained_settings) = 'object'::text),
     CONSTRAINT forges_signals_check CHECK (signals >= 0)
 ) WITH (fillfactor=70);
@@ -6203,16 +6143,6 @@ BEGIN
     RETURN NEW;
 END $function$;
 
--- Unused. Release 0.11.0 still calls it.
-CREATE OR REPLACE FUNCTION surehook_released_reason_code(message text)
- RETURNS text
- LANGUAGE sql
- IMMUTABLE
-AS $function$
-    SELECT CASE WHEN starts_with(message, 'its capture is suspended after') THEN 'capture_suspended'
-                WHEN message = 'the mirror is in use by another fetch, a backup or maintenance' THEN 'mirror_locked' END
-$function$;
-
 -- Internal. Gives an undeleted repository its ended grants, under its new name.
 CREATE OR REPLACE FUNCTION surehook_restore_grants()
  RETURNS trigger
@@ -6282,6 +6212,7 @@ END $function$;
 --  13. crates/surehook-store/migrations/m0246_secret_tables.sql
 --  14. crates/surehook-store/migrations/m0263_deployments.sql
 --  15. crates/surehook-store/migrations/m0271_push_positions.sql
+--  16. crates/surehook-store/migrations/m0291_unused_objects.sql
 
 -- Internal. The first request for each push that had passed. A context that first reports afterwards is the
 -- deployment's own, and no part of the build.

@@ -23,7 +23,7 @@ a column that no release had. If a conversion also changes what commands print o
 """
 
 from corrections import default_result_within_s
-from rows import ChangedColumns, Conversion, DeletedRows, DroppedColumn, DroppedTable, Row, Tables  # noqa: F401
+from rows import ChangedColumns, Conversion, DeletedRows, DroppedColumn, DroppedTable, Row, Tables
 from scenario_2 import TRASHED
 
 DELETIONS_MARKER = "!refs/..deletions"
@@ -73,10 +73,11 @@ def has_current_message(old: Row, new: Row, tables: Tables) -> bool:
     return is_current or new["message"] == old["message"]
 
 
-def has_page_if_sent(old: Row, new: Row, tables: Tables) -> bool:
+def has_page_if_sent(old: Row, tables: Tables) -> bool:
+    """An alert that was muted or resolved needs no page."""
     key = f"surehook:{old['kind']}:{old['subject']}"
     has_page = tables.has("alert_pages", page_id=old["alert_id"], dedup_key=key, resolved_at=None)
-    return new["told"] == "muted" and has_page == (old["told"] == "open")
+    return old["told"] in ("muted", "resolved") or has_page == (old["told"] == "open")
 
 
 def is_ended_grant(old: Row, tables: Tables) -> bool:
@@ -119,20 +120,11 @@ CONVERSIONS: list[Conversion] = [
         check=lambda old, new, _tables: new["excludes"] == old["excludes"][:-2],
     ),
     # Releases before 0.5.0 record in `told` what they have sent.
-    ChangedColumns("alerts", ["told"], where=lambda old: old["told"] in (None, "open"), check=has_page_if_sent),
-    # Only 0.11.0 still reads these two columns.
-    ChangedColumns(
-        "endpoints",
-        ["template_safe"],
-        where=lambda old: old["template_safe"] in ("none", "all"),
-        check=lambda _old, new, _tables: new["template_safe"] == "own-text",
-    ),
-    ChangedColumns(
-        "forges",
-        ["push_body_from"],
-        where=lambda old: old["push_body_from"] == "mirror",
-        check=lambda _old, new, _tables: new["push_body_from"] == "forge",
-    ),
+    DroppedColumn("alerts", "told", check=has_page_if_sent),
+    DroppedColumn("endpoints", "template_safe", reason="Since 0.12.0, every template escapes event data."),
+    DroppedColumn("endpoints", "adaptive_timeout_ms", reason="Since 0.12.0, a timeout does not adapt."),
+    DroppedColumn("forges", "push_body_from", reason="Since 0.12.0, every connection passes on its forge's bodies."),
+    DroppedColumn("outbox_jobs", "cause_checked_id", reason="It only stopped workers that ignored a job's cause."),
     # No stored build of a fixture took long enough to lengthen the deadline.
     ChangedColumns(
         "endpoints",

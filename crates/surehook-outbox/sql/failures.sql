@@ -334,14 +334,6 @@ END $$;
 COMMENT ON FUNCTION outbox_blank_credentials IS
     'Keeps credentials out of a removed endpoint, whichever program writes its row.';
 
-CREATE OR REPLACE FUNCTION outbox_is_gone(state_reason text, gone_reason text)
-RETURNS boolean
-LANGUAGE sql IMMUTABLE
-AS $$
-    SELECT (state_reason = gone_reason OR starts_with(state_reason, 'it answered 410')) IS TRUE
-$$;
-COMMENT ON FUNCTION outbox_is_gone IS 'Unused. Release 0.11.0 still calls it.';
-
 CREATE OR REPLACE FUNCTION outbox_is_withheld(ends text, cause_code text, worker uuid)
 RETURNS boolean
 LANGUAGE sql IMMUTABLE PARALLEL SAFE

@@ -67,21 +67,6 @@ EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
 END $$;
 COMMENT ON FUNCTION outbox_fan_out_batch IS 'Fans out one batch of published events. Internal: workers call it.';
 
-CREATE OR REPLACE FUNCTION outbox_fan_out_staged(from_id bigint, until_id bigint, only_keys text[],
-    skipped_keys text[], events_max integer, lock_timeout_ms integer, worker uuid, claim_events_max integer,
-    offered_endpoints uuid[], offered_versions timestamptz[], offered_leases_ms integer[])
-RETURNS TABLE(outcome text, events integer, last_id bigint, has_unclaimed boolean, needs_router boolean,
-    lane_id bigint, endpoint_id uuid, epoch bigint, done_seq bigint, last_seq bigint, others boolean, delivery_id uuid,
-    event_id uuid, event_type text, aggregate_id text, aggregate_name text, payload bytea, created_at timestamptz)
-LANGUAGE sql
-SET search_path FROM CURRENT
-AS $$
-    SELECT outcome, events, last_id, has_unclaimed, needs_router, lane_id, endpoint_id, epoch, done_seq, last_seq, others,
-           delivery_id, event_id, event_type, aggregate_id, aggregate_name, payload, created_at
-      FROM outbox_fan_out_batch($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)
-$$;
-COMMENT ON FUNCTION outbox_fan_out_staged IS 'Unused. Release 0.11.0 still calls it.';
-
 -- Fans out all staged events between from_id and until_id, and claims up to lanes_max idle lanes of each offered
 -- endpoint. The caller holds the fan-out's lock, and has the planner settings of a worker.
 --
@@ -345,10 +330,10 @@ BEGIN
         HAVING count(*) > 0
     ), reserved AS MATERIALIZED (
         SELECT b.staged_ids, b.ids, b.aggregates, m.positions, m.webhooks, m.endpoints, m.starts, m.sizes, m.needs_router,
-               l.at, l.lane_ids, l.last_seqs, l.has_unclaimed
+               l.at, l.lane_ids, l.last_seqs, coalesce(cardinality(m.endpoints), 0) > 0 AS has_unclaimed
           FROM batch AS b,
                outbox_match_events(b.ids, b.types, b.aggregates, b.names, b.keys, NULL, NULL, NULL, NULL) AS m,
-               outbox_extend_lanes(m.endpoints, m.keys, m.sizes, b.ids, NULL, NULL, NULL) AS l
+               outbox_reserve_deliveries(m.endpoints, m.keys, m.sizes, b.ids) AS l
     ), inserted AS (
         -- width_bucket finds a position in a sorted array by binary search.
         INSERT INTO outbox_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, position_in_call, created_at)

@@ -5,11 +5,8 @@
 -- holder reads the events from outbox_events. A lane of size 0 is held from now on.
 --
 -- For each lane, last_seqs has the number before its new deliveries, or NULL if it gets none.
---
--- It claims nothing. `worker` and the parameters and results about claims remain because release 0.11.0 passes them.
-CREATE OR REPLACE FUNCTION outbox_extend_lanes(endpoints uuid[], keys text[], sizes integer[], event_ids uuid[],
-    worker uuid, claim_endpoints uuid[], claim_leases_ms integer[], OUT at timestamptz, OUT lane_ids bigint[],
-    OUT last_seqs bigint[], OUT claimed outbox_lanes[], OUT claimed_lanes integer[], OUT has_unclaimed boolean)
+CREATE OR REPLACE FUNCTION outbox_reserve_deliveries(endpoints uuid[], keys text[], sizes integer[], event_ids uuid[],
+    OUT at timestamptz, OUT lane_ids bigint[], OUT last_seqs bigint[])
 RETURNS record
 LANGUAGE plpgsql
 SET search_path FROM CURRENT
@@ -41,7 +38,6 @@ BEGIN
         EXIT;
     END LOOP;
     at := clock_timestamp();
-    has_unclaimed := coalesce(cardinality(endpoints), 0) > 0;
     UPDATE outbox_lanes AS l
        SET last_seq = l.last_seq + sizes[i],
            held_since = CASE WHEN sizes[i] = 0 THEN at END,
@@ -49,8 +45,20 @@ BEGIN
       FROM unnest(places) WITH ORDINALITY AS u (place, i)
      WHERE l.ctid = u.place AND l.held_since IS NULL;
 END $$;
-COMMENT ON FUNCTION outbox_extend_lanes IS
+COMMENT ON FUNCTION outbox_reserve_deliveries IS
     'Creates and locks lanes, and reserves the numbers of their new deliveries. Internal.';
+
+CREATE OR REPLACE FUNCTION outbox_extend_lanes(endpoints uuid[], keys text[], sizes integer[], event_ids uuid[],
+    worker uuid, claim_endpoints uuid[], claim_leases_ms integer[], OUT at timestamptz, OUT lane_ids bigint[],
+    OUT last_seqs bigint[], OUT claimed outbox_lanes[], OUT claimed_lanes integer[], OUT has_unclaimed boolean)
+RETURNS record
+LANGUAGE sql
+SET search_path FROM CURRENT
+AS $$
+    SELECT r.at, r.lane_ids, r.last_seqs, NULL::outbox_lanes[], NULL::integer[], coalesce(cardinality($1), 0) > 0
+      FROM outbox_reserve_deliveries($1, $2, $3, $4) AS r
+$$;
+COMMENT ON FUNCTION outbox_extend_lanes IS 'Unused. Release 0.12.0 still calls it.';
 
 -- If another transaction is creating the same lane, this one waits for it, and then finds the lane.
 CREATE OR REPLACE FUNCTION outbox_make_lanes(endpoint_ids uuid[], ordering_keys text[], event_ids uuid[])
@@ -98,7 +106,7 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION outbox_insert_deliveries IS
-    'Inserts deliveries under the numbers that outbox_extend_lanes reserved. Returns whether there were any. '
+    'Inserts deliveries under the numbers that outbox_reserve_deliveries reserved. Returns whether there were any. '
     'Internal.';
 
 -- The id is derived, so that it survives a second capture after a restore. It is a version 8 UUID, because version 5
@@ -193,21 +201,3 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION outbox_oldest_head IS
     'Internal. When the oldest of the next deliveries of these lanes was created.';
-
-CREATE OR REPLACE FUNCTION outbox_refuse_ungated_claim()
-RETURNS trigger
-LANGUAGE plpgsql
-SET search_path FROM CURRENT
-AS $$
-BEGIN
-    IF NOT EXISTS (SELECT FROM endpoints WHERE endpoint_id = NEW.endpoint_id AND send IN ('latest', 'if-passed')) THEN
-        RETURN NEW;
-    END IF;
-    -- The worker would repeat its claim at once if the lane stayed due. With a fixed delay, its polls could always
-    -- come before those of the workers that may claim the lane.
-    UPDATE outbox_lanes SET ready_at = clock_timestamp() + random() * interval '500 milliseconds'
-     WHERE lane_id = NEW.lane_id;
-    RETURN NULL;
-END $$;
-COMMENT ON FUNCTION outbox_refuse_ungated_claim IS
-    'Internal. Keeps a worker of release 0.11.0 from claiming the lane of an endpoint that has a gate.';

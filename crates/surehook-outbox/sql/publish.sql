@@ -138,40 +138,17 @@ REVOKE EXECUTE ON FUNCTION outbox_enqueue_many(text[], text[], bytea[], uuid[], 
 -- A routed endpoint may have no decision, because the producer has no router or the endpoint was added a moment ago.
 -- Its lane is then held from this event on, and a worker with a router appends the deliveries in order and releases the
 -- lane.
-CREATE OR REPLACE FUNCTION outbox_fan_out(event_types text[], aggregate_ids text[], payloads bytea[], event_ids uuid[],
-    aggregate_names text[], ordering_keys text[], idempotency_keys text[], rendered_formats text[],
-    body_positions integer[], body_formats text[], body_webhook_names text[], body_headers text[], body_bytes bytea[],
-    decisions jsonb)
-RETURNS TABLE(event_position integer, event_id uuid, already boolean)
-LANGUAGE plpgsql
-SET plan_cache_mode = force_generic_plan
-SET jit = off
-SET search_path FROM CURRENT
-AS $$
-BEGIN
-    RETURN QUERY SELECT u.i::integer, u.id, u.done
-                   FROM outbox_record_events($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, NULL, NULL, NULL) AS r,
-                        unnest(r.ids, r.done) WITH ORDINALITY AS u (id, done, i);
-END $$;
-COMMENT ON FUNCTION outbox_fan_out IS
-    'Records events and their deliveries. Producers call outbox_enqueue or outbox_enqueue_many.';
-
--- The first 14 parameters are those of outbox_fan_out. For each event, `ids` has its id, and `done` whether its
--- idempotency key was known, so that nothing was recorded. The other parameters and results are unused. They remain
--- because a call that runs during an upgrade from release 0.11.0 must still find this signature.
 --
 -- Without the planner settings, every call is planned again, which costs more than running it, and a plan that was made
 -- while a table was empty reads all of it later.
 --
 -- Never search one of the per-lane or per-delivery arrays once per row: that is quadratic. Subscripts take constant
 -- time.
-CREATE OR REPLACE FUNCTION outbox_record_events(event_types text[], aggregate_ids text[], payloads bytea[],
-    event_ids uuid[], aggregate_names text[], ordering_keys text[], idempotency_keys text[], rendered_formats text[],
+CREATE OR REPLACE FUNCTION outbox_fan_out(event_types text[], aggregate_ids text[], payloads bytea[], event_ids uuid[],
+    aggregate_names text[], ordering_keys text[], idempotency_keys text[], rendered_formats text[],
     body_positions integer[], body_formats text[], body_webhook_names text[], body_headers text[], body_bytes bytea[],
-    decisions jsonb, worker uuid, claim_endpoints uuid[], claim_leases_ms integer[], OUT ids uuid[], OUT done boolean[],
-    OUT at timestamptz, OUT claimed outbox_lanes[], OUT claimed_heads integer[], OUT has_unclaimed boolean,
-    OUT needs_router boolean)
-RETURNS record
+    decisions jsonb)
+RETURNS TABLE(event_position integer, event_id uuid, already boolean)
 LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan
 SET enable_seqscan = off
@@ -181,6 +158,10 @@ SET search_path FROM CURRENT
 AS $$
 DECLARE
     n integer := cardinality(event_types);
+    -- For each event: its id, and whether its idempotency key was known, so that nothing is recorded.
+    ids uuid[];
+    done boolean[];
+    at timestamptz;
     body_names jsonb;
     matched record;
     lanes record;
@@ -214,7 +195,7 @@ BEGIN
          WHERE outbox_is_review_push(u.type, u.payload);
     END IF;
     matched := outbox_match_events(ids, event_types, aggregate_ids, aggregate_names, ordering_keys, done, rendered_formats, body_names, decisions);
-    lanes := outbox_extend_lanes(matched.endpoints, matched.keys, matched.sizes, ids, NULL, NULL, NULL);
+    lanes := outbox_reserve_deliveries(matched.endpoints, matched.keys, matched.sizes, ids);
     at := lanes.at;
     places := outbox_insert_events(ids, event_types, aggregate_ids, aggregate_names, ordering_keys, payloads, done, decisions, at);
     IF cardinality(body_positions) > 0 THEN
@@ -225,9 +206,27 @@ BEGIN
     END IF;
     unused := outbox_insert_deliveries(ids, aggregate_ids, places, matched.positions, matched.webhooks,
                                        matched.endpoints, matched.starts, matched.sizes, lanes.lane_ids, lanes.last_seqs, at);
+    RETURN QUERY SELECT u.i::integer, u.id, u.is_known FROM unnest(ids, done) WITH ORDINALITY AS u (id, is_known, i);
 END $$;
+COMMENT ON FUNCTION outbox_fan_out IS
+    'Records events and their deliveries. Producers call outbox_enqueue or outbox_enqueue_many.';
+
+CREATE OR REPLACE FUNCTION outbox_record_events(event_types text[], aggregate_ids text[], payloads bytea[],
+    event_ids uuid[], aggregate_names text[], ordering_keys text[], idempotency_keys text[], rendered_formats text[],
+    body_positions integer[], body_formats text[], body_webhook_names text[], body_headers text[], body_bytes bytea[],
+    decisions jsonb, worker uuid, claim_endpoints uuid[], claim_leases_ms integer[], OUT ids uuid[], OUT done boolean[],
+    OUT at timestamptz, OUT claimed outbox_lanes[], OUT claimed_heads integer[], OUT has_unclaimed boolean,
+    OUT needs_router boolean)
+RETURNS record
+LANGUAGE sql
+SET search_path FROM CURRENT
+AS $$
+    SELECT array_agg(f.event_id ORDER BY f.event_position), array_agg(f.already ORDER BY f.event_position),
+           NULL::timestamptz, NULL::outbox_lanes[], NULL::integer[], NULL::boolean, NULL::boolean
+      FROM outbox_fan_out($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14) AS f
+$$;
 COMMENT ON FUNCTION outbox_record_events IS
-    'Records events and their deliveries. Internal: producers call outbox_publish or outbox_enqueue.';
+    'Unused. Only a call that runs during the upgrade from release 0.12.0 can reach it.';
 
 CREATE OR REPLACE FUNCTION outbox_insert_events(ids uuid[], event_types text[], aggregate_ids text[],
     aggregate_names text[], ordering_keys text[], payloads bytea[], is_known boolean[], decisions jsonb,
@@ -307,20 +306,6 @@ AS $$
 $$;
 COMMENT ON FUNCTION outbox_fingerprint IS
     'A hash of the values that decide which endpoints receive an event. Internal.';
-
-CREATE OR REPLACE FUNCTION outbox_warn_of_reused_key(idempotency_key text, first_id uuid, event_type text,
-    aggregate_id text)
-RETURNS void
-LANGUAGE plpgsql
-SET search_path FROM CURRENT
-AS $$
-BEGIN
-    RAISE WARNING 'idempotency key "%" belongs to a different event, so the % event of % was not published', idempotency_key, event_type, aggregate_id
-        USING DETAIL = format('The key was first used by event %s, which has another type or aggregate.', first_id),
-              HINT = 'Idempotency keys are global. Include the customer and everything else that identifies the event.';
-END $$;
-COMMENT ON FUNCTION outbox_warn_of_reused_key IS
-    'Unused. Only a call that runs during the upgrade from release 0.11.0 can reach it.';
 
 -- Ids that are drawn together are adjacent in every index, and are read together when their events are delivered. In a
 -- large table, each random id would cost a page from the disk.

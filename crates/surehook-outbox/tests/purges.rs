@@ -152,7 +152,7 @@ async fn a_long_history_is_erased_in_steps_that_survive_a_cancellation_and_a_fai
     assert!(matches!(step(&outbox, None).await, Stepped::Nothing { .. }));
     assert!(matches!(jobs::resume(&outbox.database, job_id).await.unwrap(), JobOutcome::Done(_)));
 
-    // A worker of release 0.11.0 would fail on a purge in this table.
+    // A worker of the previous release expects no purge in this table.
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_jobs").await, 0);
 
     let break_steps = "ALTER TABLE outbox_events ADD CONSTRAINT broken CHECK (NOT is_erased) NOT VALID;

@@ -120,12 +120,3 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION surehook_track_waiting_push IS
     'Internal. Starts the wait of a remote at a webhook, and ends it at a successful fetch.';
-
-CREATE OR REPLACE FUNCTION surehook_released_reason_code(message text)
-RETURNS text
-LANGUAGE sql IMMUTABLE
-AS $$
-    SELECT CASE WHEN starts_with(message, 'its capture is suspended after') THEN 'capture_suspended'
-                WHEN message = 'the mirror is in use by another fetch, a backup or maintenance' THEN 'mirror_locked' END
-$$;
-COMMENT ON FUNCTION surehook_released_reason_code IS 'Unused. Release 0.11.0 still calls it.';

@@ -137,6 +137,7 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "m0246_secret_tables",
     "m0263_deployments",
     "m0271_push_positions",
+    "m0291_unused_objects",
 ];
 
 /// The tables of a server or worker. `surehook_server` must stay last: the migrations of the other sets read it to find

@@ -11,6 +11,7 @@ use crate::operations::{payloads, show_endpoint};
 
 /// The alert that release 0.3.0 has stored and sent while a build is missing.
 const RELEASED_ALERT: &str = "
+    ALTER TABLE alerts ADD told text DEFAULT 'muted';
     INSERT INTO alerts (kind, subject, name, details, source, told)
     SELECT 'build_missing', endpoint_id::text, name, 'old text', 'builds', 'open' FROM endpoints WHERE name = 'ci'";
 
@@ -205,7 +206,8 @@ async fn further_alerts_of_release_0_4_0_are_taken_over() {
     let test = &site.test;
     let _worker = test.start_worker();
     site.miss("app").await;
-    let further = "INSERT INTO alerts (kind, subject, name, details, source, told)
+    let further = "ALTER TABLE alerts ADD told text DEFAULT 'muted';
+                   INSERT INTO alerts (kind, subject, name, details, source, told)
                    SELECT 'build_missing', endpoint_id || ':' || gen_random_uuid(), name, 'old text', 'missing_builds', 'open'
                      FROM endpoints WHERE name = 'ci'";
     test.execute(further).await;

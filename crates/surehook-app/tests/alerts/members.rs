@@ -187,7 +187,8 @@ async fn an_incident_of_an_earlier_release_resolves_under_its_key_and_hides_noth
     let _worker = test.start_worker();
     site.push("api").await;
     test.execute(
-        "INSERT INTO alerts (kind, subject, name, details, told)
+        "ALTER TABLE alerts ADD told text DEFAULT 'muted';
+         INSERT INTO alerts (kind, subject, name, details, told)
          SELECT kind, endpoint_id::text, name, 'old text', told FROM endpoints,
                 (VALUES ('endpoint_failing', 'open'), ('dead_letters', NULL)) AS old (kind, told) WHERE name = 'ci';
          UPDATE alerts SET source = 'endpoints' WHERE kind = 'endpoint_failing'",
@@ -196,8 +197,6 @@ async fn an_incident_of_an_earlier_release_resolves_under_its_key_and_hides_noth
     test.execute(include_str!("../../../surehook-store/migrations/m0214_old_alerts.sql")).await;
     test.send_alerts().await;
     site.assert_silent().await;
-    let unfinished = "SELECT count(*) FROM alerts WHERE told IS DISTINCT FROM 'muted'";
-    assert_eq!(test.count(unfinished).await, 0, "a running 0.11.0 finds nothing to take over");
 
     site.push("web").await;
     let page = site.page("dead_letters", "http_413", &["web"]).await;

@@ -1,4 +1,4 @@
-//! Changed settings, other releases, restarts, restores, and statuses that are not the build's.
+//! Changed settings, library workers, restarts, restores, and statuses that are not the build's.
 
 use serde_json::json;
 use surehook_app::endpoints;
@@ -40,16 +40,7 @@ async fn settings_that_cannot_keep_the_guarantee_are_refused() {
 async fn a_worker_without_the_gate_sends_nothing() {
     let test = TestApp::new().await;
     let (mut stage, work) = hosted(&test, "latest", json!({})).await;
-    let other = Receiver::accepting().await;
-    test.add_endpoint("ci", &other.url("/"), json!({ "repository": "app" })).await;
     let commit = stage.push(&work, "file").await;
-
-    // This is how release 0.11.0 claims lanes.
-    let claim =
-        "WITH claimed AS (UPDATE outbox_lanes SET owner = gen_random_uuid(), epoch = epoch + 1, leased_until = now()
-                                  RETURNING endpoint_id)
-                 SELECT array_agg(name) FROM claimed JOIN endpoints USING (endpoint_id)";
-    assert_eq!(test.sql.query_one(claim, &[]).await.unwrap().get::<_, Vec<&str>>(0), ["ci"]);
 
     let library = Worker::start(test.database.clone(), WorkerSettings::default(), test.wake.clone());
     test.until("EXISTS (SELECT FROM outbox_lanes WHERE last_error LIKE 'only surehook serve%')").await;

@@ -77,13 +77,11 @@ impl Installation {
         let sql = "
             SELECT name, (retained_settings - 'not_found')::text, jsonb_strip_nulls(jsonb_build_object(
                        'expect_pull_requests', nullif(expect_pull_requests, 'all'),
-                       'expect_build_per', nullif(expect_build_per, 'ref'),
-                       'template_safe', nullif(template_safe, 'own-text')))::text
+                       'expect_build_per', nullif(expect_build_per, 'ref')))::text
               FROM endpoints
             UNION ALL
             SELECT name, retained_settings::text,
-                   jsonb_strip_nulls(jsonb_build_object('clone_url_from', nullif(clone_url_from, 'forge'),
-                                                        'push_body_from', nullif(push_body_from, 'forge')))::text
+                   jsonb_strip_nulls(jsonb_build_object('clone_url_from', nullif(clone_url_from, 'forge')))::text
               FROM forges";
         let mut found = json!({});
         for row in self.sql.query(sql, &[]).await.unwrap() {
@@ -109,7 +107,7 @@ fn settings_of_0_3_0() -> Value {
 }
 
 #[tokio::test]
-async fn templates_of_0_2_0_escape_event_data_in_the_previous_release_too() {
+async fn templates_of_0_2_0_retain_no_setting() {
     let installation = Installation::empty().await;
     installation.migrate(RELEASE_0_2_0, ALL_SETS).await;
     installation.execute(TEMPLATES).await;

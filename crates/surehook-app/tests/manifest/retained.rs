@@ -14,7 +14,7 @@ const DEFAULTS: [&str; 2] = ["all", "forge"];
 
 /// Returns the tables to the state in which the migrations find those of 0.3.0.
 const DOWNGRADE: &str = "
-    ALTER TABLE endpoints DROP template_safe, DROP retained_settings;
+    ALTER TABLE endpoints DROP retained_settings;
     ALTER TABLE forges DROP clone_url_from, DROP retained_settings;
     CREATE TABLE build_alerts (shared_at timestamptz);
     DELETE FROM surehook_migrations WHERE name = '20261231_forge_name_case'";

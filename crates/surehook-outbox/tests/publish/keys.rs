@@ -80,7 +80,7 @@ async fn keys_of_the_previous_release_still_suppress_their_repeats() {
         assert_eq!(call(&sql, way, "'Paid', 'a', '2'", "oldest").await, oldest, "{way}");
     }
 
-    // A worker of 0.11.0 expires the first use of the key in this way.
+    // The first use of the key expires.
     let expire = "DELETE FROM outbox_idempotency_keys WHERE idempotency_key = ANY (ARRAY(
                       SELECT idempotency_key FROM outbox_idempotency_keys ORDER BY created_at LIMIT 1))";
     sql.batch_execute(expire).await.unwrap();

@@ -385,10 +385,7 @@ async fn an_owner_ends_its_own_pause_and_a_disabling_but_no_other() {
     let shop = Shop::new().await;
     let post = async |action: &str| shop.status("POST", &format!("endpoints/acme-hook/{action}"), json!({})).await;
     let pause_as_administrator = async || {
-        // The statement of release 0.11.0.
-        let sql = "UPDATE endpoints SET state = 'paused', state_reason = 'paused by an operator',
-                          updated_at = clock_timestamp() WHERE name = 'acme-hook'";
-        shop.test.execute(sql).await;
+        shop.as_admin("POST", "endpoints/acme-hook/pause", json!({})).await;
         assert_eq!(
             [post("resume").await, post("pause").await, post("resume").await, post("test").await],
             [403, 200, 403, 403]

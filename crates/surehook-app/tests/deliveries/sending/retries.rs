@@ -27,8 +27,8 @@ async fn the_default_timeout_is_a_minute_also_for_stored_endpoints_and_ten_secon
     let url = "http://127.0.0.1:9/";
     assert_eq!(app.add_endpoint("ci", url, json!({ "repository": "*" })).await["timeout_ms"], 60_000);
     assert_eq!(app.add_endpoint("pager", url, json!({ "alerts": true })).await["timeout_ms"], 10_000);
-    // Release 0.11.0 stores its default like this, after one doubling.
-    app.execute("UPDATE endpoints SET timeout_ms = 10000, timeout_fixed = false, adaptive_timeout_ms = 20000").await;
+    // Release 0.11.0 stored its default like this.
+    app.execute("UPDATE endpoints SET timeout_ms = 10000, timeout_fixed = false").await;
     assert_eq!(show_endpoint(&app, "ci").await["timeout_ms"], 60_000);
 
     for (name, settings, expected_ms) in [

@@ -6,8 +6,8 @@ use tokio_postgres::Row;
 use crate::model::delivery_options::{DEFAULT_TIMEOUT_MS, delivery_options};
 use crate::model::settings_version::SettingsVersion;
 
-/// Whether the timeout of endpoint `e` was chosen. Release 0.11.0 stores the default as 10000. Any value other than a
-/// default is chosen, however it was stored.
+/// Whether the timeout of endpoint `e` was chosen. Releases up to 0.11.0 stored the default as 10000. Any value other
+/// than a default is chosen, however it was stored.
 const TIMEOUT_IS_FIXED: &str = "(e.timeout_fixed OR e.timeout_ms NOT IN (10000, 60000))";
 
 /// The timeout in force at endpoint `e`. By default an alert gets less time, because its repetition does no harm.

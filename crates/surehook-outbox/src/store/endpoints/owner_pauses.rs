@@ -1,7 +1,7 @@
 //! Tells the pauses that an owner may end from those of an administrator.
 //!
-//! Every pause replaces `state_reason`, also in release 0.11.0. An owner may therefore end only a pause that still has
-//! the reason of its own pause, or the reason with which the endpoint was disabled.
+//! Every pause replaces `state_reason`. An owner may therefore end only a pause that still has the reason of its own
+//! pause, or the reason with which the endpoint was disabled.
 
 use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;

@@ -112,7 +112,6 @@ pub const OUTBOX_TIMES: &[TimeColumns] = &[
         rows: "true",
         columns: &[
             ("updated_at", TimeRule::Past),
-            ("slow_response_at", TimeRule::Past),
             ("url_changed_at", TimeRule::Past),
             ("resumed_at", TimeRule::Past),
             ("disabled_at", TimeRule::Past),

@@ -104,4 +104,5 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0270_event_positions",
     "m0272_pending_notices",
     "m0280_rotation_deadlines",
+    "m0290_unused_objects",
 ];

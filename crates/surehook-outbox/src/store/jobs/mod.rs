@@ -10,7 +10,7 @@
 //! - `purges` creates the jobs that erase history, and has their work.
 //!
 //! The rows of purges are in `outbox_purges`, and the others in `outbox_jobs`. One statement serves both tables. They
-//! cannot be one table while release 0.11.0 may share the database: it fails on an unknown kind in `outbox_jobs`, and
+//! cannot be one table while the previous release may share the database: it expects no purge in `outbox_jobs`, and
 //! reads `outbox_purges` to keep an erased owner's history from the next owner of that name.
 
 pub mod backfill;

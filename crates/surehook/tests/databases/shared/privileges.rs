@@ -113,7 +113,6 @@ async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
         "outbox_find_by_scope",
         "outbox_fingerprint",
         "outbox_ignores_case",
-        "outbox_is_gone",
         "outbox_is_repository_event",
         "outbox_is_review_push",
         "outbox_is_withheld",
@@ -130,7 +129,6 @@ async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
         "outbox_subscribes_to",
         "outbox_uuid_v7",
         "outbox_uuid_v8",
-        "surehook_released_reason_code",
     ];
     let unpinned: Vec<String> = world.sql.query_one(unpinned, &[]).await.unwrap().get(0);
     assert_eq!(unpinned, expected, "give a new function `SET search_path FROM CURRENT`");

@@ -50,8 +50,6 @@ WITH quota AS MATERIALIZED (
     -- record.sql discard the results of every earlier claim.
     UPDATE outbox_lanes AS l
        SET owner = $1, epoch = l.epoch + 1,
-           -- Without this, the trigger outbox_lanes_ungated_claim takes the worker for one of release 0.11.0.
-           claimed_epoch = l.epoch + 1,
            -- A due lane that still has an owner was abandoned, which counts as a crash.
            crashes = l.crashes + (l.owner IS NOT NULL)::integer,
            -- The head's age, which `max_age` limits, is measured from `first_tried_at`. That moves forward by the time

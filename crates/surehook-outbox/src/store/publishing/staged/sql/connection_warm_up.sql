@@ -5,7 +5,7 @@ SET LOCAL lock_timeout = '100ms';
 SELECT outbox_move_staged('{}');
 SELECT outbox_match_events('{}', '{}', '{}', '{}', '{}', NULL, NULL, NULL, NULL);
 SELECT outbox_make_lanes('{}', '{}', '{}');
-SELECT outbox_extend_lanes('{}', '{}', '{}', '{}', NULL, NULL, NULL);
+SELECT outbox_reserve_deliveries('{}', '{}', '{}', '{}');
 SELECT outbox_limit_batch(1), outbox_fit_staged('{}');
 SELECT outbox_insert_events(ARRAY[gen_random_uuid()], '{warm-up}', '{warm-up}', '{}', '{}', '{0}', NULL, NULL, now());
 SELECT outbox_insert_deliveries(ARRAY[gen_random_uuid()], '{warm-up}', '{}', '{1}', '{warm-up}',
