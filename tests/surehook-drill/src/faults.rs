@@ -29,6 +29,7 @@ pub async fn execute_plan(plan: &Plan, stack: &Stack, load: &Load, timeline: &Ti
     let mut rng = SeededRng::new(plan.seed ^ 0x5eed);
     let pacer = &Pacer::default();
     let database_turn = &Mutex::new(());
+    let git_turn = &Mutex::new(());
     let steps = plan.steps.iter().map(|step| {
         let mut rng = rng.split();
         async move {
@@ -37,10 +38,16 @@ pub async fn execute_plan(plan: &Plan, stack: &Stack, load: &Load, timeline: &Ti
                 return Ok(());
             }
             // A recovery can outlast the plan's pause, and the next fault needs a running database.
-            let _turn =
-                if step.fault.component() == Component::Postgres { Some(database_turn.lock().await) } else { None };
+            // Overdue searches for a git process would take the processors from the clients if they all ran at once.
+            let _turn = match step.fault.component() {
+                Component::Postgres => Some(database_turn.lock().await),
+                Component::Git => Some(git_turn.lock().await),
+                Component::Network | Component::Server | Component::Workers | Component::Receiver => None,
+            };
             let from_ms = timeline.now_ms();
-            let note = if pacer.admit(step.fault, load.succeeded.load(Ordering::SeqCst)) {
+            let note = if load.is_over() {
+                Skipped("the pushes have ended")
+            } else if pacer.admit(step.fault, load.succeeded.load(Ordering::SeqCst)) {
                 inject(step.fault, stack, load, &mut rng).await?
             } else {
                 Skipped("waiting for a push to succeed")
@@ -91,7 +98,7 @@ async fn inject(fault: Fault, stack: &Stack, load: &Load, rng: &mut SeededRng) -
             last(for_ms, load).await;
             stack.fail_gates(false);
         }
-        Fault::KillGit => return Ok(kill_git(stack, rng)),
+        Fault::KillGit => return kill_git(stack, rng).await,
         Fault::KillServer { tree } => return kill_host(stack, tree).await,
         Fault::RestartServer => return restart_server(stack).await,
         Fault::KillWorker => match stack.take_worker().await {
@@ -180,14 +187,19 @@ async fn toxic_for(
 }
 
 /// Kills one of the processes that a push consists of, on either side.
-fn kill_git(stack: &Stack, rng: &mut SeededRng) -> Injection {
-    let victims: Vec<Seen> = processes().into_iter().filter(|seen| is_push(stack, seen)).collect();
+async fn kill_git(stack: &Stack, rng: &mut SeededRng) -> anyhow::Result<Injection> {
+    // The clients share this task, and would stall while it reads the list of processes.
+    let mut victims = tokio::task::spawn_blocking(processes).await?;
+    victims.retain(|seen| is_push(stack, seen));
     if victims.is_empty() {
-        return Skipped("no git process is running");
+        return Ok(Skipped("no git process is running"));
     }
+
     let victim = rng.pick(&victims);
-    send(victim.id, Signal::KILL);
-    Injected(victim.name.clone())
+    if !send(victim.id, Signal::KILL) {
+        return Ok(Skipped("the git process had ended"));
+    }
+    Ok(Injected(victim.name.clone()))
 }
 
 /// Whether a process is part of a push to a repository of this run.
@@ -215,13 +227,18 @@ async fn kill_host(stack: &Stack, tree: bool) -> anyhow::Result<Injection> {
         let mut victims: Vec<Seen> = processes();
         let is_hook = |seen: &Seen| seen.line.contains("post-receive") && seen.directory.starts_with(stack.directory());
         victims.retain(|seen| is_push(stack, seen) || is_hook(seen));
-        victims.iter().for_each(|victim| send(victim.id, Signal::KILL));
+        victims.retain(|victim| send(victim.id, Signal::KILL));
+        if victims.is_empty() {
+            return Ok(Skipped("no git process is running"));
+        }
         return Ok(Injected(format!("{} processes", victims.len())));
     }
     let Some(server) = stack.take_server().await else { return Ok(Skipped("the server is starting")) };
     let below = server.id().filter(|_| tree).map(descendants).unwrap_or_default();
     server.kill().await;
-    below.iter().for_each(|id| send(*id, Signal::KILL));
+    for id in &below {
+        send(*id, Signal::KILL);
+    }
     // Gives clients a chance to see the server down.
     sleep(POLL_FOR_END_EVERY).await;
     stack.start_server().await?;

@@ -9,6 +9,7 @@ pub mod faults;
 pub mod forge;
 pub mod http;
 pub mod load;
+mod minimum;
 mod pacing;
 pub mod plan;
 pub mod records;

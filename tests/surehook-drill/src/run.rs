@@ -16,8 +16,9 @@ use crate::faults::{execute_plan, start_timeouts, stop_timeouts};
 use crate::forge::Format;
 use crate::http::exchange;
 use crate::load::{Load, many, once};
+use crate::minimum::{Work, shortfall};
 use crate::plan::{Fault, Plan};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Shape};
 use crate::stack::gate::Passed;
 use crate::stack::{Stack, StackOptions};
 use crate::store::Attempts;
@@ -96,8 +97,6 @@ pub struct Outcome {
     pub kept: Option<PathBuf>,
 }
 
-impl Outcome {}
-
 /// Runs a plan to its end.
 pub async fn run(choice: &RunOptions) -> anyhow::Result<Outcome> {
     let mut shape = choice.scenario.shape();
@@ -155,6 +154,7 @@ pub async fn run(choice: &RunOptions) -> anyhow::Result<Outcome> {
             faults.context("cannot inject or recover from a fault")?;
             tries
         };
+        let pushing_ms = timeline.now_ms().min(plan.duration_ms);
         let settled = settle(&stack, &tries, choice.settle_within, |verdict| {
             bar.set_position(bar.length().unwrap_or(0));
             bar.set_message(format!("settling: {} of {} built", verdict.delivered, verdict.events));
@@ -170,13 +170,13 @@ pub async fn run(choice: &RunOptions) -> anyhow::Result<Outcome> {
                 note: Injection::Injected(String::new()),
             });
         }
-        anyhow::Ok(settled)
+        anyhow::Ok((settled, pushing_ms))
     };
     let settled = tokio::select! {
         settled = working => settled,
         never = timeline.watch(&stack, &load, show) => never,
     };
-    let settled = match settled {
+    let (settled, pushing_ms) = match settled {
         Ok(settled) => settled,
         Err(error) => {
             let left = stack.close(true).await;
@@ -203,7 +203,7 @@ pub async fn run(choice: &RunOptions) -> anyhow::Result<Outcome> {
         kept: None,
         plan,
     };
-    outcome.void = void(&outcome);
+    outcome.void = void(&outcome, &shape, pushing_ms);
     outcome.wrong = wrong(&outcome, &stack, choice).await;
     outcome.kept = stack.close(choice.keep).await;
     bar.finish_and_clear();
@@ -242,7 +242,7 @@ fn drained_ms(samples: &[Sample]) -> u64 {
     samples.get(first_idle).or(samples.last()).map_or(0, |sample| sample.at_ms)
 }
 
-fn void(outcome: &Outcome) -> Option<String> {
+fn void(outcome: &Outcome, shape: &Shape, pushing_ms: u64) -> Option<String> {
     if outcome.verdict.transitions == 0 {
         return Some("no ref was updated".into());
     }
@@ -252,8 +252,14 @@ fn void(outcome: &Outcome) -> Option<String> {
     if outcome.plan.scenario == Scenario::SilentDrops && outcome.verdict.reported + outcome.verdict.unreported == 0 {
         return Some("no drop was left uncovered".into());
     }
+    if !outcome.plan.scenario.is_acceptance() {
+        let work = Work { pushing_ms, pushes_accepted: outcome.pushes_accepted, happened: &outcome.happened };
+        return shortfall(&outcome.plan, shape, &work);
+    }
+
+    // An acceptance run fails unless all of its pushes are accepted, and its one fault is measured by its effect.
     let share = outcome.failed_percent;
-    (outcome.plan.scenario.is_acceptance() && outcome.against != Against::Naive && share < FAILED_PERCENT_MIN)
+    (outcome.against != Against::Naive && share < FAILED_PERCENT_MIN)
         .then(|| format!("only {share:.0} % of the requests failed; the scenario needs {FAILED_PERCENT_MIN} %"))
 }
 

@@ -63,6 +63,8 @@ pub struct Shape {
     pub duration_s: u64,
     /// The number of pushes if `clients_each` is 0.
     pub pushes: usize,
+    /// A run is inconclusive if, on average, more time passes between two accepted pushes.
+    pub push_interval_s_max: u64,
 }
 
 const PATIENT: [&str; 8] =
@@ -110,6 +112,7 @@ impl Scenario {
             endpoint: PATIENT.to_vec(),
             duration_s: 60,
             pushes: 0,
+            push_interval_s_max: 3,
         };
         match self {
             Self::AcceptanceSpread => Shape {
@@ -130,9 +133,14 @@ impl Scenario {
             },
             Self::Outage => Shape { duration_s: 150, ..people },
             Self::KillWorker => Shape { workers: 3, ..people },
-            Self::Mirror => {
-                Shape { hosted: 1, clients_each: 1, actions: vec![PushAction::Many(1000)], duration_s: 20, ..people }
-            }
+            Self::Mirror => Shape {
+                hosted: 1,
+                clients_each: 1,
+                actions: vec![PushAction::Many(1000)],
+                duration_s: 20,
+                push_interval_s_max: 20,
+                ..people
+            },
             Self::Race | Self::RaceDeletions => Shape {
                 hosted: 1,
                 clients_each: 8,

@@ -116,11 +116,9 @@ impl Running {
     }
 }
 
-/// Sends a signal to a process that may just have ended.
-pub fn send(id: u32, signal: Signal) {
-    if let Some(id) = Pid::from_raw(id.cast_signed()) {
-        let _ = kill_process(id, signal);
-    }
+/// Sends a signal to a process that may just have ended, and returns whether it still existed.
+pub fn send(id: u32, signal: Signal) -> bool {
+    Pid::from_raw(id.cast_signed()).is_some_and(|id| kill_process(id, signal).is_ok())
 }
 
 /// A running process, as the kernel shows it.
