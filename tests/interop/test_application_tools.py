@@ -21,6 +21,7 @@ import { integer, pgTable } from "drizzle-orm/pg-core";
 export const orders = pgTable("orders", { id: integer("id").primaryKey(), total: integer("total") });
 """
 # With these two files, Prisma uses the engine in its npm package instead of downloading one.
+# Prisma stays at version 6, because version 7 has removed the settings `engine` and `adapter`.
 PRISMA_CONFIG = """
 import { PrismaPg } from "@prisma/adapter-pg";
 const adapter = async () => new PrismaPg({ connectionString: process.env.DATABASE_URL });
