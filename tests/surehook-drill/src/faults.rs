@@ -188,7 +188,7 @@ async fn toxic_for(
 
 /// Kills one of the processes that a push consists of, on either side.
 async fn kill_git(stack: &Stack, rng: &mut SeededRng) -> anyhow::Result<Injection> {
-    // The clients share this task, and would stall while it reads the list of processes.
+    #[expect(clippy::disallowed_methods, reason = "the clients share this task, and must not stall during the search")]
     let mut victims = tokio::task::spawn_blocking(processes).await?;
     victims.retain(|seen| is_push(stack, seen));
     if victims.is_empty() {
