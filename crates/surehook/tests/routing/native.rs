@@ -1,8 +1,8 @@
-//! The native payload's URLs and schema, and the facts that it keeps for other formats.
+//! The native payload's URLs and schema.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::{REPOSITORY, Site, push, push_file};
+use super::{REPOSITORY, Site, push_file};
 use crate::world::program;
 
 const SCHEMA: &str = include_str!("../../../../docs/push-event.schema.json");
@@ -32,39 +32,4 @@ async fn the_payload_has_the_urls_of_the_repository() {
     assert_eq!(bodies[0]["repository"].get("ssh_url"), None);
     assert_eq!(bodies[1]["repository"]["web_url"], web_url);
     assert_eq!(bodies[1]["repository"]["ssh_url"], ssh_url);
-}
-
-#[tokio::test]
-async fn the_commits_of_a_merged_branch_were_pushed_before_and_are_not_distinct() {
-    let site = Site::new().await;
-    site.add("native", &[]);
-    site.add("github", &["--format", "github"]);
-    let work = site.checkout().await;
-    push_file(&work, "a").await;
-
-    // The branch has moved on since the commit that is merged.
-    work.ok(["switch", "--quiet", "--create", "topic"]).await;
-    let merged = work.commit("b", "b").await;
-    work.commit("c", "c").await;
-    push(&work, "topic").await;
-    work.ok(["switch", "--quiet", "main"]).await;
-    work.ok(["merge", "--quiet", "--no-ff", "--no-edit", &merged]).await;
-    push(&work, "main").await;
-    work.ok(["branch", "--force", "topic", "main"]).await;
-    push(&work, "+topic").await;
-    site.settled(4).await;
-
-    // Each push's commits, and then its head.
-    let values = |endpoint: &str, field: &str| {
-        let mut bodies = site.bodies(endpoint);
-        bodies.sort_by_key(|body| body["ref"].to_string());
-        Value::from_iter(bodies.iter().map(|body| {
-            let commits = body["commits"].as_array().unwrap().iter().chain([&body["head_commit"]]);
-            Value::from_iter(commits.map(|commit| commit[field].clone()))
-        }))
-    };
-    let distinct = json!([[true, true], [false, true, true], [true, true, true], [false, false]]);
-    assert_eq!(values("github", "distinct"), distinct);
-    let pushed_before = json!([[null, null], [true, null, null], [null, null, null], [true, true]]);
-    assert_eq!(values("native", "pushed_before"), pushed_before);
 }

@@ -9,20 +9,6 @@ use super::{FAST_RETRIES, add, attempts, enqueue, outcomes};
 use crate::world::World;
 
 #[tokio::test]
-async fn a_refused_webhook_stays_a_dead_letter_through_a_replay() {
-    let world = World::new().await;
-    let receiver = Receiver::with_responses([MockResponse::status(503)], MockResponse::status(409)).await;
-    add(&world, "ci", &receiver.url("/"), &[FAST_RETRIES, &["--max-attempts", "1"]].concat());
-    enqueue(&world, "ci", "{}").await;
-    let _server = world.serve();
-    assert_eq!(outcomes(&world, "ci").await, ["busy", "strike"]);
-
-    world.run(&["dlq", "replay", &attempts(&world, "ci", "delivery_id", 1).await[0]]);
-    assert_eq!(outcomes(&world, "ci").await, ["busy", "strike", "strike"]);
-    assert_eq!(world.count("SELECT count(*) FROM outbox_dlq WHERE state = 'dead'").await, 1);
-}
-
-#[tokio::test]
 async fn restore_makes_409_count_as_delivered() {
     let mut world = World::new().await;
     let server = world.serve();

@@ -40,18 +40,3 @@ async fn a_disabled_endpoint_gets_what_it_has_missed_except_what_was_declined() 
     world.run(&["endpoint", "resume", "ci", "--catch-up"]);
     assert_eq!(bodies_until_last(&world, &receiver).await[6..], ["declined", "last"]);
 }
-
-#[tokio::test]
-async fn an_endpoint_that_was_only_paused_gets_no_dead_letter_again() {
-    let world = World::new().await;
-    let receiver = Receiver::with_responses([MockResponse::status(500)], MockResponse::status(200)).await;
-    add(&world, "ci", &receiver.url("/"), &["--max-attempts", "1"]);
-    let _server = world.serve();
-    enqueue(&world, "ci", "dead").await;
-    assert_eq!(outcomes(&world, "ci").await, ["strike"]);
-
-    world.run(&["endpoint", "pause", "ci"]);
-    enqueue(&world, "ci", "pending").await;
-    world.run(&["endpoint", "resume", "ci"]);
-    assert_eq!(bodies_until_last(&world, &receiver).await, ["dead", "pending", "last"]);
-}

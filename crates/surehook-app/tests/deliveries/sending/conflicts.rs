@@ -139,3 +139,17 @@ async fn a_delivery_that_a_catch_up_moves_keeps_its_lost_response() {
     endpoints::catch_up(&app.app, "ci").await.unwrap();
     assert_eq!(outcomes(&app, "ci").await, ["strike", "strike", "conflict"]);
 }
+
+#[tokio::test]
+async fn a_refused_webhook_stays_a_dead_letter_through_a_replay() {
+    let app = TestApp::new().await;
+    let receiver = Receiver::with_responses([MockResponse::status(503)], MockResponse::status(409)).await;
+    add(&app, "ci", &receiver.url("/"), json!({ "retry_max_delay_ms": FAST_RETRY_MS, "max_attempts": 1 })).await;
+    enqueue(&app, "ci", "{}").await;
+    let _worker = app.start_worker();
+    assert_eq!(outcomes(&app, "ci").await, ["busy", "strike"]);
+
+    replay::one(&app.app, delivery_of_attempt(&app, "ci", 1).await, ReplayOptions::default()).await.unwrap();
+    assert_eq!(outcomes(&app, "ci").await, ["busy", "strike", "strike"]);
+    assert_eq!(app.count("SELECT count(*) FROM outbox_dlq WHERE state = 'dead'").await, 1);
+}

@@ -6,6 +6,7 @@ mod event_headers;
 mod on_call;
 mod pagerduty;
 mod requests;
+mod resume;
 mod retries;
 
 use serde_json::{Value, json};

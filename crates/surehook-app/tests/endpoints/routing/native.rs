@@ -1,6 +1,6 @@
-//! Event types in the native format.
+//! Event types in the native format, and the facts that it keeps for other formats.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Site;
 use crate::operations::{HOUR_AGO, show_endpoint};
@@ -38,4 +38,39 @@ async fn an_event_type_that_matches_nothing_is_reported() {
             .unwrap_err();
         assert!(error.contains(name) && error.contains("Choose from: push"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn the_commits_of_a_merged_branch_were_pushed_before_and_are_not_distinct() {
+    let site = Site::new().await;
+    site.add("native", json!({})).await;
+    site.add("github", json!({ "format": "github" })).await;
+    let work = site.checkout().await;
+    site.push_file(&work, "a").await;
+
+    // The branch has moved on since the commit that is merged.
+    work.ok(["switch", "--quiet", "--create", "topic"]).await;
+    let merged = work.commit("b", "b").await;
+    work.commit("c", "c").await;
+    site.push(&work, "topic").await;
+    work.ok(["switch", "--quiet", "main"]).await;
+    work.ok(["merge", "--quiet", "--no-ff", "--no-edit", &merged]).await;
+    site.push(&work, "main").await;
+    work.ok(["branch", "--force", "topic", "main"]).await;
+    site.push(&work, "topic").await;
+    site.settled(4).await;
+
+    // Each push's commits, and then its head.
+    let values = |endpoint: &str, field: &str| {
+        let mut bodies = site.bodies(endpoint);
+        bodies.sort_by_key(|body| body["ref"].to_string());
+        Value::from_iter(bodies.iter().map(|body| {
+            let commits = body["commits"].as_array().unwrap().iter().chain([&body["head_commit"]]);
+            Value::from_iter(commits.map(|commit| commit[field].clone()))
+        }))
+    };
+    let distinct = json!([[true, true], [false, true, true], [true, true, true], [false, false]]);
+    assert_eq!(values("github", "distinct"), distinct);
+    let pushed_before = json!([[null, null], [true, null, null], [null, null, null], [true, true]]);
+    assert_eq!(values("native", "pushed_before"), pushed_before);
 }
