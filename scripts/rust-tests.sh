@@ -1,8 +1,8 @@
 # shellcheck shell=sh disable=SC2034,SC2154 # ./test sets $root, $target and $scratch
-# Builds the Rust test binaries, and runs each as a job of ./test. The main tests and the other tests of a binary are
-# selected by the same filters, so together they are all of its tests.
+# Builds the Rust test binaries, and runs each as a job of ./test. The main, the other and the extended tests of a
+# binary are selected by the same filters, so together they are all of its tests.
 
-# The crates that check the product from outside. ./test leaves them to ./test --full.
+# The crates that check the product from outside. ./test does not build them.
 supporting_crates='surehook-drill surehook-model-checks'
 # The test binaries that take longest. They start first.
 longest_binaries='product web outbox app capture store'
@@ -29,30 +29,36 @@ run_binary() (
     RUSTC_BOOTSTRAP=1 "$(echo "$line" | cut -f 3)" -Z unstable-options --report-time "$@"
 )
 
-# is_supporting NAME: whether a test binary belongs to a supporting crate.
-is_supporting() {
-    contains "$supporting_crates" "$(grep "^$1	" "$scratch/binaries" | cut -f 2 | sed 's|.*/||')"
+# crate_of NAME: prints the crate of a test binary.
+crate_of() {
+    grep "^$1	" "$scratch/binaries" | cut -f 2 | sed 's|.*/||'
 }
 
-# part_of NAME main|other [ARGUMENT]...: runs or lists that part of a binary's tests.
+# skips_of FILE: prints the options that skip the tests in a list.
+skips_of() {
+    filters_of "$1" | sed 's/^/--skip=/'
+}
+
+# part_of NAME main|other|extended [ARGUMENT]...: runs or lists that part of a binary's tests.
 part_of() {
     binary=$1 part=$2
     shift 2
-    if is_supporting "$binary"; then
-        [ "$part" = main ] || run_binary "$binary" "$@"
-        return
-    fi
-    case $binary:$part in
-    product:main) selected=$(filters_of main-tests.txt) ;;
-    product:other) selected=$(filters_of main-tests.txt | sed 's/^/--skip=/') ;;
-    *:main) selected=$(filters_of other-tests.txt | sed 's/^/--skip=/') ;;
+    case $(crate_of "$binary"):$binary:$part in
+    # The models mirror the product's protocols, so no change of the product can fail them.
+    surehook-drill:*:other | surehook-model-checks:*:extended) selected= ;;
+    surehook-drill:* | surehook-model-checks:*) return 0 ;;
+    *:product:main) selected=$(filters_of main-tests.txt) ;;
+    *:product:other) selected=$(skips_of main-tests.txt && skips_of extended-tests.txt) ;;
+    *:product:extended) selected=$(skips_of main-tests.txt && filters_of extended-tests.txt) ;;
+    *:main) selected=$(skips_of other-tests.txt) ;;
     *:other) selected=$(filters_of other-tests.txt) ;;
+    *:extended) return 0 ;;
     esac
     # shellcheck disable=SC2086 # one filter per word
     run_binary "$binary" "$@" $selected
 }
 
-# jobs_of main|other: prints a job for each binary that has tests in that part, the longest first.
+# jobs_of main|other|extended: prints a job for each binary that has tests in that part, the longest first.
 jobs_of() {
     { echo "$longest_binaries" | tr ' ' '\n' && cut -f 1 "$scratch/binaries"; } | awk '!seen[$0]++' | while read -r name; do
         if part_of "$name" "$1" --list | grep ': test$' >/dev/null; then
@@ -64,7 +70,7 @@ jobs_of() {
 # A filter that matches nothing would silently move its tests to the other part.
 check_filters() {
     cut -f 1 "$scratch/binaries" | while read -r name; do run_binary "$name" --list; done >"$scratch/test-names"
-    for filter in $(filters_of main-tests.txt) $(filters_of other-tests.txt); do
+    for filter in $(filters_of main-tests.txt) $(filters_of other-tests.txt) $(filters_of extended-tests.txt); do
         grep -qF -e "$filter" "$scratch/test-names" || { echo "no test matches $filter" && return 1; }
     done
 }

@@ -5,10 +5,13 @@
 build_steps='build-main build'
 # The steps of ./test, and those that ./test --full adds. They share one queue, so the longest come first.
 main_steps='build-main main-tests demo'
-remaining_steps='build upgrade interop other-tests postgres-18 browser watch-follow limits clippy drill ownership rustdoc api readme site schema reference lint-scripts doc-tests dependencies format licences units'
+remaining_steps='build other-tests upgrade interop clippy drill rustdoc api readme schema reference lint-scripts doc-tests dependencies format licences units'
+# Few changes can affect these, so ./test --long runs them. They share the same queue.
+extended_steps='extended-tests browser interop-extended postgres-18 watch-follow limits ownership site'
 # These only compute, and would wait for each other's lock on the target directory. They run one by one beside the queue,
 # at a low priority, and so use the time in which the tests wait.
 background_steps='clippy rustdoc'
+# ./test --long then runs these, one at a time.
 long_steps='pooled slow properties fuzz kills audits drills failover naive newest git-defaults postgres-upgrade upgrade-between rolling-upgrade interop-long schemathesis timeouts capacity first-run benches package lint-release install container'
 # Each of these consists of several jobs of the queue.
 gate_steps='upgrade upgrade-between'
@@ -195,6 +198,11 @@ step_other_tests() {
     part_of "$1" other
 }
 
+# step_extended_tests BINARY
+step_extended_tests() {
+    part_of "$1" extended
+}
+
 # The examples in the documentation. The programs in examples/ directories are built here too.
 step_doc_tests() {
     cargo_tests --doc
@@ -224,8 +232,13 @@ step_ownership() {
 
 step_interop() {
     binaries
-    trigger_judge
     tests/interop/run quick
+}
+
+step_interop_extended() {
+    binaries
+    trigger_judge
+    tests/interop/run extended
 }
 
 step_watch_follow() {
@@ -347,7 +360,7 @@ conda_postgres() {
     fi
 }
 
-# The tests that PostgreSQL 18's rechecks can fail. The other standard steps use the system's PostgreSQL.
+# The tests that PostgreSQL 18's rechecks can fail. The standard steps use the system's PostgreSQL.
 step_postgres_18() {
     if ! TEST_POSTGRES_BIN=$(conda_postgres 18); then
         skip postgres-18 "micromamba, to install PostgreSQL 18"
