@@ -131,6 +131,7 @@ mod tests {
             "delivery_id": (word != "filtered").then_some(Uuid::nil()),
             "is_rescued": word == "rescued", "is_unconfirmed": word == "unconfirmed",
             "is_cancelled": word == "cancelled", "covered_by": (word == "covered").then_some("3f2a91c"),
+            "is_queued": false, "builds_ahead": 0, "notes": [], "was_missed": false, "has_passed_on_branch": false,
         });
         serde_json::from_value(fields).unwrap()
     }
