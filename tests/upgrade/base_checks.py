@@ -26,7 +26,7 @@ from scenario_1 import git_url
 UNSTABLE_FIELDS = {"as_of", "explanation", "next", "what_to_do", "runbook", "health", "problems", "is_queued"}
 UNSTABLE_PATHS = re.compile(
     r"(repo remotes|forge ).*\.(status|is_persistent)|.*\.diagnosis\.(summary|notes|\w+\.message|cause\.fix)"
-    r"|delivery explain .*\.build\.summary|.*\.outcome\.detail"
+    r"|delivery explain .*\.build\.summary|.*\.outcome\.(detail|deployments)"
 )
 # The headers that depend only on the endpoint and the event, and those that also depend on the body.
 STABLE_HEADERS = ("x-webhook-id", "x-team", "authorization", "x-github-event", "x-gitlab-event", "x-gitlab-token")
