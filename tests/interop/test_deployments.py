@@ -272,14 +272,15 @@ def test_a_force_push_that_the_filters_exclude_removes_a(project: Project) -> No
 
 
 def test_a_deletion_removes_a_and_needs_no_build(project: Project) -> None:
-    project.add_endpoint("--branch=preview", *IF_PASSED)
+    project.add_endpoint("--branch=preview", "--skip-deletions=false", *IF_PASSED)
+    first = project.deploy(branch="preview")
     with project.building(branch="preview") as a:
         project.wait_for_state(a, "waiting")
         project.clone.git("push", "origin", ":preview")
-        wait_for("the deletion", project.site.requested)
+        wait_for("the deletion", lambda: ZERO in project.site.requested())
     project.wait_for_state(a, "superseded")
     last = project.deploy(branch="preview")
-    assert project.site.requested() == [ZERO, last]
+    assert project.site.requested() == [first, ZERO, last]
 
 
 def test_a_passed_tag_is_sent_unless_a_higher_version_was(project: Project) -> None:

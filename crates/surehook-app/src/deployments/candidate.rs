@@ -12,8 +12,10 @@ use surehook_core::model::deployments::DeploymentState::{Cleared, Held, Stuck, S
 use surehook_core::model::deployments::{Readiness, keeps_previous_head};
 use surehook_core::model::endpoints::filter::PushFilter;
 use surehook_runtime::{Database, DatabaseError};
+use uuid::Uuid;
 
-use super::sql::{Decision, DeployedRef, Deployment, Push, latest_pushes};
+use super::selection;
+use super::sql::{Decision, DeployedRef, Deployment, Push, first_delivered, latest_pushes};
 use crate::builds::{self, read_repository};
 
 /// One search for a ref's candidate.
@@ -22,6 +24,8 @@ struct Search<'a> {
     deployed: &'a DeployedRef,
     row: &'a Deployment,
     filter: PushFilter,
+    /// The events of the ref's latest pushes, newest first.
+    pushes: Vec<Uuid>,
 }
 
 /// `None` while the ref on disk cannot be read, or has an update that is not captured yet.
@@ -31,10 +35,8 @@ pub(super) async fn decide(
     row: &Deployment,
 ) -> Result<Option<Decision>, DatabaseError> {
     let filter = Routing::load(&database.session().await?, deployed.endpoint_id).await?.filter;
-    let search = Search { database, deployed, row, filter };
-    if !search.is_captured().await? {
-        return Ok(None);
-    }
+    let pushes = latest_pushes(database, std::slice::from_ref(deployed)).await?.concat();
+    let search = Search { database, deployed, row, filter, pushes };
 
     let mut decision = Decision {
         readiness: Readiness::new(Superseded, "the ref has moved since"),
@@ -42,16 +44,23 @@ pub(super) async fn decide(
         head_sequence: 0,
         commits: Vec::new(),
         ends_rollback: false,
+        is_selected: true,
     };
     let mut expected_value = row.ref_value.clone();
-    for event_id in latest_pushes(database, std::slice::from_ref(deployed)).await?.concat() {
+    for &event_id in &search.pushes {
         let push = Push::read(database, event_id).await?;
         let Some(push) = push.filter(|push| Some(&push.event.after) == expected_value.as_ref()) else { break };
 
-        decision.readiness = Box::pin(search.examine(&push)).await?;
+        let exclusion = selection::exclusion(database, deployed.endpoint_id, &push.event).await?;
+        decision.is_selected = exclusion.is_none();
+        decision.readiness = match exclusion {
+            Some(reason) => Readiness::new(Unneeded, reason),
+            None => Box::pin(search.examine(&push)).await?,
+        };
         decision.head_sequence = decision.head_sequence.max(push.event.sequence);
         decision.commits.extend([&push.event.after, push.commit().unwrap_or_default()].map(String::from));
-        let is_skipped = decision.readiness.state == Unneeded && keeps_previous_head(&push.event);
+        let is_skipped =
+            decision.is_selected && decision.readiness.state == Unneeded && keeps_previous_head(&push.event);
         if decision.readiness.may_be_unneeded && keeps_previous_head(&push.event) {
             decision.commits.push(push.event.before.clone());
         }
@@ -69,15 +78,15 @@ pub(super) async fn decide(
         let may_have_been_sent = search.predates_restore(push) && push.event.sequence > row.forced_sequence;
         decision.ends_rollback = decision.readiness.state == Cleared || may_have_been_sent;
     }
-    Ok(Some(decision))
+
+    // A removed repository cannot be read, and sends nothing.
+    let is_confirmed = row.is_repository_removed || search.is_captured().await?;
+    Ok(is_confirmed.then_some(decision))
 }
 
 impl Search<'_> {
     /// A failover can lose the record of pushes that the receiver has got. The repository still has them.
     async fn is_captured(&self) -> Result<bool, DatabaseError> {
-        if self.row.is_repository_gone {
-            return Ok(true);
-        }
         let name = self.deployed.name.clone();
         let value = self.row.ref_value.clone().unwrap_or_default();
         let read = move |git_dir: &Path, id| heads::has_value(git_dir, id, &name, &value);
@@ -95,6 +104,9 @@ impl Search<'_> {
         if let Err(reason) = self.filter.check_marks(&push.event) {
             return Ok(Readiness::new(Unneeded, reason));
         }
+        if push.event.deleted && !self.hook_has_ref(push).await? {
+            return Ok(Readiness::new(Unneeded, "the hook has not been sent the ref that it deletes"));
+        }
         if !row.needs_build || push.event.deleted {
             return Ok(Readiness::new(Cleared, "it is the newest update"));
         }
@@ -108,6 +120,19 @@ impl Search<'_> {
             readiness.state = Held;
         }
         Ok(if self.predates_restore(push) { readiness.with_lost_statuses() } else { readiness })
+    }
+
+    /// Whether the hook has something to delete. Many hooks deploy on any request.
+    async fn hook_has_ref(&self, deletion: &Push) -> Result<bool, DatabaseError> {
+        if self.row.has_ref || self.row.requested_event_id == Some(deletion.event_id) {
+            return Ok(true);
+        }
+
+        // The row knows nothing of the time before the endpoint became a deploy hook.
+        let Some(event_id) = first_delivered(self.database, self.deployed.endpoint_id, &self.pushes).await? else {
+            return Ok(false);
+        };
+        Ok(Push::read(self.database, event_id).await?.is_some_and(|push| !push.event.deleted))
     }
 
     async fn higher_tag(&self, push: &Push) -> Result<Option<String>, DatabaseError> {

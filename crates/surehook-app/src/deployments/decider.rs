@@ -5,8 +5,8 @@ use surehook_outbox::store::operate::{self, DeliveryStatus, ReplaySettings};
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
-use super::candidate;
-use super::sql::{self, DUE_MAX, DeployedRef, Deployment};
+use super::sql::{self, DUE_MAX, DeployedRef, Deployment, Push};
+use super::{candidate, selection};
 use crate::builds::sql::status_reads;
 use crate::deliveries::sql::webhooks;
 
@@ -37,11 +37,12 @@ async fn decide(database: &Database, deployed: &DeployedRef) -> Result<(), Datab
 
     let Some(row) = deployed.read(database).await? else { return Ok(()) };
     let is_releasing = release_cleared(database, deployed, &row).await?;
-    let is_retrying = end_superseded_retry(database, deployed, &row).await?;
+    let is_retrying = end_superseded_retry(database, deployed, &row, decision.is_selected).await?;
 
     let may_pass = matches!(row.state, DeploymentState::Waiting | DeploymentState::Held | DeploymentState::Stuck);
     // A push that needed no build can still get one.
-    let may_be_built = row.needs_build && (row.state == DeploymentState::Unneeded || row.sequence < row.head_sequence);
+    let has_unbuilt_push = row.state == DeploymentState::Unneeded || row.sequence < row.head_sequence;
+    let may_be_built = row.needs_build && has_unbuilt_push && decision.is_selected && row.commit_sha.is_some();
     match &decision.candidate {
         Some(push) if may_pass => {
             let Some(commit) = push.commit() else { return Ok(()) };
@@ -76,13 +77,21 @@ async fn end_superseded_retry(
     database: &Database,
     deployed: &DeployedRef,
     row: &Deployment,
+    is_selected: bool,
 ) -> Result<bool, DatabaseError> {
     let Some(event_id) = row.requested_event_id else { return Ok(false) };
 
     let pending = sql::pending_deliveries(database, deployed.endpoint_id, event_id).await?;
-    for &delivery_id in pending.iter().filter(|&&delivery_id| !row.admits(event_id, delivery_id)) {
+    // The event types can exclude the ref's newest push, and still select that of a rollback.
+    let is_selected = is_selected || selects_event(database, deployed, event_id).await?;
+    for &delivery_id in pending.iter().filter(|&&delivery_id| !is_selected || !row.admits(event_id, delivery_id)) {
         operate::retry_now(database, delivery_id).await?;
         crate::wake_workers(database).await;
     }
     Ok(!pending.is_empty())
+}
+
+async fn selects_event(database: &Database, deployed: &DeployedRef, event_id: Uuid) -> Result<bool, DatabaseError> {
+    let Some(push) = Push::read(database, event_id).await? else { return Ok(false) };
+    Ok(selection::exclusion(database, deployed.endpoint_id, &push.event).await?.is_none())
 }

@@ -12,6 +12,7 @@ use surehook_runtime::{Database, DatabaseError};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
+use super::selection;
 use super::sql::{DeployedRef, Deployment, Push, StartedRequest};
 
 pub(super) const AWAITS_TIMEOUT: &str = "an abandoned request may still be running, so this one waits for its time-out";
@@ -54,6 +55,8 @@ impl Deployment {
 async fn admit(database: &Database, request: &GatedRequest) -> Result<Passage, DatabaseError> {
     let Some(push) = Push::read(database, request.event_id).await? else { return Ok(Passage::Withhold) };
     let deployed = DeployedRef::of(request.endpoint_id, &push.event);
+    // The decider checks this too, but not for a rollback, and it can miss a change that is being committed.
+    let is_selected = selection::exclusion(database, request.endpoint_id, &push.event).await?.is_none();
 
     let started = Instant::now();
     while started.elapsed() < DECISION_WAIT_MAX {
@@ -69,7 +72,7 @@ async fn admit(database: &Database, request: &GatedRequest) -> Result<Passage, D
             }
         };
 
-        if !row.admits(request.event_id, request.delivery_id) {
+        if !is_selected || !row.admits(request.event_id, request.delivery_id) {
             return Ok(Passage::Withhold);
         }
         if row.is_busy {

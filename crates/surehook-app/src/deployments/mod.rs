@@ -10,6 +10,7 @@
 //! - `gate` is asked by a worker before every request, and is the only place that admits one. It needs only the database.
 //! - `decider` runs on the repository's server. It stores the one update that a ref may send, which `candidate` finds by
 //!   the rules in core's `model/deployments`, and queues that update's withheld webhooks again.
+//! - `selection` checks for both that the endpoint still selects a push.
 //! - `resend` handles an operator's redelivery or replay. A forced one is a rollback.
 //! - `view` says what became of an update, and `task` runs the decider.
 
@@ -17,6 +18,7 @@ mod candidate;
 mod decider;
 mod gate;
 mod resend;
+mod selection;
 pub(crate) mod sql;
 mod task;
 mod view;

@@ -4,6 +4,7 @@ use surehook_outbox::store::operate::{self, ReplaySettings, Replayed, redeliver}
 use surehook_runtime::Database;
 use uuid::Uuid;
 
+use super::selection;
 use super::sql::{self, DeployedRef, Push};
 use crate::AppError;
 
@@ -18,6 +19,9 @@ pub(crate) async fn resend(
     force: bool,
 ) -> Result<Option<Replayed>, AppError> {
     let Some((deployed, push)) = find(database, asked).await? else { return Ok(None) };
+    if let Some(reason) = selection::exclusion(database, deployed.endpoint_id, &push.event).await? {
+        return Err(AppError::conflict(format!("Delivery {asked} cannot be deployed: {reason}.")));
+    }
     if force {
         return Ok(Some(roll_back(database, &deployed, &push, (asked, delivery_ids)).await?));
     }

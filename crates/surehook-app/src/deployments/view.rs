@@ -36,7 +36,7 @@ pub enum DeploymentStage {
     Held,
     /// By a newer update, a higher tag or a forced redelivery.
     Superseded,
-    /// It needs no build, or changes none of the endpoint's paths.
+    /// It needs no build, changes none of the endpoint's paths, or is not selected any more.
     Unneeded,
     /// The receiver has accepted it.
     Sent,
@@ -108,9 +108,11 @@ fn describe(
         DeliveryStatus::Skipped if is_withheld => (Unneeded, WITHHELD_EARLIER.to_owned()),
         DeliveryStatus::Skipped | DeliveryStatus::Failed | DeliveryStatus::Cancelled => (Failed, String::new()),
     };
-    let Some(row) = row.filter(|row| !row.forced_delivery_ids.contains(&delivery.delivery_id)) else {
-        return by_delivery;
-    };
+    let Some(row) = row else { return by_delivery };
+    if row.forced_delivery_ids.contains(&delivery.delivery_id) {
+        let is_excluded = is_withheld && row.state == DeploymentState::Unneeded;
+        return if is_excluded { (Unneeded, row.detail.clone()) } else { by_delivery };
+    }
 
     if sequence <= row.forced_sequence {
         return (Superseded, "superseded by a forced redelivery".to_owned());

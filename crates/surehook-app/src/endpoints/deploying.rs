@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::payload::formats::Format;
+use surehook_capture::routing::Routing;
 use surehook_core::message;
 use surehook_core::model::builds::short_ref_name;
 use surehook_core::model::message::{Part, Setting};
@@ -12,6 +13,7 @@ use surehook_outbox::model::send_mode::SendMode;
 use utoipa::ToSchema;
 
 use super::kinds::{PUSH_TYPE, carries_both};
+use super::patch::EndpointPatch;
 use crate::deployments::sql::{self, LastSent};
 use crate::wording::count;
 use crate::{App, AppError};
@@ -63,6 +65,36 @@ pub(super) fn select_pushes(change: &mut EndpointChange, stored_types: Option<&[
     if change.send.is_some_and(SendMode::is_gated) && !has_types && carries_both(Format::parse(format)) {
         change.event_types = Some(Some(vec![PUSH_TYPE.into()]));
     }
+}
+
+/// A deploy hook skips deletions by default, because many hooks deploy on any request. `stored` is the endpoint's `send`
+/// before the change.
+pub(super) fn skip_deletions_by_default(
+    routing: &mut Routing,
+    settings: &EndpointPatch,
+    send: SendMode,
+    stored: Option<SendMode>,
+) {
+    let takes_default = settings.clear_filters || !stored.is_some_and(SendMode::is_gated);
+    if send.is_gated() && takes_default && settings.skip_deletions.is_none() {
+        routing.filter.skip_deletions = true;
+    }
+}
+
+/// Whether the endpoint would deploy every ref that it does not exclude. Only a hook that was stored like that may.
+pub(super) fn lacks_refs(send: SendMode, routing: &Routing) -> bool {
+    send.is_gated() && !routing.filter.refs.has_inclusions()
+}
+
+/// Refuses a deploy hook that would get every topic branch.
+pub(crate) fn require_refs(send: SendMode, routing: &Routing) -> Result<(), AppError> {
+    if !lacks_refs(send, routing) {
+        return Ok(());
+    }
+    let problem = format!("An endpoint that sends {} must select the refs that it deploys.", send.as_str());
+    let main = Part::List(Setting::Branches, vec!["main".into()]);
+    let hint = message!["For example, use ", main, ". You can also use ", Setting::Tags, " or ", Setting::Refs, "."];
+    Err(AppError::missing(Setting::Branches, problem).hint(hint))
 }
 
 /// Only the updates of a ref replace each other, so any other event would never be sent.

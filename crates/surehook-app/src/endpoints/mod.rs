@@ -63,6 +63,7 @@ use utoipa::ToSchema;
 
 pub(crate) use self::credentials::entered_url;
 pub use self::deploying::DeployedRefView;
+pub(crate) use self::deploying::require_refs;
 pub use self::flag_names::flag_schemas;
 pub use self::patch::EndpointPatch;
 pub(super) use self::preview::preview;

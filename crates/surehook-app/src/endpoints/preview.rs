@@ -10,12 +10,13 @@ use surehook_store::endpoints::build_policies;
 use super::{CreateEndpoint, deploying, owned};
 use crate::{App, AppError};
 
-/// The endpoint as [`super::create`] would store it, with its policy, its routing and warnings.
+/// The endpoint as [`super::create`] would store it, with its policy, its routing and warnings. It may be a stored
+/// endpoint, so the caller applies [`deploying::require_refs`].
 pub(crate) async fn preview(
     app: &App,
     request: &CreateEndpoint,
 ) -> Result<(Endpoint, BuildPolicy, Routing, Vec<Warning>), AppError> {
-    let routing = request.settings.routing(Routing::default())?;
+    let mut routing = request.settings.routing(Routing::default())?;
     let format = request.format(&routing)?;
     let change = request.change(app, format).await?;
     // A transaction that is rolled back applies every check, including the table's constraints.
@@ -24,6 +25,7 @@ pub(crate) async fn preview(
     let endpoint = endpoint_rows::add(&transaction, &request.name, format.as_str(), change).await?;
     let policy = build_policies::update(&transaction, endpoint.endpoint_id, request.settings.policy_change()?).await?;
     deploying::check(&endpoint)?;
+    deploying::skip_deletions_by_default(&mut routing, &request.settings, endpoint.send, None);
     let mut warnings = configure::save(&transaction, &endpoint, &policy, &routing).await?;
     warnings.extend(owned::wide_scope_warning(&endpoint));
     warnings.extend(owned::ci_warning(&endpoint, &policy));

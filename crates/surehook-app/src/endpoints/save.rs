@@ -71,7 +71,7 @@ pub async fn create(app: &App, mut request: CreateEndpoint) -> Result<SavedEndpo
 }
 
 async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, AppError> {
-    let routing = request.settings.routing(Routing::default())?;
+    let mut routing = request.settings.routing(Routing::default())?;
     let format = request.format(&routing)?;
     let change = request.change(app, format).await?;
     let backfill = match request.backfill_since {
@@ -86,6 +86,8 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     let endpoint = endpoint_rows::add(&transaction, &request.name, format.as_str(), change).await?;
     let policy = build_policies::update(&transaction, endpoint.endpoint_id, request.settings.policy_change()?).await?;
     deploying::check(&endpoint)?;
+    deploying::require_refs(endpoint.send, &routing)?;
+    deploying::skip_deletions_by_default(&mut routing, &request.settings, endpoint.send, None);
     kinds::check(&transaction, &endpoint).await?;
     let mut warnings = configure::save(&transaction, &endpoint, &policy, &routing).await?;
     warnings.extend(owned::wide_scope_warning(&endpoint));
@@ -169,7 +171,12 @@ async fn apply(
     }
     let stored = Routing::load(&transaction, endpoint_id).await?;
     let was_invalid = stored.error.is_some();
-    let routing = settings.routing(stored)?;
+    let lacked_refs = deploying::lacks_refs(before.send, &stored);
+    let mut routing = settings.routing(stored)?;
+    if !lacked_refs {
+        deploying::require_refs(endpoint.send, &routing)?;
+    }
+    deploying::skip_deletions_by_default(&mut routing, settings, endpoint.send, Some(before.send));
     owned::check_routing(&endpoint, &routing)?;
     let is_repaired = was_invalid && routing.error.is_none();
     if routing.error.is_none() {

@@ -34,6 +34,8 @@ const UNREADABLE_FILTER: &str = "unreadable_filter";
 /// Marks `repositories = ["OWNER/*"]` as the owner's default scope, which selects no pushes.
 pub(super) const DEFAULT_SCOPE: &str = "default_scope";
 
+const SKIP_DELETIONS: &str = "skip_deletions";
+
 const IMPLIED_ALWAYS: &str = "With a url and without send, it changes to sending every webhook. If the CI server keeps \
     its own webhook, everything is built twice. Set send to \"if-missing\", \"never\" or \"always\".";
 
@@ -79,7 +81,21 @@ pub(super) fn dependent_defaults(values: &Values) -> Values {
     if values.get("send").and_then(Value::as_str) == Some(SendMode::IfPassed.as_str()) {
         defaults.insert("expect_builds".into(), endpoints::alert_only::EXPECT_BUILDS.into());
     }
+    if is_deploy_hook(values) {
+        defaults.insert(SKIP_DELETIONS.into(), true.into());
+    }
     defaults
+}
+
+fn is_deploy_hook(values: &Values) -> bool {
+    let send = values.get("send").and_then(Value::as_str);
+    [SendMode::Latest, SendMode::IfPassed].into_iter().any(|mode| send == Some(mode.as_str()))
+}
+
+/// Whether a stored endpoint is a deploy hook that selects no refs, as 0.12.0 allowed.
+fn deploys_every_ref(stored: &Values) -> bool {
+    let lists = ["branches", "tags", "refs"].into_iter().filter_map(|key| stored.get(key)?.as_array());
+    is_deploy_hook(stored) && lists.flatten().filter_map(Value::as_str).all(|pattern| pattern.starts_with('!'))
 }
 
 /// Everything but the scopes.
@@ -250,6 +266,10 @@ pub(super) async fn check(
     if stored.is_some_and(has_default_scope) {
         values.insert(DEFAULT_SCOPE.into(), true.into());
     }
+    // A deploy hook keeps getting deletions under a manifest from the time when that was the default.
+    if let Some(kept) = stored.filter(|stored| is_deploy_hook(stored)).and_then(|stored| stored.get(SKIP_DELETIONS)) {
+        values.entry(SKIP_DELETIONS.into()).or_insert_with(|| kept.clone());
+    }
     // The name of an existing endpoint is taken.
     let trial_name = if stored.is_some() { Uuid::new_v4().to_string() } else { name.to_owned() };
     let allow_missing = take::<bool>(&mut values, ALLOW_MISSING)?.unwrap_or_default();
@@ -283,6 +303,9 @@ pub(super) async fn check(
         }
     }
     let (endpoint, policy, routing, mut warnings) = endpoints::preview(app, &trial).await?;
+    if !stored.is_some_and(deploys_every_ref) {
+        endpoints::require_refs(endpoint.send, &routing)?;
+    }
     // The trial's own scope * may stand for a repository that does not exist yet.
     if repositories.contains("*") && !stored.is_some_and(is_sent_everything_by_default) {
         kinds::check(&app.database.session().await?, &endpoint).await?;
@@ -416,6 +439,11 @@ pub(super) async fn save(
 fn patch(step: &Step) -> Result<EndpointPatch, AppError> {
     let mut changes = step.changes();
     changes.remove(DEFAULT_SCOPE);
+    // Its default depends on `send`, and clearing an unreadable filter would apply that default.
+    if changes.contains_key("send") || changes.contains_key(UNREADABLE_FILTER) {
+        let default = Value::Bool(is_deploy_hook(&step.wanted));
+        changes.insert(SKIP_DELETIONS.into(), step.wanted.get(SKIP_DELETIONS).cloned().unwrap_or(default));
+    }
     for group in GROUPS {
         if group.iter().any(|key| changes.contains_key(*key)) {
             changes.extend(group.map(|key| (key.to_owned(), json!(step.wanted.get(key)))));

@@ -2,6 +2,7 @@
 
 mod forges;
 mod resending;
+mod selection;
 mod table;
 mod traps;
 mod views;
@@ -42,6 +43,9 @@ impl<'a> Stage<'a> {
         let hook = Receiver::accepting().await;
         options["repository"] = "*".into();
         options["send"] = send.into();
+        if options.get("branches").or(options.get("tags")).is_none() {
+            options["refs"] = json!(["refs/heads/**", "refs/tags/**"]);
+        }
         test.add_endpoint("prod", &hook.url("/"), options).await;
         Self { test, hook, check: test.start_deadline_check().await }
     }

@@ -95,8 +95,7 @@ async fn a_removed_commit_is_never_sent_whatever_the_filters_say() {
         stage.sent().await;
         test.push(&work, ":refs/heads/preview").await;
         stage.report(&deleted, "ci/test", "success").await;
-        let deletions = if is_filtered { Vec::new() } else { vec!["0".repeat(40)] };
-        assert_eq!(stage.sent_after(1).await, deletions);
+        assert_eq!(stage.sent_after(1).await, NOTHING);
     }
 }
 
@@ -150,7 +149,7 @@ async fn a_passed_tag_is_sent_unless_a_higher_version_was() {
     let fix = tag("v1.9.1").await;
     stage.report(&fix, "ci/test", "success").await;
     stage.report(&second, "ci/test", "success").await;
-    assert_eq!(stage.sent().await, [first, third, "0".repeat(40), fix]);
+    assert_eq!(stage.sent().await, [first, third, fix]);
 }
 
 #[tokio::test]

@@ -31,6 +31,7 @@ async fn settings_that_cannot_keep_the_guarantee_are_refused() {
     ] {
         options["repository"] = "*".into();
         options["send"] = "latest".into();
+        options["branches"] = json!(["main"]);
         let refusal = error_text(test.try_add_endpoint("other", &stage.hook.url("/"), options).await.unwrap_err());
         assert!(refusal.contains(reason), "{refusal}");
     }

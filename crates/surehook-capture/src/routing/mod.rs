@@ -23,6 +23,7 @@ use surehook_runtime::Transaction;
 
 pub use self::paths::render_path;
 use self::rule::Rule;
+pub use self::rule::check_selected;
 pub use self::settings::Routing;
 use self::site_headers::SiteHeaderCache;
 use self::source::{Identities, Source};

@@ -3,13 +3,14 @@
 use surehook_core::model::alerts::{ALERT_EVENT, FOLLOW_UP_EVENT, UPDATE_EVENT, message};
 use surehook_core::model::endpoints::filter::is_review_ref;
 use surehook_core::model::forges::ForgeKind;
+use surehook_core::model::pushes::payload::PushEvent;
 use surehook_outbox::model::routing::{Decision, Subscription, Webhook};
 
 use super::Routing;
 use super::configure::ALL_TYPES;
 use super::source::Source;
 use crate::payload::formats::template::Context;
-use crate::payload::formats::{ForgeEvent, Format, slack};
+use crate::payload::formats::{ForgeEvent, ForgeFormat as _, Format, slack};
 use crate::payload::native::EVENT_TYPE;
 use crate::payload::relayed::Relayed;
 
@@ -66,29 +67,39 @@ impl<'a> Rule<'a> {
     /// Filters apply to pushes only. An unreadable filter passes none, and a backfill applies the repaired one. A dead
     /// letter would be replayed without it.
     fn check_filter(&self, source: &Source<'_>) -> Result<(), String> {
-        let Routing { filter, error, .. } = &self.routing;
-        if source.event.event_type == EVENT_TYPE
-            && let Some(error) = error
-        {
-            return Err(format!("{error}; repair them, then backfill the endpoint"));
+        if source.event.event_type == EVENT_TYPE {
+            self.check_readable()?;
         }
-
         let Some(name) = source.ref_name() else { return Ok(()) };
-        filter.refs.check(&name)?;
-        let is_branch_or_tag = name.starts_with("refs/heads/") || name.starts_with("refs/tags/");
-        if !is_branch_or_tag && self.format != Some(Format::Native) && !filter.refs.has_inclusions() {
-            return Err(format!("{name} is not a branch or tag; use --ref to select it"));
-        }
-        if is_review_ref(&name) && !filter.refs.has_inclusions() {
-            return Err(format!("{name} belongs to a review, which outsiders can open; use --ref to select it"));
-        }
+        self.check_ref(&name)?;
 
+        let filter = &self.routing.filter;
         match &source.push {
             // Its paths are compared later, with everything that has changed since the last commit sent.
             Ok(push) if self.subscription.send.is_gated() => filter.check_marks(&push.event),
             Ok(push) => filter.check_changes(&push.event),
             Err(_) => Ok(()),
         }
+    }
+
+    fn check_readable(&self) -> Result<(), String> {
+        match &self.routing.error {
+            Some(error) => Err(format!("{error}; repair them, then backfill the endpoint")),
+            None => Ok(()),
+        }
+    }
+
+    fn check_ref(&self, name: &str) -> Result<(), String> {
+        let filter = &self.routing.filter;
+        filter.refs.check(name)?;
+        let is_branch_or_tag = name.starts_with("refs/heads/") || name.starts_with("refs/tags/");
+        if !is_branch_or_tag && self.format != Some(Format::Native) && !filter.refs.has_inclusions() {
+            return Err(format!("{name} is not a branch or tag; use --ref to select it"));
+        }
+        if is_review_ref(name) && !filter.refs.has_inclusions() {
+            return Err(format!("{name} belongs to a review, which outsiders can open; use --ref to select it"));
+        }
+        Ok(())
     }
 
     fn decide_forge(&self, forge: ForgeKind, source: &mut Source<'_>) -> Decision {
@@ -106,8 +117,7 @@ impl<'a> Rule<'a> {
             .collect();
 
         if webhooks.is_empty() {
-            let names: Vec<_> = kinds.iter().map(|kind| kind.as_str()).collect();
-            return Decision::Skip(format!("not subscribed to the event type {}", names.join(" or ")));
+            return Decision::Skip(not_subscribed(&kinds));
         }
         Decision::Send(webhooks)
     }
@@ -132,6 +142,24 @@ impl<'a> Rule<'a> {
             |name: &String| name == kind.as_str() || name == ALL_TYPES || (name == EVENT_TYPE && kind.is_default());
         self.subscription.event_types.as_ref().is_none_or(|types| types.iter().any(selects))
     }
+}
+
+/// Checks that an endpoint's present event types and ref filters select a push, which may have been routed under other
+/// settings. The error says why they do not.
+pub fn check_selected(subscription: &Subscription, push: &PushEvent) -> Result<(), String> {
+    let rule = Rule::new(subscription);
+    rule.check_readable()?;
+    rule.check_ref(&push.name)?;
+
+    let Some(Format::Forge(forge)) = rule.format else { return Ok(()) };
+    let usual = forge.events_for(push);
+    let is_subscribed = usual.iter().chain(forge.own_events_for(push)).any(|kind| rule.subscribes_to(*kind));
+    if is_subscribed { Ok(()) } else { Err(not_subscribed(usual)) }
+}
+
+fn not_subscribed(kinds: &[ForgeEvent]) -> String {
+    let names: Vec<_> = kinds.iter().map(|kind| kind.as_str()).collect();
+    format!("not subscribed to the event type {}", names.join(" or "))
 }
 
 /// Describes a push or an alert. Any other event is only named.

@@ -26,7 +26,7 @@ pub enum DeploymentState {
     Stuck,
     /// It may be sent, or has been.
     Cleared,
-    /// It needs no build, or changes none of the endpoint's paths.
+    /// It needs no build, changes none of the endpoint's paths, or is not selected any more.
     Unneeded,
     /// By a higher tag, a rollback, or an update that has no event.
     Superseded,

@@ -12,7 +12,7 @@ async fn the_page_names_the_last_commit_sent_and_offers_no_test() {
     let test = test_app().await;
     let hook = Receiver::accepting().await;
     test.create_repository("app").await;
-    let options = json!({ "repository": "app", "send": "latest", "paths": ["api/**"] });
+    let options = json!({ "repository": "app", "branches": ["main"], "send": "latest", "paths": ["api/**"] });
     test.add_endpoint("prod", &hook.url("/"), options).await;
     let _services = (test.start_worker(), test.start_deployments());
 
@@ -37,7 +37,8 @@ async fn a_held_deployment_is_reported_until_its_build_passes() {
     let test = test_app().await;
     let hook = Receiver::accepting().await;
     test.create_repository("app").await;
-    test.add_endpoint("prod", &hook.url("/"), json!({ "repository": "app", "send": "if-passed" })).await;
+    let options = json!({ "repository": "app", "branches": ["main"], "send": "if-passed" });
+    test.add_endpoint("prod", &hook.url("/"), options).await;
     let _services = (test.start_worker(), test.start_deployments());
     let mut check = test.start_deadline_check().await;
 

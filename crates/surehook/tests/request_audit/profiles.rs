@@ -140,10 +140,10 @@ impl Profile {
             Source::Orders { group, .. } => json!({ "repository": format!("{group}/*"), "event_types": [ORDER_TYPE] }),
             Source::Alerts => json!({}),
             Source::Deployments { repository, gate: Gate::Latest } => {
-                json!({ "repository": repository, "send": "latest" })
+                json!({ "repository": repository, "branches": ["*"], "send": "latest" })
             }
             Source::Deployments { repository, gate: Gate::IfPassed } => {
-                json!({ "repository": repository, "send": "if-passed", "expect_status": JOB_GLOB })
+                json!({ "repository": repository, "branches": ["*"], "send": "if-passed", "expect_status": JOB_GLOB })
             }
         };
         settings["owner"] = json!(self.owner);

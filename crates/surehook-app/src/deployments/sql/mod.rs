@@ -89,14 +89,25 @@ pub(super) struct Deployment {
     pub(super) is_busy: bool,
     /// The highest tag above this one that was requested.
     pub(super) higher_tag: Option<Vec<u8>>,
+    /// The hook has got the ref, or may have, and has not accepted its deletion since.
+    pub(super) has_ref: bool,
     /// The endpoint sends only what has passed.
     pub(super) needs_build: bool,
     pub(super) awaits_recapture: bool,
     pub(super) recaptured_at: Option<Timestamp>,
-    pub(super) is_repository_gone: bool,
+    pub(super) is_repository_removed: bool,
     /// The ref's capture cursor.
     pub(super) ref_seq: Option<i64>,
     pub(super) ref_value: Option<String>,
+}
+
+/// What has become of a push's repository.
+pub(super) struct RepositorySelection {
+    /// It was deleted or detached.
+    pub(super) is_removed: bool,
+    /// It was renamed, and another repository has the name that the push states.
+    pub(super) has_lost_name: bool,
+    pub(super) is_in_scope: bool,
 }
 
 /// A deployment in the state [`DeploymentState::Stuck`].
@@ -129,6 +140,8 @@ pub(super) struct Decision {
     /// The objects whose statuses can change it.
     pub(super) commits: Vec<String>,
     pub(super) ends_rollback: bool,
+    /// The endpoint still selects the ref.
+    pub(super) is_selected: bool,
 }
 
 impl Push {
@@ -179,7 +192,7 @@ impl DeployedRef {
             as_of, revision, started_at, detail, event_id, sequence, commit_sha, head_sequence, commits,
             requested_event_id, requested_sequence, base_sha, sent_event_id, forced_delivery_ids, forced_sequence,
             is_current, is_busy, is_open, higher_tag, needs_build, awaits_recapture, recaptured_at,
-            is_repository_gone, ref_seq, ref_value; state,
+            is_repository_removed, has_ref, ref_seq, ref_value; state,
         })))
     }
 
@@ -211,7 +224,7 @@ impl DeployedRef {
         decision: &Decision,
     ) -> Result<bool, DatabaseError> {
         statement!(SAVE_DECISION = include_str!("save.sql"));
-        let Decision { readiness, candidate, head_sequence, commits, ends_rollback } = decision;
+        let Decision { readiness, candidate, head_sequence, commits, ends_rollback, .. } = decision;
         let candidate = candidate.as_ref();
         let params: Params<'_> = &[
             &self.endpoint_id,
@@ -319,6 +332,35 @@ pub(super) async fn latest_pushes(database: &Database, refs: &[DeployedRef]) -> 
     let params: Params<'_> = &[&repository_ids, &vec![Timestamp::UNIX_EPOCH; refs.len()], &names];
     let rows = fetch_planned(Plan::Indexed, database, &LIST_LATEST_PUSHES, params).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+pub(super) async fn repository_selection(
+    client: &impl Sql,
+    endpoint_id: Uuid,
+    push: &PushEvent,
+) -> Result<RepositorySelection, DatabaseError> {
+    statement!(READ_REPOSITORY_SELECTION = include_str!("repository_selection.sql"));
+    let params: Params<'_> = &[&endpoint_id, &push.repository.id, &push.repository.name];
+    let row = client.fetch_one(&READ_REPOSITORY_SELECTION, params).await?;
+    Ok(read_row!(row => RepositorySelection { is_removed, has_lost_name, is_in_scope }))
+}
+
+/// The first of these events that was delivered to the endpoint, with any value of `send`.
+pub(super) async fn first_delivered(
+    database: &Database,
+    endpoint_id: Uuid,
+    event_ids: &[Uuid],
+) -> Result<Option<Uuid>, DatabaseError> {
+    statement!(
+        FIND_FIRST_DELIVERED = "
+        SELECT asked.event_id FROM unnest($2::uuid[]) WITH ORDINALITY AS asked (event_id, nth)
+         WHERE EXISTS (SELECT FROM (SELECT endpoint_id, status FROM outbox_status
+                                     WHERE event_id = asked.event_id OFFSET 0) AS s
+                        WHERE s.endpoint_id = $1 AND s.status = 'published')
+         ORDER BY asked.nth LIMIT 1"
+    );
+    let row = fetch_planned(Plan::Indexed, database, &FIND_FIRST_DELIVERED, &[&endpoint_id, &event_ids]).await?.pop();
+    Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
 
 /// Whether a deployment waits for a read of statuses that has not started.

@@ -9,7 +9,8 @@ SELECT d.revision, d.started_at, d.state, d.detail, d.event_id, d.sequence, d.co
        d.due_at IS NOT NULL AS is_open,
        d.requested_event_id, d.requested_sequence, d.base_sha, d.sent_event_id, clock_timestamp() AS as_of,
        e.send = 'if-passed' AS needs_build, r.recaptured_at, r.awaits_recapture,
-       r.state NOT IN ('active', 'unavailable', 'held') AS is_repository_gone,
+       r.state IN ('deleted', 'detached') AS is_repository_removed,
+       d.sent_sha IS NOT NULL OR d.requested_sequence > coalesce(d.sent_sequence, 0) AS has_ref,
        f.seq AS ref_seq, encode(f.value, 'hex') AS ref_value,
        (d.decided_at BETWEEN greatest(e.updated_at, clock_timestamp() - interval '{DECISION_AGE_MAX_S} seconds')
                          AND clock_timestamp()

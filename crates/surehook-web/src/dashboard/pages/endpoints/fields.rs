@@ -255,7 +255,9 @@ pub(super) fn filters(values: &Params) -> Html {
             (globs("refs", "Other refs", "refs/changes/**"))
         }
         (Field::new("skip_ci", "Ignore pushes marked [skip ci]").checkbox(values.has("skip_ci")))
-        (Field::new("skip_deletions", "Ignore deleted branches and tags").checkbox(values.has("skip_deletions")))
+        (Field::new("skip_deletions", "Ignore deleted branches and tags")
+            .hint("This is turned on when an endpoint starts to send only the newest update. You can turn it off afterwards.")
+            .checkbox(values.has("skip_deletions")))
         (aggregate.input(values.text("aggregate_id")))
     };
     ui::collapsed("Filters", fields)

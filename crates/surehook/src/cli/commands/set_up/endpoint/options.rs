@@ -100,7 +100,7 @@ pub(crate) struct OptionArgs {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Filters")]
     #[arg(help = "Skip pushes made with -o ci.skip, or whose head commit says [skip ci]")]
     skip_ci: Option<bool>,
-    /// Skip the deletion of a branch, tag or other ref
+    /// Skip the deletion of a branch, tag or other ref [default: only with --send latest or if-passed]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Filters")]
     skip_deletions: Option<bool>,
     /// Alert if a push gets no commit status whose context matches this glob; '*' for any, none to stop
@@ -115,7 +115,7 @@ pub(crate) struct OptionArgs {
     ///
     /// With if-missing and never, the CI server keeps the forge's own webhook. never only alerts. if-missing sends a ref's newest push or pull request once if its build has not started by the deadline and nobody has moved on, and alerts after a second deadline. A CI server that reports late can then build twice
     ///
-    /// latest and if-passed are for deploy hooks. latest sends only the newest update of each ref, and if-passed only once its commit has passed
+    /// latest and if-passed are for deploy hooks, and need --branch, --tag or --ref. latest sends only the newest update of each ref, and if-passed only once its commit has passed
     #[arg(long, value_name = "WHEN", value_parser = SendMode::OFFERED.to_vec(), help_heading = "Builds")]
     send: Option<String>,
     #[arg(long, value_name = "TIME", value_parser = parse_deadline, help_heading = "Builds")]
