@@ -287,6 +287,9 @@ def test_a_passed_tag_is_sent_unless_a_higher_version_was(project: Project) -> N
     project.add_endpoint("--tag=v*", *IF_PASSED)
     commits = {}
     for tag, state in (("v1.10", "sent"), ("v1.9", "superseded"), ("v1.11", "sent")):
+        if tag == "v1.9":
+            # A backport does not descend from the higher version.
+            project.clone.git("reset", "--hard", "HEAD^")
         commits[tag] = project.commit()
         project.clone.git("push", "origin", f"HEAD:refs/tags/{tag}")
         wait_for_builds(project.team, project.name, commits[tag], PUSH)

@@ -42,6 +42,26 @@ END $$;
 COMMENT ON FUNCTION surehook_hasten_status_read IS
     'Internal. Wakes the reader of statuses if a deployment waits for the requested commit.';
 
+-- As a trigger, it also covers the requests of the previous release during a rolling upgrade.
+CREATE OR REPLACE FUNCTION surehook_mark_current_tag()
+RETURNS trigger
+LANGUAGE plpgsql
+SET enable_seqscan = off
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    -- The clock can go back.
+    NEW.tag_requested_at := greatest(clock_timestamp(), (
+        SELECT max(tag_requested_at) + interval '1 microsecond' FROM deployments
+         WHERE endpoint_id = NEW.endpoint_id AND repository_id = NEW.repository_id AND tag_prefix = NEW.tag_prefix));
+    IF NEW.busy_until IS DISTINCT FROM OLD.busy_until THEN
+        NEW.tag_commit := NEW.commit_sha;
+    END IF;
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION surehook_mark_current_tag IS
+    'Internal. Makes a tag that is requested or forced the one that its deploy hook has of that prefix.';
+
 -- It runs as the owner, because an application may change its own endpoints without access to the server's tables.
 CREATE OR REPLACE FUNCTION surehook_restart_deployments()
 RETURNS trigger

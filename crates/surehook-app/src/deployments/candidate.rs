@@ -7,15 +7,15 @@ use std::path::Path;
 
 use surehook_capture::repository::heads;
 use surehook_capture::routing::Routing;
-use surehook_core::model::builds::{Update, short_ref_name};
+use surehook_core::model::builds::Update;
 use surehook_core::model::deployments::DeploymentState::{Cleared, Held, Stuck, Superseded, Unneeded};
-use surehook_core::model::deployments::{Readiness, keeps_previous_head};
+use surehook_core::model::deployments::{DeploymentState, Readiness, keeps_previous_head};
 use surehook_core::model::endpoints::filter::PushFilter;
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
-use super::selection;
 use super::sql::{Decision, DeployedRef, Deployment, Push, first_delivered, latest_pushes};
+use super::{selection, tags};
 use crate::builds::{self, read_repository};
 
 /// One search for a ref's candidate.
@@ -72,6 +72,9 @@ pub(super) async fn decide(
     }
 
     if let Some(push) = &decision.candidate {
+        if let Some(superseded) = search.superseded_by_unrecorded_tag(push, decision.readiness.state).await? {
+            decision.readiness = superseded;
+        }
         if decision.readiness.state == Cleared && !search.changes_paths(push).await? {
             decision.readiness = Readiness::new(Unneeded, "no selected path has changed since the last commit sent");
         }
@@ -98,8 +101,8 @@ impl Search<'_> {
         if push.event.sequence <= row.forced_sequence {
             return Ok(Readiness::new(Superseded, "superseded by a forced redelivery"));
         }
-        if let Some(tag) = self.higher_tag(push).await? {
-            return Ok(Readiness::new(Superseded, format!("superseded by {}", short_ref_name(&tag))));
+        if let Some(superseded) = tags::superseded_by(database, push, row.other_tag.as_slice()).await? {
+            return Ok(superseded);
         }
         if let Err(reason) = self.filter.check_marks(&push.event) {
             return Ok(Readiness::new(Unneeded, reason));
@@ -135,14 +138,17 @@ impl Search<'_> {
         Ok(Push::read(self.database, event_id).await?.is_some_and(|push| !push.event.deleted))
     }
 
-    async fn higher_tag(&self, push: &Push) -> Result<Option<String>, DatabaseError> {
-        if push.event.tag().is_none() || push.event.deleted {
+    /// Only a push that would be sent or would open an alert is worth the search.
+    async fn superseded_by_unrecorded_tag(
+        &self,
+        push: &Push,
+        state: DeploymentState,
+    ) -> Result<Option<Readiness>, DatabaseError> {
+        if !self.row.may_have_unrecorded_tag || push.event.deleted || !matches!(state, Cleared | Stuck) {
             return Ok(None);
         }
-        match &self.row.higher_tag {
-            Some(name) => Ok(Some(String::from_utf8_lossy(name).into_owned())),
-            None => self.deployed.unrecorded_higher_tag(self.database).await,
-        }
+        let unrecorded = self.deployed.unrecorded_tags(self.database, self.row).await?;
+        tags::superseded_by(self.database, push, &unrecorded).await
     }
 
     /// Whether the endpoint's paths differ between the commit that the receiver has and this one. Unknown changes count.

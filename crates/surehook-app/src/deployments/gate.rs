@@ -47,8 +47,9 @@ impl Deployment {
     /// has followed the decision.
     pub(super) fn cleared_event(&self) -> Option<Uuid> {
         let is_newest = self.sequence >= self.requested_sequence && self.sequence > self.forced_sequence;
-        let is_highest = self.higher_tag.is_none() || self.commit_sha.is_none();
-        self.event_id.filter(|_| self.state == DeploymentState::Cleared && is_newest && is_highest)
+        let is_deletion = self.commit_sha.is_none();
+        let is_cleared = self.state == DeploymentState::Cleared && is_newest && (self.is_compared || is_deletion);
+        if is_cleared { self.event_id } else { None }
     }
 }
 

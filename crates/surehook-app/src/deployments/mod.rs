@@ -10,7 +10,7 @@
 //! - `gate` is asked by a worker before every request, and is the only place that admits one. It needs only the database.
 //! - `decider` runs on the repository's server. It stores the one update that a ref may send, which `candidate` finds by
 //!   the rules in core's `model/deployments`, and queues that update's withheld webhooks again.
-//! - `selection` checks for both that the endpoint still selects a push.
+//! - `selection` checks for both that the endpoint still selects a push. `tags` compares a tag with the hook's.
 //! - `resend` handles an operator's redelivery or replay. A forced one is a rollback.
 //! - `view` says what became of an update, and `task` runs the decider.
 
@@ -20,6 +20,7 @@ mod gate;
 mod resend;
 mod selection;
 pub(crate) mod sql;
+mod tags;
 mod task;
 mod view;
 

@@ -1,5 +1,6 @@
 //! Handles an operator's redelivery or replay at an endpoint that deploys.
 
+use surehook_core::model::deployments::DeploymentState;
 use surehook_outbox::store::operate::{self, ReplaySettings, Replayed, redeliver};
 use surehook_runtime::Database;
 use uuid::Uuid;
@@ -28,7 +29,8 @@ pub(crate) async fn resend(
 
     let refusing = deployed.read(database).await?.filter(|row| !row.admits(push.event_id, asked));
     let Some(row) = refusing else { return Ok(None) };
-    let reason = if row.event_id == Some(push.event_id) { &row.detail } else { "another update stands for its ref" };
+    let is_explained = row.event_id == Some(push.event_id) && row.state != DeploymentState::Cleared;
+    let reason = if is_explained { &row.detail } else { "another update stands for its ref" };
     let message = format!("Delivery {asked} cannot be deployed: {reason}.");
     Err(AppError::conflict(message).hint(rollback_hint(asked)))
 }
@@ -70,7 +72,7 @@ async fn roll_back(
         }
     }
     deployed.ask(&transaction, &push.event).await?;
-    deployed.force(&transaction, &new_ids).await?;
+    deployed.force(&transaction, push, &new_ids).await?;
     transaction.commit().await?;
     Ok(outcome)
 }

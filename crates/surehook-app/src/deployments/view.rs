@@ -34,7 +34,7 @@ pub enum DeploymentStage {
     Waiting,
     /// Its build has not passed. A rerun that passes still sends it.
     Held,
-    /// By a newer update, a higher tag or a forced redelivery.
+    /// By a newer update, another tag or a forced redelivery.
     Superseded,
     /// It needs no build, changes none of the endpoint's paths, or is not selected any more.
     Unneeded,

@@ -4,6 +4,7 @@ mod forges;
 mod resending;
 mod selection;
 mod table;
+mod tags;
 mod traps;
 mod views;
 

@@ -146,6 +146,7 @@ async fn a_passed_tag_is_sent_unless_a_higher_version_was() {
 
     // Deleting a version that was tagged by mistake lets later releases pass, and releases no earlier one.
     test.push(&work, ":refs/tags/v1.10").await;
+    work.ok(["checkout", "--quiet", "--detach", &second]).await;
     let fix = tag("v1.9.1").await;
     stage.report(&fix, "ci/test", "success").await;
     stage.report(&second, "ci/test", "success").await;

@@ -232,6 +232,7 @@ async fn a_higher_tag_counts_after_its_event_has_expired() {
     assert_eq!(stage.sent().await, [&*higher]);
     test.execute("DELETE FROM outbox_attempts; DELETE FROM outbox_deliveries; DELETE FROM outbox_events").await;
 
+    work.ok(["checkout", "--quiet", "--detach", "HEAD^"]).await;
     work.commit("file", "1.9").await;
     test.push(&work, "HEAD:refs/tags/v1.9").await;
     assert_eq!(stage.sent().await, [higher]);

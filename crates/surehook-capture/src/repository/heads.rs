@@ -14,11 +14,14 @@ use uuid::Uuid;
 use crate::capture::directory;
 use crate::payload::object;
 use crate::payload::objects::Objects;
+use crate::payload::range::range;
 
 /// The most branches that are read, and the most tags.
 const REFS_MAX: usize = 5_000;
 /// The most former heads of all branches together.
 const FORMER_HEADS_MAX: usize = 10_000;
+/// The most commits that are visited to find an ancestor.
+const ANCESTRY_VISITS_MAX: usize = 100_000;
 /// The largest file that is read.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -79,6 +82,15 @@ pub fn changed_paths(git_dir: &Path, repository_id: Uuid, old: &str, new: &str) 
     let repository = directory::open(git_dir, repository_id).ok()?;
     let parse = |id: &str| ObjectId::from_hex(id.as_bytes()).ok().filter(|id| id.kind() == repository.object_hash());
     super::pull_request::differing_paths(&Objects::new(&repository), parse(old)?, parse(new)?)
+}
+
+/// Whether a commit is `ancestor`, or is known to descend from it. `None` if the repository cannot be read.
+pub fn descends_from(git_dir: &Path, repository_id: Uuid, commit: &str, ancestor: &str) -> Option<bool> {
+    let repository = directory::open(git_dir, repository_id).ok()?;
+    let parse = |id: &str| ObjectId::from_hex(id.as_bytes()).ok().filter(|id| id.kind() == repository.object_hash());
+    let ancestor = parse(ancestor)?;
+    let mut objects = Objects::new(&repository);
+    Some(range(&mut objects, parse(commit)?, &[ancestor], Some(ancestor), 0, ANCESTRY_VISITS_MAX).ancestor_reached)
 }
 
 /// Up to `count` commits: this one, and its first parents. `None` if the repository cannot be read.

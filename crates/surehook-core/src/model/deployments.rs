@@ -28,7 +28,7 @@ pub enum DeploymentState {
     Cleared,
     /// It needs no build, changes none of the endpoint's paths, or is not selected any more.
     Unneeded,
-    /// By a higher tag, a rollback, or an update that has no event.
+    /// By another tag, a rollback, or an update that has no event.
     Superseded,
 }
 

@@ -87,8 +87,14 @@ pub(super) struct Deployment {
     pub(super) is_open: bool,
     /// A request for this repository has neither ended nor timed out.
     pub(super) is_busy: bool,
-    /// The highest tag above this one that was requested.
-    pub(super) higher_tag: Option<Vec<u8>>,
+    /// The tag with this prefix that the hook has now, unless that is this one.
+    pub(super) other_tag: Option<SentTag>,
+    /// When the tag that the hook has now was requested.
+    pub(super) current_tag_requested_at: Option<Timestamp>,
+    /// The hook has got no other tag with this prefix since the decision.
+    pub(super) is_compared: bool,
+    /// No such tag was requested since the endpoint's `send` last changed, or since a restore.
+    pub(super) may_have_unrecorded_tag: bool,
     /// The hook has got the ref, or may have, and has not accepted its deletion since.
     pub(super) has_ref: bool,
     /// The endpoint sends only what has passed.
@@ -99,6 +105,16 @@ pub(super) struct Deployment {
     /// The ref's capture cursor.
     pub(super) ref_seq: Option<i64>,
     pub(super) ref_value: Option<String>,
+}
+
+/// A tag that the hook has got, or may have, beside another one with its prefix.
+pub(super) struct SentTag {
+    pub(super) name: String,
+    pub(super) commit: Option<String>,
+    /// The number of its push.
+    pub(super) sequence: i64,
+    /// Its version is above the other tag's.
+    pub(super) is_higher: bool,
 }
 
 /// What has become of a push's repository.
@@ -188,11 +204,21 @@ impl DeployedRef {
         let name: &str = row.try_get("state")?;
         let unknown = |_| DatabaseError::Unsuitable(format!("invalid state {name:?} in the table deployments"));
         let state = name.parse().map_err(unknown)?;
+        let other_tag = match row.try_get::<_, Option<&[u8]>>("other_tag")? {
+            Some(name) => Some(SentTag {
+                name: text(name),
+                commit: row.try_get("other_tag_commit")?,
+                sequence: row.try_get("other_tag_sequence")?,
+                is_higher: row.try_get("is_other_tag_higher")?,
+            }),
+            None => None,
+        };
         Ok(Some(read_row!(row => Deployment {
             as_of, revision, started_at, detail, event_id, sequence, commit_sha, head_sequence, commits,
             requested_event_id, requested_sequence, base_sha, sent_event_id, forced_delivery_ids, forced_sequence,
-            is_current, is_busy, is_open, higher_tag, needs_build, awaits_recapture, recaptured_at,
-            is_repository_removed, has_ref, ref_seq, ref_value; state,
+            is_current, is_busy, is_open, current_tag_requested_at, is_compared, may_have_unrecorded_tag,
+            needs_build, awaits_recapture, recaptured_at,
+            is_repository_removed, has_ref, ref_seq, ref_value; state, other_tag,
         })))
     }
 
@@ -203,17 +229,30 @@ impl DeployedRef {
         client.run(&ASK_FOR_DECISION, params).await.map(drop)
     }
 
-    /// Complements [`Deployment::higher_tag`].
-    pub(super) async fn unrecorded_higher_tag(&self, database: &Database) -> Result<Option<String>, DatabaseError> {
+    /// Complements [`Deployment::other_tag`]. Its cost grows with the number of tags.
+    pub(super) async fn unrecorded_tags(
+        &self,
+        database: &Database,
+        read: &Deployment,
+    ) -> Result<Vec<SentTag>, DatabaseError> {
         statement!(
-            FIND_HIGHER_TAG = include_str!("higher_tag.sql"),
+            FIND_UNRECORDED_TAGS = include_str!("unrecorded_tags.sql"),
             TAG_VERSION,
             WAS_DELETED_EARLIER,
             OTHER_REF = "convert_to(pushed.ref, 'UTF8')"
         );
-        let params: Params<'_> = &[&self.endpoint_id, &self.repository_id, &self.name];
-        let row = fetch_planned(Plan::Indexed, database, &FIND_HIGHER_TAG, params).await?.pop();
-        Ok(row.map(|row| row.try_get(0)).transpose()?)
+        let params: Params<'_> = &[&self.endpoint_id, &self.repository_id, &self.name, &read.forced_sequence];
+        let mut tags = Vec::new();
+        for row in fetch_planned(Plan::Indexed, database, &FIND_UNRECORDED_TAGS, params).await? {
+            let Some(push) = Push::read(database, row.try_get("event_id")?).await? else { continue };
+            tags.push(SentTag {
+                commit: push.commit().map(String::from),
+                sequence: push.event.sequence,
+                name: push.event.name,
+                is_higher: row.try_get("is_higher")?,
+            });
+        }
+        Ok(tags)
     }
 
     /// Returns false if the row has changed since `read`.
@@ -242,6 +281,7 @@ impl DeployedRef {
             commits,
             &readiness.changes_at,
             ends_rollback,
+            &read.current_tag_requested_at,
         ];
         Ok(database.session().await?.run(&SAVE_DECISION, params).await? == 1)
     }
@@ -295,16 +335,22 @@ impl DeployedRef {
         Ok(database.session().await?.fetch_optional(&START_REQUEST, params).await?.is_some())
     }
 
-    /// Lets these deliveries pass, and supersedes every push so far. The row must exist.
-    pub(super) async fn force(&self, client: &impl Sql, delivery_ids: &[Uuid]) -> Result<(), DatabaseError> {
+    /// Lets these deliveries of a push pass, and supersedes every push so far. The row must exist.
+    pub(super) async fn force(
+        &self,
+        client: &impl Sql,
+        push: &Push,
+        delivery_ids: &[Uuid],
+    ) -> Result<(), DatabaseError> {
         statement!(
             FORCE_DELIVERIES = "
             UPDATE deployments
                SET revision = revision + 1, forced_delivery_ids = $4,
+                   tag_commit = CASE WHEN tag_prefix IS NOT NULL THEN $5::text END,
                    forced_sequence = (SELECT last_sequence FROM repositories WHERE repository_id = $2)
              WHERE endpoint_id = $1 AND repository_id = $2 AND ref = $3"
         );
-        let params: Params<'_> = &[&self.endpoint_id, &self.repository_id, &self.name, &delivery_ids];
+        let params: Params<'_> = &[&self.endpoint_id, &self.repository_id, &self.name, &delivery_ids, &push.commit()];
         client.run(&FORCE_DELIVERIES, params).await.map(drop)
     }
 }

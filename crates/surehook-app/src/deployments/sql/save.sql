@@ -7,10 +7,11 @@
 -- $12, $13       The number of the newest push, and the objects whose statuses matter.
 -- $14            When the state changes by itself, if it does.
 -- $15            Whether it ends a rollback.
+-- $16            When the tag that the hook had was requested.
 
 UPDATE deployments
    SET revision = revision + 1, ref_seq = $5, decided_at = $6, state = $7, detail = $8, event_id = $9, sequence = $10,
-       commit_sha = $11, head_sequence = $12, commits = $13,
+       commit_sha = $11, head_sequence = $12, commits = $13, compared_with = $16,
        forced_delivery_ids = CASE WHEN $15 THEN ARRAY[]::uuid[] ELSE forced_delivery_ids END,
        changed_at = CASE WHEN (state, sequence) = ($7, $10) THEN changed_at ELSE clock_timestamp() END,
        -- Triggers report most changes at once, so the regular decisions can become rare.

@@ -55,6 +55,7 @@ const HARMLESS: &[(&str, &str)] = &[
          forge_pull_reads.changed_at",
     ),
     ("it is unused", "endpoints.slow_response_at"),
+    ("it only orders the requests for tags", "deployments.tag_requested_at deployments.compared_with"),
     ("a time in the future is ignored", "surehook_installation.resumed_at surehook_installation.created_at deployments.decided_at"),
     ("its query ignores a time that is too far ahead", "inbox_reports.due_at self_checks.checked_at alert_checks.due_at alert_checks.caught_up_at
          alert_monitors.checked_at alert_monitors.due_at
