@@ -6213,6 +6213,8 @@ END $function$;
 --  14. crates/surehook-store/migrations/m0263_deployments.sql
 --  15. crates/surehook-store/migrations/m0271_push_positions.sql
 --  16. crates/surehook-store/migrations/m0291_unused_objects.sql
+--  17. crates/surehook-store/migrations/m0300_current_tags.sql
+--  18. crates/surehook-store/migrations/m0301_request_ids.sql
 
 -- Internal. The first request for each push that had passed. A context that first reports afterwards is the
 -- deployment's own, and no part of the build.
@@ -6256,7 +6258,7 @@ CREATE TABLE deployments (
     changed_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
     -- When to decide again. NULL: only when a delivery asks for that.
     due_at timestamp with time zone DEFAULT clock_timestamp(),
-    -- When the facts of the decision were read. NULL: they have changed since.
+    -- When the decision was checked against the ref on disk. NULL: its facts have changed since.
     decided_at timestamp with time zone,
     -- The value of repository_refs.seq at that time.
     ref_seq bigint,
@@ -6294,12 +6296,33 @@ CREATE TABLE deployments (
     forced_delivery_ids uuid[] NOT NULL DEFAULT '{}'::uuid[],
     -- The number of the repository's last push at that time. Pushes up to it are superseded.
     forced_sequence bigint NOT NULL DEFAULT 0,
+    -- For a tag with a version, when it was last requested or forced. It grows within a prefix, so the highest marks
+    -- the tag that the receiver has.
+    tag_requested_at timestamp with time zone,
+    -- The commit of that request. NULL: unknown.
+    tag_commit text,
+    -- The tag_requested_at of the tag that the receiver had at the time of the decision.
+    compared_with timestamp with time zone,
+    -- Identifies the last request until its end is recorded.
+    request_id uuid,
     CONSTRAINT deployments_pkey PRIMARY KEY (endpoint_id, repository_id, ref),
     CONSTRAINT deployments_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
     CONSTRAINT deployments_state_check CHECK (state = ANY (ARRAY['waiting'::text, 'held'::text, 'stuck'::text,
         'cleared'::text, 'unneeded'::text, 'superseded'::text]))
 );
+CREATE INDEX deployments_busy ON deployments (endpoint_id, repository_id, busy_until) WHERE busy_until IS NOT NULL;
+CREATE INDEX deployments_current_tags ON deployments (endpoint_id, repository_id, tag_prefix, tag_requested_at)
+    WHERE tag_requested_at IS NOT NULL;
+CREATE INDEX deployments_forced_tags ON deployments (endpoint_id, repository_id, tag_prefix, forced_sequence)
+    WHERE tag_prefix IS NOT NULL AND forced_sequence > 0;
 CREATE INDEX deployments_open ON deployments (repository_id) WHERE due_at IS NOT NULL;
+CREATE INDEX deployments_requested_tags ON deployments (endpoint_id, repository_id, tag_prefix, requested_sequence)
+    WHERE tag_prefix IS NOT NULL AND requested_sequence > 0;
+CREATE TRIGGER deployments_force_tag BEFORE UPDATE OF forced_sequence ON deployments FOR EACH ROW
+    WHEN (new.tag_prefix IS NOT NULL) EXECUTE FUNCTION surehook_mark_current_tag();
+CREATE TRIGGER deployments_request_tag BEFORE UPDATE OF busy_until ON deployments FOR EACH ROW
+    WHEN (new.tag_prefix IS NOT NULL AND new.busy_until IS NOT NULL AND new.commit_sha IS NOT NULL
+    AND NOT new.requested_event_id IS DISTINCT FROM new.event_id) EXECUTE FUNCTION surehook_mark_current_tag();
 
 -- Pushes with their indexed fields. An application's own events that name a ref are indexed by commit only. Internal.
 CREATE VIEW surehook_push_events AS
@@ -6392,6 +6415,24 @@ BEGIN
                       AND e.expect_status IS NOT NULL AND e.send = 'always' AND e.state = 'active');
 END $function$;
 
+-- Internal. Makes a tag that is requested or forced the one that its deploy hook has of that prefix.
+CREATE OR REPLACE FUNCTION surehook_mark_current_tag()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET enable_seqscan TO 'off'
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+BEGIN
+    -- The clock can go back.
+    NEW.tag_requested_at := greatest(clock_timestamp(), (
+        SELECT max(tag_requested_at) + interval '1 microsecond' FROM deployments
+         WHERE endpoint_id = NEW.endpoint_id AND repository_id = NEW.repository_id AND tag_prefix = NEW.tag_prefix));
+    IF NEW.busy_until IS DISTINCT FROM OLD.busy_until THEN
+        NEW.tag_commit := NEW.commit_sha;
+    END IF;
+    RETURN NEW;
+END $function$;
+
 -- The leading digits of the commit ids in a push payload. Empty or NULL if the payload is not valid. Internal.
 CREATE OR REPLACE FUNCTION surehook_push_commits(payload bytea, digits integer)
  RETURNS text[]
@@ -6458,9 +6499,12 @@ BEGIN
     ELSE
         changed := NEW.commit_sha;
     END IF;
-    UPDATE deployments
+    -- After a push, `commits` lacks the commit about which a decision is being made.
+    UPDATE deployments AS d
        SET revision = revision + 1, decided_at = NULL, changed_at = clock_timestamp(), due_at = clock_timestamp()
-     WHERE repository_id = NEW.repository_id AND due_at IS NOT NULL AND (decided_at IS NULL OR changed = ANY (commits));
+     WHERE repository_id = NEW.repository_id AND due_at IS NOT NULL
+       AND (decided_at IS NULL OR changed = ANY (commits)
+            OR ref_seq <> (SELECT f.seq FROM repository_refs AS f WHERE f.repository_id = d.repository_id AND f.ref = d.ref));
     IF FOUND THEN
         NOTIFY surehook_schedule;
     END IF;

@@ -15,9 +15,12 @@ BEGIN
     ELSE
         changed := NEW.commit_sha;
     END IF;
-    UPDATE deployments
+    -- After a push, `commits` lacks the commit about which a decision is being made.
+    UPDATE deployments AS d
        SET revision = revision + 1, decided_at = NULL, changed_at = clock_timestamp(), due_at = clock_timestamp()
-     WHERE repository_id = NEW.repository_id AND due_at IS NOT NULL AND (decided_at IS NULL OR changed = ANY (commits));
+     WHERE repository_id = NEW.repository_id AND due_at IS NOT NULL
+       AND (decided_at IS NULL OR changed = ANY (commits)
+            OR ref_seq <> (SELECT f.seq FROM repository_refs AS f WHERE f.repository_id = d.repository_id AND f.ref = d.ref));
     IF FOUND THEN
         NOTIFY surehook_schedule;
     END IF;

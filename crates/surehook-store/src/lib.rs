@@ -139,6 +139,7 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "m0271_push_positions",
     "m0291_unused_objects",
     "m0300_current_tags",
+    "m0301_request_ids",
 ];
 
 /// The tables of a server or worker. `surehook_server` must stay last: the migrations of the other sets read it to find

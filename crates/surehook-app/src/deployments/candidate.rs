@@ -28,12 +28,12 @@ struct Search<'a> {
     pushes: Vec<Uuid>,
 }
 
-/// `None` while the ref on disk cannot be read, or has an update that is not captured yet.
+/// The decision holds only if [`is_captured`] confirms the ref afterwards.
 pub(super) async fn decide(
     database: &Database,
     deployed: &DeployedRef,
     row: &Deployment,
-) -> Result<Option<Decision>, DatabaseError> {
+) -> Result<Decision, DatabaseError> {
     let filter = Routing::load(&database.session().await?, deployed.endpoint_id).await?.filter;
     let pushes = latest_pushes(database, std::slice::from_ref(deployed)).await?.concat();
     let search = Search { database, deployed, row, filter, pushes };
@@ -81,21 +81,27 @@ pub(super) async fn decide(
         let may_have_been_sent = search.predates_restore(push) && push.event.sequence > row.forced_sequence;
         decision.ends_rollback = decision.readiness.state == Cleared || may_have_been_sent;
     }
+    Ok(decision)
+}
 
+/// Whether the ref on disk can be read, and has no update that is not captured yet. A failover can lose the record of
+/// pushes that the receiver has got, but the repository still has them.
+pub(super) async fn is_captured(
+    database: &Database,
+    deployed: &DeployedRef,
+    row: &Deployment,
+) -> Result<bool, DatabaseError> {
     // A removed repository cannot be read, and sends nothing.
-    let is_confirmed = row.is_repository_removed || search.is_captured().await?;
-    Ok(is_confirmed.then_some(decision))
+    if row.is_repository_removed {
+        return Ok(true);
+    }
+    let name = deployed.name.clone();
+    let value = row.ref_value.clone().unwrap_or_default();
+    let read = move |git_dir: &Path, id| heads::has_value(git_dir, id, &name, &value);
+    Ok(read_repository(database, deployed.repository_id, read).await?.unwrap_or(false))
 }
 
 impl Search<'_> {
-    /// A failover can lose the record of pushes that the receiver has got. The repository still has them.
-    async fn is_captured(&self) -> Result<bool, DatabaseError> {
-        let name = self.deployed.name.clone();
-        let value = self.row.ref_value.clone().unwrap_or_default();
-        let read = move |git_dir: &Path, id| heads::has_value(git_dir, id, &name, &value);
-        Ok(read_repository(self.database, self.deployed.repository_id, read).await?.unwrap_or(false))
-    }
-
     async fn examine(&self, push: &Push) -> Result<Readiness, DatabaseError> {
         let Self { database, row, .. } = *self;
         if push.event.sequence <= row.forced_sequence {

@@ -1,5 +1,7 @@
 //! Stores the decisions that are due, and moves the deliveries that they concern. Each step can be repeated.
 
+use std::time::{Duration, Instant};
+
 use surehook_core::model::deployments::DeploymentState;
 use surehook_outbox::store::operate::{self, DeliveryStatus, ReplaySettings};
 use surehook_runtime::{Database, DatabaseError};
@@ -10,13 +12,20 @@ use super::{candidate, selection};
 use crate::builds::sql::status_reads;
 use crate::deliveries::sql::webhooks;
 
+/// After this long, the refs are listed again, so that a new push does not wait for the regular decisions about all others.
+const ROUND_TIME_MAX: Duration = Duration::from_secs(10);
+
 /// Decides about the refs of a storage's repositories. Returns whether more are due.
 pub async fn decide_due(database: &Database, storage_id: Uuid) -> Result<bool, DatabaseError> {
     let due = DeployedRef::due(database, storage_id).await?;
 
     // One ref that keeps failing must not hold back the others.
     let mut result = Ok(due.len() == DUE_MAX);
+    let started = Instant::now();
     for deployed in &due {
+        if result.is_ok() && started.elapsed() > ROUND_TIME_MAX {
+            return Ok(true);
+        }
         if let Err(error) = Box::pin(decide(database, deployed)).await {
             deployed.postpone(database).await?;
             result = Err(error);
@@ -28,10 +37,15 @@ pub async fn decide_due(database: &Database, storage_id: Uuid) -> Result<bool, D
 async fn decide(database: &Database, deployed: &DeployedRef) -> Result<(), DatabaseError> {
     // The row is read first, so that any later change of the other facts outdates the decision.
     let Some(row) = deployed.read(database).await? else { return Ok(()) };
-    let Some(decision) = candidate::decide(database, deployed, &row).await? else {
+    let read_at = Instant::now();
+    let decision = candidate::decide(database, deployed, &row).await?;
+
+    // A decision ages from this check on. It comes last, or one on a slow database would expire before it is stored.
+    let confirmed_at = row.as_of + read_at.elapsed();
+    if !candidate::is_captured(database, deployed, &row).await? {
         return deployed.postpone(database).await;
-    };
-    if !deployed.save(database, &row, &decision).await? {
+    }
+    if !deployed.save(database, &row, &decision, confirmed_at).await? {
         return Ok(());
     }
 

@@ -7,20 +7,19 @@
 use std::time::Duration;
 
 use surehook_core::model::deployments::DeploymentState;
-use surehook_outbox::worker::{Admitted, Gate, GateFuture, GatedRequest, Passage};
+use surehook_outbox::worker::{Gate, GateFuture, GatedRequest, Passage};
 use surehook_runtime::{Database, DatabaseError};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::selection;
-use super::sql::{DeployedRef, Deployment, Push, StartedRequest};
+use super::sql::{AdmittedRequest, DeployedRef, Deployment, Push};
 
 pub(super) const AWAITS_TIMEOUT: &str = "an abandoned request may still be running, so this one waits for its time-out";
-/// A worker keeps its lane for this long while the server decides.
+/// A worker keeps its lane for this long while the server decides. Only the pauses between its polls count, so it waits
+/// longer on a slow database, where the decision takes longer too.
 const DECISION_WAIT_MAX: Duration = Duration::from_secs(2);
 const DECISION_POLL_MIN: Duration = Duration::from_millis(20);
-/// The request starts a moment after it is recorded.
-const START_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// The [`Gate`] of surehook's workers.
 pub struct DeploymentGate;
@@ -28,12 +27,6 @@ pub struct DeploymentGate;
 impl Gate for DeploymentGate {
     fn admit<'a>(&'a self, database: &'a Database, request: &'a GatedRequest) -> GateFuture<'a, Passage> {
         Box::pin(admit(database, request))
-    }
-}
-
-impl Admitted for StartedRequest {
-    fn end<'a>(&'a self, database: &'a Database, is_accepted: bool) -> GateFuture<'a, ()> {
-        Box::pin(self.record_end(database, is_accepted))
     }
 }
 
@@ -59,16 +52,18 @@ async fn admit(database: &Database, request: &GatedRequest) -> Result<Passage, D
     // The decider checks this too, but not for a rollback, and it can miss a change that is being committed.
     let is_selected = selection::exclusion(database, request.endpoint_id, &push.event).await?.is_none();
 
-    let started = Instant::now();
-    while started.elapsed() < DECISION_WAIT_MAX {
+    let mut paused = Duration::ZERO;
+    while paused < DECISION_WAIT_MAX {
         let row = match deployed.read(database).await? {
             Some(row) if row.is_current => row,
             row => {
-                deployed.ask(&database.session().await?, &push.event).await?;
+                deployed.ask(&database.session().await?, &push.event, row.as_ref()).await?;
                 if row.is_some_and(|row| row.awaits_recapture) {
                     return Ok(Passage::Wait("it waits for a capture after the restore"));
                 }
-                sleep(DECISION_POLL_MIN.max(started.elapsed() / 4)).await;
+                let pause = DECISION_POLL_MIN.max(paused / 4);
+                sleep(pause).await;
+                paused += pause;
                 continue;
             }
         };
@@ -79,12 +74,7 @@ async fn admit(database: &Database, request: &GatedRequest) -> Result<Passage, D
         if row.is_busy {
             return Ok(Passage::Wait(AWAITS_TIMEOUT));
         }
-
-        let is_forced = row.forced_delivery_ids.contains(&request.delivery_id);
-        let passed = push.commit().filter(|_| row.needs_build && !is_forced);
-        if deployed.start_request(database, &row, (&push, passed), request.timeout + START_DELAY_MAX).await? {
-            return Ok(Passage::Send(Box::new(StartedRequest::new(deployed, &push))));
-        }
+        return Ok(Passage::Send(Box::new(AdmittedRequest::new(database.session().await?, request, &push, row))));
     }
     Ok(Passage::Wait("it waits for the repository's server to confirm that it is the newest update"))
 }

@@ -71,7 +71,7 @@ async fn roll_back(
             outcome = queued;
         }
     }
-    deployed.ask(&transaction, &push.event).await?;
+    deployed.ask(&transaction, &push.event, None).await?;
     deployed.force(&transaction, push, &new_ids).await?;
     transaction.commit().await?;
     Ok(outcome)

@@ -1,5 +1,6 @@
 //! Endpoints with `--send latest` and `--send if-passed`. The oracle is the list of requests that the hook has got.
 
+mod database_faults;
 mod forges;
 mod resending;
 mod selection;

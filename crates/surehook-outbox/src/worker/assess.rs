@@ -22,7 +22,7 @@ use crate::store::lanes::failing_lanes;
 use crate::store::lanes::repeats::{self, Evidence};
 
 /// The wait for one query. Two of them fit in the margin of a lease.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
 /// With retries at least this often, the last attempt is always fresh.
 const FREQUENT_RETRIES: Duration = Duration::from_secs(2);
 
@@ -171,7 +171,17 @@ impl Assessment<'_> {
         purpose: &str,
         query: impl Future<Output = Result<T, DatabaseError>>,
     ) -> Option<T> {
-        let error = match tokio::time::timeout(QUERY_TIMEOUT, query).await {
+        self.bounded_by(QUERY_TIMEOUT, purpose, query).await
+    }
+
+    /// Like [`Self::bounded`], with another time limit.
+    pub(super) async fn bounded_by<T>(
+        &self,
+        limit: Duration,
+        purpose: &str,
+        query: impl Future<Output = Result<T, DatabaseError>>,
+    ) -> Option<T> {
+        let error = match tokio::time::timeout(limit, query).await {
             Ok(Ok(value)) => return Some(value),
             Ok(Err(error)) => error_chain(&error),
             Err(elapsed) => elapsed.to_string(),

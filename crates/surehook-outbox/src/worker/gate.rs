@@ -8,17 +8,32 @@ use uuid::Uuid;
 
 /// Decides about every attempt at an endpoint that sends `latest` or `if-passed`, also for a retry, replay or redelivery.
 ///
-/// A surehook server provides it. A worker without one leaves those deliveries to other workers. Each call has four
-/// seconds.
+/// A surehook server provides it. A worker without one leaves those deliveries to other workers.
 pub trait Gate: Send + Sync {
-    /// Called before the request. After an error, nothing is sent and the worker asks again later.
+    /// Called before the request. After an error, nothing is sent and the worker asks again later. It can be cancelled.
     fn admit<'a>(&'a self, database: &'a Database, request: &'a GatedRequest) -> GateFuture<'a, Passage>;
 }
 
 /// A request that a [`Gate`] has admitted.
 pub trait Admitted: Send + Sync {
-    /// Called once the request has ended, or will not be made. It is not called for one that was abandoned.
-    fn end<'a>(&'a self, database: &'a Database, is_accepted: bool) -> GateFuture<'a, ()>;
+    /// Records the request, which follows at once. Returns false, and records nothing, if the admission is outdated.
+    /// It is called at most once, and has four seconds.
+    fn start(&mut self) -> GateFuture<'_, bool>;
+
+    /// Records the end of the request, also if [`Self::start`] has failed. It is repeated until it succeeds, and the
+    /// attempt is recorded only afterwards. It is not called for a request that was abandoned.
+    fn end<'a>(&'a self, database: &'a Database, end: RequestEnd) -> GateFuture<'a, ()>;
+}
+
+/// How an admitted request has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RequestEnd {
+    /// The receiver has accepted it.
+    Accepted,
+    /// It has failed, and may have arrived.
+    Failed,
+    /// It was not made.
+    NotStarted,
 }
 
 /// The future that a [`Gate`] returns.

@@ -53,7 +53,7 @@ use surehook_runtime::supervision::loops::{Fault, caught};
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-pub use self::gate::{Admitted, Gate, GateFuture, GatedRequest, Passage};
+pub use self::gate::{Admitted, Gate, GateFuture, GatedRequest, Passage, RequestEnd};
 use self::handover::WorkerLink;
 use self::progress::WorkerProgress;
 pub use self::settings::{ObservedAttempt, Observer, WorkerSettings};

@@ -1,6 +1,6 @@
 //! Reads and writes the table `deployments`.
 
-use std::time::Duration;
+mod requests;
 
 use base64::Engine as _;
 use jiff::Timestamp;
@@ -14,6 +14,7 @@ use surehook_runtime::postgres::session::Params;
 use surehook_runtime::{Database, DatabaseError, Plan, RunStatement as _, Sql, read_row, statement};
 use uuid::Uuid;
 
+pub(super) use self::requests::AdmittedRequest;
 use crate::builds::sql::events::{ASKED, IS_PUSH_TO_ASKED_REF, inspect_pushes};
 
 const STUCK_MAX: u32 = 1_000;
@@ -54,14 +55,6 @@ pub(super) struct Push {
     pub(super) event: PushEvent,
 }
 
-/// A request whose start is recorded. It keeps only a few fields of its push, which can be large.
-pub(super) struct StartedRequest {
-    deployed: DeployedRef,
-    event_id: Uuid,
-    sequence: i64,
-    commit: Option<String>,
-}
-
 /// A row of `deployments`, whose comments describe the fields, with the facts around it.
 #[expect(clippy::struct_excessive_bools, reason = "they are independent columns")]
 pub(super) struct Deployment {
@@ -79,6 +72,10 @@ pub(super) struct Deployment {
     pub(super) requested_sequence: i64,
     pub(super) base_sha: Option<String>,
     pub(super) sent_event_id: Option<Uuid>,
+    tag_requested_at: Option<Timestamp>,
+    tag_commit: Option<String>,
+    /// The endpoint's `updated_at`.
+    settings_changed_at: Timestamp,
     pub(super) forced_delivery_ids: Vec<Uuid>,
     pub(super) forced_sequence: i64,
     /// The decision is recent, and no push, status or change of the endpoint has followed it.
@@ -214,6 +211,7 @@ impl DeployedRef {
             None => None,
         };
         Ok(Some(read_row!(row => Deployment {
+            tag_requested_at, tag_commit, settings_changed_at,
             as_of, revision, started_at, detail, event_id, sequence, commit_sha, head_sequence, commits,
             requested_event_id, requested_sequence, base_sha, sent_event_id, forced_delivery_ids, forced_sequence,
             is_current, is_busy, is_open, current_tag_requested_at, is_compared, may_have_unrecorded_tag,
@@ -222,10 +220,17 @@ impl DeployedRef {
         })))
     }
 
-    /// Asks for a new decision, on behalf of this push. Idempotent.
-    pub(super) async fn ask(&self, client: &impl Sql, push: &PushEvent) -> Result<(), DatabaseError> {
+    /// Asks for a new decision, on behalf of this push. With `outdated`, it keeps one that is newer than that. Idempotent.
+    pub(super) async fn ask(
+        &self,
+        client: &impl Sql,
+        push: &PushEvent,
+        outdated: Option<&Deployment>,
+    ) -> Result<(), DatabaseError> {
         statement!(ASK_FOR_DECISION = include_str!("ask.sql"), TAG_VERSION);
-        let params: Params<'_> = &[&self.endpoint_id, &self.repository_id, &self.name, &push.name, &push.before];
+        let revision = outdated.map(|row| row.revision);
+        let params: Params<'_> =
+            &[&self.endpoint_id, &self.repository_id, &self.name, &push.name, &push.before, &revision];
         client.run(&ASK_FOR_DECISION, params).await.map(drop)
     }
 
@@ -255,12 +260,13 @@ impl DeployedRef {
         Ok(tags)
     }
 
-    /// Returns false if the row has changed since `read`.
+    /// Returns false if the row or the endpoint has changed since `read`.
     pub(super) async fn save(
         &self,
         database: &Database,
         read: &Deployment,
         decision: &Decision,
+        confirmed_at: Timestamp,
     ) -> Result<bool, DatabaseError> {
         statement!(SAVE_DECISION = include_str!("save.sql"));
         let Decision { readiness, candidate, head_sequence, commits, ends_rollback, .. } = decision;
@@ -271,7 +277,7 @@ impl DeployedRef {
             &self.name,
             &read.revision,
             &read.ref_seq,
-            &read.as_of,
+            &confirmed_at,
             &<&str>::from(readiness.state),
             &readiness.detail,
             &candidate.map(|push| push.event_id),
@@ -282,6 +288,7 @@ impl DeployedRef {
             &readiness.changes_at,
             ends_rollback,
             &read.current_tag_requested_at,
+            &read.settings_changed_at,
         ];
         Ok(database.session().await?.run(&SAVE_DECISION, params).await? == 1)
     }
@@ -312,29 +319,6 @@ impl DeployedRef {
         database.session().await?.run(&CLOSE_DEPLOYMENT, params).await.map(drop)
     }
 
-    /// Returns false if the row has changed since `read`. `passed` is the push's commit, if its build has cleared it.
-    pub(super) async fn start_request(
-        &self,
-        database: &Database,
-        read: &Deployment,
-        (push, passed): (&Push, Option<&str>),
-        timeout: Duration,
-    ) -> Result<bool, DatabaseError> {
-        statement!(START_REQUEST = include_str!("start_request.sql"));
-        let params: Params<'_> = &[
-            &self.endpoint_id,
-            &self.repository_id,
-            &self.name,
-            &read.revision,
-            &push.event_id,
-            // A tag that was only deleted has not been sent.
-            &if push.event.deleted { 0 } else { push.event.sequence },
-            &timeout.as_secs_f64(),
-            &passed,
-        ];
-        Ok(database.session().await?.fetch_optional(&START_REQUEST, params).await?.is_some())
-    }
-
     /// Lets these deliveries of a push pass, and supersedes every push so far. The row must exist.
     pub(super) async fn force(
         &self,
@@ -352,21 +336,6 @@ impl DeployedRef {
         );
         let params: Params<'_> = &[&self.endpoint_id, &self.repository_id, &self.name, &delivery_ids, &push.commit()];
         client.run(&FORCE_DELIVERIES, params).await.map(drop)
-    }
-}
-
-impl StartedRequest {
-    pub(super) fn new(deployed: DeployedRef, push: &Push) -> Self {
-        let commit = push.commit().map(String::from);
-        Self { deployed, event_id: push.event_id, sequence: push.event.sequence, commit }
-    }
-
-    /// Idempotent. The decider checks again soon, because a newer push may have superseded a request that has failed.
-    pub(super) async fn record_end(&self, database: &Database, is_accepted: bool) -> Result<(), DatabaseError> {
-        statement!(END_REQUEST = include_str!("end_request.sql"));
-        let Self { deployed: DeployedRef { endpoint_id, repository_id, name }, event_id, sequence, commit } = self;
-        let params: Params<'_> = &[endpoint_id, repository_id, name, event_id, sequence, commit, &is_accepted];
-        database.session().await?.run(&END_REQUEST, params).await.map(drop)
     }
 }
 

@@ -6,7 +6,7 @@
 -- {WAS_DELETED_EARLIER}  The tag of `o` was deleted before this one was pushed.
 
 SELECT d.revision, d.started_at, d.state, d.detail, d.event_id, d.sequence, d.commit_sha, d.head_sequence, d.commits,
-       d.due_at IS NOT NULL AS is_open,
+       d.due_at IS NOT NULL AS is_open, d.tag_requested_at, d.tag_commit, e.updated_at AS settings_changed_at,
        d.requested_event_id, d.requested_sequence, d.base_sha, d.sent_event_id, clock_timestamp() AS as_of,
        e.send = 'if-passed' AS needs_build, r.recaptured_at, r.awaits_recapture,
        r.state IN ('deleted', 'detached') AS is_repository_removed,

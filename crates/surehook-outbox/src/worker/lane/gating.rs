@@ -1,18 +1,74 @@
-//! Asks the [`Gate`](crate::worker::Gate) of an endpoint whose `send` is gated.
+//! Asks the [`Gate`](crate::worker::Gate) of an endpoint whose `send` is gated, and reports each request to it.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use surehook_runtime::error::error_chain;
+use surehook_runtime::supervision::log_throttle::LogThrottle;
+use tokio::time::sleep;
 
 use super::LaneRun;
 use super::sending::NotSent;
 use crate::model::delivery::Delivery;
 use crate::store::lanes::record::Release;
-use crate::worker::{Admitted, GatedRequest, Passage};
+use crate::worker::assess::QUERY_TIMEOUT;
+use crate::worker::{Admitted, GatedRequest, Passage, RequestEnd};
 
 const ASK_AGAIN_AFTER: Release = Release::After(Duration::from_secs(2));
+/// A gate runs dozens of statements while it waits for a decision, and each can take a second.
+const ADMISSION_TIME_MAX: Duration = Duration::from_secs(120);
+/// The lane is released after this many admissions in a row that were outdated before their request.
+const ADMISSIONS_MAX: usize = 3;
+const RECORD_END_AGAIN_AFTER: Duration = Duration::from_millis(250);
 
 impl LaneRun {
-    /// Succeeds only if the gate admits the delivery.
+    /// Succeeds only if the gate has admitted and recorded the request, and the claim is still valid. The caller then
+    /// makes the request at once.
     pub(super) async fn pass_gate(&self, delivery: &Delivery) -> Result<Box<dyn Admitted>, NotSent> {
+        for _ in 0..ADMISSIONS_MAX {
+            let mut admitted = self.ask_gate(delivery).await?;
+            if !self.is_claim_valid() {
+                break;
+            }
+
+            let release = match self.assessment(delivery).bounded("record a request", admitted.start()).await {
+                Some(true) if self.is_claim_valid() => return Ok(admitted),
+                Some(true) => Release::Now,
+                Some(false) => continue,
+                // Only the database's response may have been lost.
+                None => ASK_AGAIN_AFTER,
+            };
+            self.leave_gate(&*admitted, RequestEnd::NotStarted).await;
+            return Err(NotSent::Postponed(release));
+        }
+        Err(NotSent::Postponed(Release::Now))
+    }
+
+    /// Records the end of a request, and waits for the database if necessary, as the recorder would for the attempt.
+    /// Without that record, the request counts as abandoned, and the next one waits for its time-out.
+    pub(super) async fn leave_gate(&self, admitted: &dyn Admitted, end: RequestEnd) {
+        let record = async {
+            let mut log = LogThrottle::default();
+            while let Err(error) = admitted.end(&self.shared.database, end).await {
+                if log.record_failure() {
+                    tracing::warn!(endpoint = %self.target.name, error = %error_chain(&error), "cannot record the end of a request");
+                }
+                if error.is_data_error() {
+                    return;
+                }
+                sleep(RECORD_END_AGAIN_AFTER).await;
+            }
+        };
+        let give_up = async {
+            self.shared.stops.immediate.cancelled().await;
+            sleep(QUERY_TIMEOUT).await;
+        };
+        tokio::select! {
+            () = record => {}
+            () = give_up => {}
+        }
+    }
+
+    async fn ask_gate(&self, delivery: &Delivery) -> Result<Box<dyn Admitted>, NotSent> {
         let Some(gate) = &self.shared.settings.gate else {
             let reason = "only surehook serve or surehook worker can send for this endpoint";
             return Err(NotSent::Waiting(reason, ASK_AGAIN_AFTER));
@@ -24,18 +80,19 @@ impl LaneRun {
             delivery_id,
             timeout: self.target.timeout(),
         };
-        let admit = gate.admit(&self.shared.database, &request);
-        match self.assessment(delivery).bounded("ask whether a delivery may be sent", admit).await {
-            Some(Passage::Send(admitted)) => Ok(admitted),
-            Some(Passage::Wait(reason)) => Err(NotSent::Waiting(reason, ASK_AGAIN_AFTER)),
-            Some(Passage::Withhold) => Err(NotSent::Withheld),
-            None => Err(NotSent::Postponed(ASK_AGAIN_AFTER)),
-        }
-    }
 
-    /// Reports that an admitted delivery has no request in flight. If that fails, the request counts as abandoned.
-    pub(super) async fn leave_gate(&self, delivery: &Delivery, admitted: &dyn Admitted, is_accepted: bool) {
-        let ended = admitted.end(&self.shared.database, is_accepted);
-        self.assessment(delivery).bounded("record the end of a request", ended).await;
+        // A lease that expires counts as a crash.
+        let lease_left = self.lease.lease_ends().saturating_duration_since(Instant::now());
+        let limit = (lease_left / 2).clamp(QUERY_TIMEOUT, ADMISSION_TIME_MAX);
+        let assessment = self.assessment(delivery);
+        let admit = gate.admit(&self.shared.database, &request);
+        let admit = assessment.bounded_by(limit, "ask whether a delivery may be sent", admit);
+        match self.shared.stops.graceful.run_until_cancelled(admit).await {
+            Some(Some(Passage::Send(admitted))) => Ok(admitted),
+            Some(Some(Passage::Wait(reason))) => Err(NotSent::Waiting(reason, ASK_AGAIN_AFTER)),
+            Some(Some(Passage::Withhold)) => Err(NotSent::Withheld),
+            Some(None) => Err(NotSent::Postponed(ASK_AGAIN_AFTER)),
+            None => Err(NotSent::Postponed(Release::Now)),
+        }
     }
 }

@@ -27,8 +27,8 @@ use crate::model::retry::{self, AttemptResponse, DeadLetterReason, Head, Next};
 use crate::model::target::request::{CheckedRequest, Obstacle, PathState};
 use crate::store::lanes::record::Release;
 use crate::store::operate::new_paths::{PathUpdate, update_path};
-use crate::worker::Shared;
 use crate::worker::settings_checks::SettingsState;
+use crate::worker::{RequestEnd, Shared};
 
 /// The pause of a lane whose path could not be rendered now.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
@@ -123,15 +123,12 @@ impl LaneRun {
         head: &mut Head,
     ) -> Result<(Sent, Details), NotSent> {
         let admitted = self.pass_gate(delivery).await?;
-        if !self.is_claim_valid() {
-            self.leave_gate(delivery, &*admitted, false).await;
-            return Err(NotSent::Postponed(Release::Now));
-        }
 
         // An abandoned request is not reported, because it may still be running.
         let (sent, details) = self.attempt(request, head).await.ok_or(NotSent::Postponed(Release::Now))?;
         let next = retry::evaluate_for(&self.target, *head, sent.answer, jitter).next;
-        self.leave_gate(delivery, &*admitted, next == Next::Published).await;
+        let end = if next == Next::Published { RequestEnd::Accepted } else { RequestEnd::Failed };
+        self.leave_gate(&*admitted, end).await;
         Ok((sent, details))
     }
 
@@ -178,7 +175,7 @@ impl LaneRun {
     }
 
     /// Whether the settings are current, the lease covers another request, and the worker is not fenced.
-    fn is_claim_valid(&self) -> bool {
+    pub(super) fn is_claim_valid(&self) -> bool {
         self.settings_state() == SettingsState::Current
             && Instant::now() + self.target.timeout() < self.lease.lease_ends()
             && self.shared.fence.generation() == Some(self.generation)
