@@ -275,6 +275,11 @@ def responses() -> Rows:
         ("Items of a forge's list", size(f"{api}:LIST_BYTES_MAX"), "The listing fails"),
         ("Statuses read from a forge", newest, "Older ones are ignored"),
         ("Failed runs examined", f"{count('forge/lib.rs:EXAMINED_RUNS_MAX')} per commit", "Others count as builds"),
+        (
+            "GitLab pipelines searched for children",
+            f"{count('forge/lib.rs:EXAMINED_RUNS_MAX')} per commit",
+            "Further children count without their jobs",
+        ),
         ("Cached responses of a forge", cached, "The least recently used are requested again"),
     ]
 

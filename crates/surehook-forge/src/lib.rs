@@ -60,7 +60,7 @@ pub use self::profile::{HookProfile, Profile};
 pub use self::pull_requests::{LatestPulls, ListedPull};
 
 /// The most failed runs of one commit for which a read asks whether they executed anything.
-/// The same limit applies to its releases.
+/// The same limit applies to its releases, and to the pipelines whose children are read.
 const EXAMINED_RUNS_MAX: usize = 30;
 
 /// The client of each connection that this process has used.

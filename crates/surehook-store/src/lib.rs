@@ -140,6 +140,7 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "m0291_unused_objects",
     "m0300_current_tags",
     "m0301_request_ids",
+    "m0310_run_verdicts",
 ];
 
 /// The tables of a server or worker. `surehook_server` must stay last: the migrations of the other sets read it to find

@@ -8,7 +8,8 @@ use surehook_capture::repository::heads;
 use surehook_core::model::builds::keys::UpdateKeys;
 use surehook_core::model::builds::record::BuildRecord;
 use surehook_core::model::builds::{
-    BuildPolicy, CiFile, Due, ExpectationState, LabeledFacts, RecordedUpdate, RequestedFacts, StoredBuild, Update, step,
+    BuildPolicy, CiFile, Due, ExpectationState, Judgment, LabeledFacts, Lack, RecordedUpdate, RequestedFacts,
+    StoredBuild, Update, judge, step,
 };
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
@@ -77,7 +78,7 @@ impl<'a> Recorder<'a> {
         Ok(postponed)
     }
 
-    /// Returns false if a workflow that the build lacks may still report.
+    /// Returns false if a workflow or job that the build lacks may still report.
     async fn record_build(&mut self, build: &ExpectedBuild, update: &Update) -> Result<bool, ReadError> {
         let keys = keys::of_update(self.database, update, None).await?.head;
         let labeled = read_labeled(self.database, &[&build.push], self.policy).await?;
@@ -87,6 +88,11 @@ impl<'a> Recorder<'a> {
         }
 
         let absent = Box::pin(self.save_absent(build, &labeled, update, &[])).await?;
+        // Otherwise the record would forget each job that starts later than one deadline.
+        if matches!(judge(&labeled, update, &absent, self.due.as_of), Judgment::Awaited(Lack::LaterJobs(_), _)) {
+            return Ok(false);
+        }
+
         let Some(recorded) = Box::pin(self.to_record(build, &labeled, &keys, &[])).await? else { return Ok(true) };
         let is_unusual =
             self.record.is_unusual(&update.class, &recorded) || (recorded.has_passed && !absent.is_empty());

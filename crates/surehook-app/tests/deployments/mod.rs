@@ -3,6 +3,7 @@
 mod database_faults;
 mod forges;
 mod resending;
+mod runs;
 mod selection;
 mod table;
 mod tags;

@@ -106,9 +106,14 @@ impl Dialect for Gitea {
             target_url: line(&fields["target_url"]),
             creator: text(&fields["creator"]["login"]),
             reported_at: time(&fields["created_at"])?,
-            origin: StatusOrigin { is_skipped: fields["status"] == "skipped", ..StatusOrigin::default() },
+            origin: StatusOrigin { is_skipped: is_skipped(fields), ..StatusOrigin::default() },
         })
     }
+}
+
+/// Older releases have no state for a skipped job of Actions, and report a success with a fixed description.
+fn is_skipped(status: &Value) -> bool {
+    status["status"] == "skipped" || (status["status"] == "success" && status["description"] == "Has been skipped")
 }
 
 /// Gives a repository from the API the addresses that it has in the webhook of a push.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use surehook_core::model::builds::INCIDENTAL_EVENTS;
-use surehook_core::model::builds::status::{AWAITS_APPROVAL, StartFailure, StatusOrigin, StatusState, Trigger};
+use surehook_core::model::builds::status::{AWAITS_APPROVAL, Caveat, StartFailure, StatusOrigin, StatusState, Trigger};
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
 
 use super::PAGING;
@@ -164,6 +164,7 @@ impl WorkflowRun {
             complete(&mut job.origin, source.clone());
             // Every further suite of one workflow and branch is a rerun.
             job.origin.suite_id = None;
+            job.origin.parent_run_id = self.status.as_ref().map(|run| run.id).filter(|id| is_job_of(job, *id));
         }
         if let Some(mut status) = self.status {
             complete(&mut status.origin, format!("run of {source}"));
@@ -210,6 +211,16 @@ fn state(fields: &Value) -> StatusState {
     }
 }
 
+fn caveat(fields: &Value) -> Option<Caveat> {
+    (fields["conclusion"] == "neutral").then_some(Caveat::Neutral)
+}
+
+/// Whether a check run is a job of this run. One that a step creates through the API, such as a test report, joins the
+/// suite of any run of its commit, and has no effect on that run's conclusion. Only its link differs.
+fn is_job_of(check_run: &ForgeStatus, run_id: i64) -> bool {
+    check_run.target_url.as_ref().is_some_and(|url| url.contains(&format!("/actions/runs/{run_id}/job")))
+}
+
 /// A run that is still queued may have no time of its own, and then gets `now`.
 fn check_run(fields: &Value, now: Option<jiff::Timestamp>) -> Option<ForgeStatus> {
     let app = line(&fields["app"]["slug"]).or(fields["app"]["id"].as_i64().map(|id| id.to_string()));
@@ -230,6 +241,7 @@ fn check_run(fields: &Value, now: Option<jiff::Timestamp>) -> Option<ForgeStatus
             branch: line(&fields["check_suite"]["head_branch"]).filter(|_| fields["app"]["slug"] == ACTIONS),
             started_at: time(&fields["started_at"]),
             is_skipped: fields["conclusion"] == "skipped",
+            caveat: caveat(fields),
             ..StatusOrigin::default()
         },
     })
@@ -270,6 +282,7 @@ fn workflow_status(fields: &Value) -> Option<ForgeStatus> {
             run_id: Some(id),
             started_at: time(&fields["run_started_at"]).or(time(&fields["created_at"])),
             is_skipped: fields["conclusion"] == "skipped",
+            caveat: caveat(fields),
             ..StatusOrigin::default()
         },
     })

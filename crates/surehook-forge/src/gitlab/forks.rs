@@ -7,6 +7,7 @@ use serde_json::Value;
 use surehook_core::model::builds::status::{StartFailure, StatusState, Trigger};
 use surehook_core::model::forges::ForgeError;
 
+use super::children;
 use super::pipelines::{self, Pipeline};
 use crate::api::if_visible;
 use crate::dialect::fields::commit;
@@ -39,7 +40,11 @@ pub(super) async fn read(client: &Client, project_id: i64, number: i64) -> Resul
     let ref_name = format!("refs/merge-requests/{number}/head");
     for status in &mut statuses {
         let is_pipeline = status.origin.run_id == status.origin.suite_id && status.context == pipelines::CONTEXT;
-        status.origin.source = if is_pipeline { pipelines::source(&ref_name) } else { ref_name.clone() };
+        if is_pipeline {
+            status.origin.source = pipelines::source(&ref_name);
+        } else if !status.origin.source.starts_with(children::SOURCE_PREFIX) {
+            status.origin.source.clone_from(&ref_name);
+        }
         status.origin.branch = None;
     }
     Ok(Some(ForkBuild { sha, statuses, is_in_fork }))

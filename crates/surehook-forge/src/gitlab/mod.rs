@@ -1,5 +1,6 @@
 //! GitLab's REST API.
 
+mod children;
 mod forks;
 mod hooks;
 mod pipelines;
@@ -7,7 +8,7 @@ mod pull_requests;
 mod start_failures;
 
 use serde_json::Value;
-use surehook_core::model::builds::status::{StartFailure, StatusOrigin, StatusState};
+use surehook_core::model::builds::status::{Caveat, StartFailure, StatusOrigin, StatusState};
 use surehook_core::model::forges::{ForgeRepository, ForgeStatus, ForgeUrl};
 
 use super::api::{Paging, escaped};
@@ -117,6 +118,7 @@ impl Dialect for Gitlab {
         };
         // `pipelines::combine` keeps this only if it holds for the whole pipeline.
         let start_failure = start_failures::has_failed_unstarted(fields).then_some(StartFailure::NoSteps);
+        let caveat = is_tolerated.then_some(Caveat::AllowedFailure);
         Some(ForgeStatus {
             id: fields["id"].as_i64().unwrap_or_default(),
             state,
@@ -125,7 +127,7 @@ impl Dialect for Gitlab {
             target_url: line(&fields["target_url"]),
             creator: text(&fields["author"]["username"]),
             reported_at: ["finished_at", "started_at", "created_at"].iter().find_map(|name| time(&fields[*name]))?,
-            origin: StatusOrigin { start_failure, ..origin(fields) },
+            origin: StatusOrigin { start_failure, caveat, ..origin(fields) },
         })
     }
 

@@ -9,6 +9,7 @@ use serde_json::Value;
 use surehook_core::model::builds::status::{AWAITS_APPROVAL, AWAITS_START, StatusOrigin, StatusState, Trigger};
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
 
+use super::children::ChildReader;
 use super::start_failures;
 use crate::api::{Newest, if_visible};
 use crate::{Client, CommitResults, EXAMINED_RUNS_MAX, line, time};
@@ -19,9 +20,16 @@ pub(super) const CONTEXT: &str = "pipeline";
 pub(super) struct Pipeline {
     pub(super) status: ForgeStatus,
     /// It continues when a person starts a job.
-    is_blocked: bool,
+    pub(super) is_blocked: bool,
     /// It only collects the statuses of another CI server.
     is_external: bool,
+}
+
+impl Pipeline {
+    /// A pipeline is blocked or scheduled only while no job runs or is queued, so its pending jobs are delayed ones.
+    pub(super) fn is_idle(&self) -> bool {
+        self.is_blocked || self.status.description.as_deref() == Some(AWAITS_START)
+    }
 }
 
 /// Adds the pipelines of a commit to its jobs and plain statuses.
@@ -55,7 +63,10 @@ pub(super) async fn combine(
     }
 
     let mut examined = 0;
-    for Pipeline { mut status, is_blocked, is_external } in pipelines {
+    let mut children = ChildReader::new(client, project_id);
+    for pipeline in pipelines {
+        let is_idle = pipeline.is_idle();
+        let Pipeline { mut status, is_blocked, is_external } = pipeline;
         let mut jobs = Vec::from_iter(statuses.iter_mut().filter(|job| job.origin.suite_id == Some(status.id)));
         let job_ids = Vec::from_iter(jobs.iter().map(|job| job.id));
         let may_be_unstarted = status.state == StatusState::Failure
@@ -67,10 +78,9 @@ pub(super) async fn combine(
             status.origin.start_failure = start_failures::read(client, project_id, status.id, &job_ids).await?;
         }
 
-        // A pipeline is blocked or scheduled only while no job runs or is queued, so its pending jobs are delayed ones.
-        let is_idle = is_blocked || status.description.as_deref() == Some(AWAITS_START);
         for job in &mut jobs {
             job.origin.trigger = status.origin.trigger;
+            job.origin.parent_run_id = Some(status.id);
             job.origin.start_failure = status.origin.start_failure;
             if job.state == StatusState::Pending && is_idle {
                 job.description = Some(AWAITS_START.into());
@@ -80,11 +90,18 @@ pub(super) async fn combine(
         if is_blocked && !jobs.is_empty() {
             status.state = StatusState::Success;
         }
-        if !is_external || jobs.is_empty() {
+
+        // The job that starts a child pipeline is among the statuses.
+        let has_jobs = !jobs.is_empty();
+        let is_build = !matches!(status.origin.trigger, Some(Trigger::Unrelated | Trigger::Skipped));
+        if has_jobs && is_build && !is_external && status.origin.start_failure.is_none() {
+            Box::pin(children.add(&mut status, &mut statuses)).await?;
+        }
+        if !is_external || !has_jobs {
             statuses.push(status);
         }
     }
-    Ok(CommitResults { statuses, unreadable, is_partial })
+    Ok(CommitResults { statuses, unreadable, is_partial: is_partial || children.is_partial })
 }
 
 /// The source of a pipeline whose jobs have this one.

@@ -2,7 +2,7 @@
 
 use jiff::SignedDuration;
 use serde_json::json;
-use surehook_core::model::builds::status::{StartFailure, StatusState, Trigger};
+use surehook_core::model::builds::status::{Caveat, StartFailure, StatusState, Trigger};
 use surehook_core::model::forges::ForgeStatus;
 use surehook_testkit::forge::RunOutcome::{
     ApprovalExpired, AwaitsApproval, Cancelled, DeploymentRejected, Failed, InvalidFile, NoSteps, Passed, Queued,
@@ -54,9 +54,11 @@ impl Site {
         first
     }
 
+    /// Apart from those for trigger jobs, which have their own test.
     fn requests_about_single_runs(&self) -> usize {
         let is_about_one = |path: &str| path.contains("/runs/") || path.contains("/pipelines/");
-        self.forge.requests().iter().filter(|request| is_about_one(&request.path)).count()
+        let requests = self.forge.requests();
+        requests.iter().filter(|request| is_about_one(&request.path) && !request.path.contains("/bridges")).count()
     }
 }
 
@@ -262,5 +264,90 @@ async fn the_build_of_a_merge_counts_only_for_the_head_that_it_contains() {
         site.forge.fail(Fault::Route("/101/repository/commits/", response(200, &[], &commit)));
         let found = site.client.fork_build(site.id, 1).await.unwrap();
         assert_eq!(found.map(|build| build.sha).as_deref(), expected);
+    }
+}
+
+/// The context and the state of each status, sorted.
+fn states(statuses: &[ForgeStatus]) -> String {
+    let mut states = Vec::from_iter(statuses.iter().map(|status| format!("{} {}", status.context, status.state)));
+    states.sort();
+    states.join(", ")
+}
+
+#[tokio::test]
+async fn a_child_pipeline_is_part_of_its_parent() {
+    let site = Site::start(Dialect::Gitlab).await;
+    let parent = site.forge.add_run(APP, SHA, PUSH, Passed);
+    let child = site.forge.add_child_pipeline(APP, parent, "api", Queued);
+    let expected = |state| format!("Test job success, api {state}, api job {state}, pipeline {state}");
+    assert_eq!(states(&site.statuses(SHA).await), expected("pending"));
+    for (outcome, state) in [(Failed, "failure"), (Cancelled, "error"), (Passed, "success")] {
+        site.forge.rerun(APP, child, outcome);
+        assert_eq!(states(&site.statuses(SHA).await), expected(state));
+    }
+
+    site.forge.set_run_state(APP, child, "manual");
+    assert_eq!(states(&site.statuses(SHA).await), expected("success"));
+
+    site.forge.add_child_pipeline(APP, child, "e2e", Failed);
+    let nested = "Test job success, api failure, api job success, e2e job failure, pipeline failure";
+    assert_eq!(states(&site.statuses(SHA).await), nested);
+
+    site.forge.allow_failure(APP, "api");
+    let statuses = site.statuses(SHA).await;
+    assert_eq!(states(&statuses), nested.replace("failure", "success"));
+    let allowed = statuses.iter().filter(|status| status.origin.caveat == Some(Caveat::AllowedFailure));
+    assert_eq!(Vec::from_iter(allowed.map(|status| &status.context)), ["e2e job"]);
+}
+
+#[tokio::test]
+async fn children_cost_a_limited_number_of_requests_and_a_schedules_cost_none() {
+    let site = Site::start(Dialect::Gitlab).await;
+    let requests = || site.forge.requests().iter().filter(|request| request.path.contains("/pipelines/")).count();
+    let nightly = site.forge.add_run(APP, SHA, Run { event: "schedule", ..PUSH }, Passed);
+    site.forge.add_child_pipeline(APP, nightly, "nightly", Failed);
+    site.forge.add_run(APP, SHA, PUSH, Passed);
+    assert!(site.statuses(SHA).await.iter().all(|status| status.state == StatusState::Success));
+    assert_eq!(requests(), 1);
+
+    for failed in [0, EXAMINED_RUNS_MAX] {
+        let sha = format!("{failed:040}");
+        let parent_id = site.forge.add_run(APP, &sha, PUSH, Passed);
+        for number in 0..=EXAMINED_RUNS_MAX {
+            site.forge.add_child_pipeline(
+                APP,
+                parent_id,
+                &number.to_string(),
+                if number == failed { Failed } else { Passed },
+            );
+        }
+        let before = requests();
+        let results = site.client.results(site.id, APP, &sha, true, &LatestRuns::default()).await.unwrap();
+        assert!(results.is_partial && states(&results.statuses).ends_with("pipeline failure"));
+        assert_eq!(requests() - before, 2 * EXAMINED_RUNS_MAX - 1);
+    }
+}
+
+#[tokio::test]
+async fn a_check_run_that_a_step_has_created_is_no_job_of_its_suites_run() {
+    let site = Site::start(Dialect::Github).await;
+    let id = site.forge.add_run(APP, SHA, PUSH, Passed);
+    let report = json!({
+        "app": { "slug": "github-actions" }, "check_suite": { "id": id },
+        "details_url": "https://github.com/acme/app/runs/7",
+    });
+    site.forge.set_check_run_with(APP, SHA, "Test report", Some("failure"), report);
+
+    let statuses = site.statuses(SHA).await;
+    let jobs = statuses.iter().filter(|status| status.origin.parent_run_id == Some(id));
+    assert_eq!(Vec::from_iter(jobs.map(|job| &job.context)), ["Test job"]);
+}
+
+#[tokio::test]
+async fn a_success_of_older_gitea_can_be_a_skipped_job() {
+    let site = Site::start(Dialect::Gitea).await;
+    for (description, is_skipped) in [("Has been skipped", true), ("Successful in 3s", false)] {
+        site.forge.add_status_with(APP, SHA, "CI / test (push)", "success", json!({ "description": description }));
+        assert_eq!(site.statuses(SHA).await[0].origin.is_skipped, is_skipped);
     }
 }

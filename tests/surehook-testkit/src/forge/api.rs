@@ -274,10 +274,16 @@ fn pipelines(state: &State, call: &Call<'_>, repository: &Repository, segments: 
         [] => {
             let sha = call.parameter("sha")?;
             let mut found = Vec::from_iter(repository.runs.iter().filter(|pipeline| pipeline["sha"] == sha));
-            found.retain(|pipeline| call.parameter("source").is_none_or(|source| pipeline["source"] == source));
+            found.retain(|pipeline| match call.parameter("source") {
+                Some(source) => pipeline["source"] == source,
+                None => pipeline["source"] != runs::CHILD_SOURCE,
+            });
             Some(page(state, call, found, |pipeline| runs::listed_pipeline(pipeline)))
         }
         [id] => Some(Reply::ok(runs::pipeline_details(runs::find(repository, id)?))),
+        [id, "bridges"] => {
+            Some(page(state, call, runs::trigger_jobs(state, repository, runs::find(repository, id)?), Value::clone))
+        }
         [id, "jobs"] => {
             let mut jobs = runs::jobs(state, repository, runs::find(repository, id)?);
             jobs.retain(|job| call.parameter("include_retried") == Some("true") || job["retried"] != true);

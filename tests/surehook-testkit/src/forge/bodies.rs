@@ -78,7 +78,8 @@ pub(super) fn repository(state: &State, repository: &Repository) -> Value {
 pub(super) fn reports(state: &State, repository: &Repository, sha: &str, are_check_runs: bool) -> Vec<Value> {
     let found =
         repository.reports.iter().rev().filter(|report| report.sha == sha && report.is_check_run == are_check_runs);
-    let found = found.filter(|report| report.fields["retried"] != true);
+    let found =
+        found.filter(|report| report.fields["retried"] != true && !super::runs::is_in_child(repository, report));
     found.map(|found| merged(report(state, found), found.fields.clone())).collect()
 }
 
@@ -90,6 +91,13 @@ pub(super) fn report(forge: &State, report: &Report) -> Value {
     match forge.dialect {
         Github if report.is_check_run => {
             let (status, conclusion) = if is_pending { ("in_progress", None) } else { ("completed", Some(state)) };
+            // A run of the mock has the id of its suite.
+            let url = match report.fields["check_suite"]["id"].as_i64() {
+                Some(run_id) if report.fields["app"]["slug"] == "github-actions" => {
+                    format!("https://ci.example.com/actions/runs/{run_id}/job/{id}")
+                }
+                _ => url,
+            };
             let output =
                 json!({ "title": null, "summary": null, "text": null, "annotations_count": 0, "annotations_url": url });
             json!({

@@ -6,6 +6,9 @@ use super::Dialect::{Gitea, Github, Gitlab};
 use super::repositories::Report;
 use super::{MockForge, PullRequest, Repository, State, bodies};
 
+/// The `source` of a child pipeline on GitLab.
+pub(super) const CHILD_SOURCE: &str = "parent_pipeline";
+
 /// A workflow run on GitHub, or a pipeline on GitLab.
 #[derive(Clone, Copy, Debug)]
 pub struct Run<'a> {
@@ -79,6 +82,58 @@ impl MockForge {
     /// Runs it again under the same id, with a new job.
     pub fn rerun(&self, full_name: &str, id: i64, outcome: RunOutcome) {
         self.state.lock().attempt(full_name, id, outcome);
+    }
+
+    /// Creates or updates a further job of a run. `state` is that of a check run on GitHub, and of a status on GitLab.
+    pub fn set_job(&self, full_name: &str, run_id: i64, name: &str, state: &str) {
+        let mut forge = self.state.lock();
+        let is_github = forge.dialect == Github;
+        let run = find(forge.named(full_name), &run_id.to_string()).expect("the run exists").clone();
+        let (sha, fields) = if is_github {
+            let suite = json!({ "id": run["check_suite_id"], "head_branch": run["head_branch"] });
+            let job = json!({ "run_attempt": run["run_attempt"] });
+            (&run["head_sha"], json!({ "app": { "slug": "github-actions" }, "check_suite": suite, "job": job }))
+        } else {
+            (&run["sha"], json!({ "pipeline_id": run_id, "ref": run["ref"], "job": {} }))
+        };
+        forge.report(full_name, sha.as_str().expect("a commit"), name, state, is_github, fields);
+    }
+
+    /// Changes a run without adding a job: GitHub's `conclusion`, or GitLab's `status`. `pending` makes it run.
+    pub fn set_run_state(&self, full_name: &str, run_id: i64, state: &str) {
+        let mut forge = self.state.lock();
+        let (dialect, now) = (forge.dialect, forge.now().to_string());
+        let run = forge.named(full_name).runs.iter_mut().find(|run| run["id"] == run_id).expect("the run exists");
+        let fields = match (dialect, state) {
+            (Github, "pending") => json!({ "status": "in_progress", "conclusion": null }),
+            (Github, _) => json!({ "status": "completed", "conclusion": state }),
+            (_, "pending") => json!({ "status": "running" }),
+            _ => json!({ "status": state }),
+        };
+        *run = bodies::merged(run.take(), fields);
+        run["updated_at"] = now.into();
+    }
+
+    /// Gives a pipeline on GitLab a trigger job without a `strategy`, and returns the id of the child that it starts.
+    /// The child's one job is named `NAME job`.
+    ///
+    /// GitLab lists neither for their commit. Source: `dangling_sources` in `app/models/concerns/enums/ci/pipeline.rb`.
+    pub fn add_child_pipeline(&self, full_name: &str, parent_id: i64, name: &str, outcome: RunOutcome) -> i64 {
+        let parent =
+            find(self.state.lock().named(full_name), &parent_id.to_string()).expect("the parent exists").clone();
+        let [sha, branch] = ["sha", "ref"].map(|field| parent[field].as_str().expect("a text"));
+        let id = self.add_run(full_name, sha, Run { workflow: name, event: CHILD_SOURCE, branch }, outcome);
+
+        let trigger = json!({ "pipeline_id": parent_id, "ref": branch, "child_id": id });
+        self.state.lock().report(full_name, sha, name, "success", false, trigger);
+        id
+    }
+
+    /// Sets `allow_failure` for the jobs with this name on GitLab.
+    pub fn allow_failure(&self, full_name: &str, name: &str) {
+        for job in self.state.lock().named(full_name).reports.iter_mut().filter(|job| job.context == name) {
+            job.fields["allow_failure"] = true.into();
+        }
     }
 
     /// Creates or updates a check run of the GitHub App with this slug. Without a conclusion it is in progress.
@@ -224,6 +279,23 @@ pub(super) fn jobs(state: &State, repository: &Repository, run: &Value) -> Vec<V
     jobs
 }
 
+/// The trigger jobs of a pipeline, newest first.
+pub(super) fn trigger_jobs(state: &State, repository: &Repository, pipeline: &Value) -> Vec<Value> {
+    let mut jobs = Vec::new();
+    for report in repository.reports.iter().rev().filter(|report| report.fields["pipeline_id"] == pipeline["id"]) {
+        if let Some(child) = find(repository, &report.fields["child_id"].to_string()) {
+            let job = bodies::merged(bodies::report(state, report), report.fields.clone());
+            jobs.push(bodies::merged(job, json!({ "downstream_pipeline": listed_pipeline(child) })));
+        }
+    }
+    jobs
+}
+
+/// Whether a status is a job of a child pipeline.
+pub(super) fn is_in_child(repository: &Repository, report: &Report) -> bool {
+    repository.runs.iter().any(|run| run["source"] == CHILD_SOURCE && run["id"] == report.fields["pipeline_id"])
+}
+
 /// A pipeline as a list shows it.
 pub(super) fn listed_pipeline(pipeline: &Value) -> Value {
     let mut listed = pipeline.clone();
@@ -243,5 +315,9 @@ pub(super) fn head_pipeline(state: &State, pull: &PullRequest) -> Option<Value> 
     let source = state.repositories.iter().find(|repository| repository.id == pull.source_id)?;
     let prefix = format!("refs/merge-requests/{}/", pull.number);
     let is_of_pull = |name: &str| name.starts_with(&prefix) || pull.branch.as_deref() == Some(name);
-    source.runs.iter().find(|run| run["ref"].as_str().is_some_and(is_of_pull)).map(pipeline_details)
+    source
+        .runs
+        .iter()
+        .find(|run| run["source"] != CHILD_SOURCE && run["ref"].as_str().is_some_and(is_of_pull))
+        .map(pipeline_details)
 }

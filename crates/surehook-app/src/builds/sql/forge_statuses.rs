@@ -191,6 +191,8 @@ async fn save_origins(client: &impl Sql, repository_id: Uuid, read: &[ReadStatus
     let failures = Vec::from_iter(runs.iter().map(|run| run.origin.start_failure.map(<&str>::from)));
     let events = Vec::from_iter(runs.iter().map(|run| run.origin.event.as_deref()));
     let paths = Vec::from_iter(runs.iter().map(|run| run.origin.path.as_deref()));
+    let parent_ids = Vec::from_iter(runs.iter().map(|run| run.origin.parent_run_id));
+    let caveats = Vec::from_iter(runs.iter().map(|run| run.origin.caveat.map(<&str>::from)));
     let params: Params<'_> = &[
         &repository_id,
         &shas,
@@ -205,6 +207,8 @@ async fn save_origins(client: &impl Sql, repository_id: Uuid, read: &[ReadStatus
         &failures,
         &events,
         &paths,
+        &parent_ids,
+        &caveats,
     ];
     client.run(&SAVE_ORIGINS, params).await.map(drop)
 }

@@ -440,7 +440,9 @@ fn build_reason(build: &BuildView, is_withheld: bool) -> String {
         return match lack {
             Lack::Job => format!("no job of the CI has reported{place}"),
             Lack::Execution => format!("the CI has skipped every job{place}"),
-            Lack::Workflows(names) | Lack::Stages(names) => format!("no status from {}{place}", quoted(names)),
+            Lack::Workflows(names) | Lack::Stages(names) | Lack::LaterJobs(names) => {
+                format!("no status from {}{place}", quoted(names))
+            }
         };
     }
     match (build.state, &build.status) {

@@ -9,6 +9,9 @@
 //! | A workflow that must start, or is regular, has none | It is awaited | Unconfirmed |
 //! | A stage that the last three builds had has none | It is awaited | Passed |
 //!
+//! The forge's verdict on a whole run comes before the statuses of its jobs. It can [allow a failure](crate::model::builds::facts::runs),
+//! and a run that has not succeeded can still owe [later jobs](crate::model::builds::labels::later_jobs).
+//!
 //! [`step`](super::step::step) decides whether a build pages, and is more lenient: a wrong page wakes a person, whereas
 //! a wrong pass deploys untested code.
 
@@ -16,6 +19,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::model::builds::facts::status::{CommitStatus, StatusState};
 use crate::model::builds::facts::update::Update;
+use crate::model::builds::labels::later_jobs::LaterJobs;
 use crate::model::builds::labels::roles::LabeledFacts;
 use crate::model::builds::usual::due::Due;
 
@@ -44,6 +48,8 @@ pub enum Lack {
     Workflows(Vec<String>),
     /// The contexts of the usual stages that have not reported.
     Stages(Vec<String>),
+    /// The names of the usual jobs that an unfinished run has not started.
+    LaterJobs(Vec<String>),
 }
 
 /// Decides whether the commit of one update has passed at one endpoint. The builds of later updates do not count.
@@ -61,6 +67,13 @@ pub fn judge<'a>(labeled: &'a LabeledFacts, update: &Update, due: &Due, now: Tim
     }
 
     let absent = labeled.absent_from(&build, due.clone());
+    if let Some(judgment) = judge_later_jobs(labeled, &labeled.later_jobs(&build, &absent), now) {
+        return judgment;
+    }
+    if let Some(failed) = labeled.required_failure(&build) {
+        return Judgment::Failed(failed);
+    }
+
     let lack = if build.jobs.is_empty() {
         Lack::Job
     } else if !absent.workflows.is_empty() {
@@ -82,6 +95,33 @@ pub fn judge<'a>(labeled: &'a LabeledFacts, update: &Update, due: &Due, now: Tim
     match lack {
         _ if now < until => Judgment::Awaited(lack, until),
         Lack::Stages(_) => Judgment::Passed,
-        Lack::Job | Lack::Execution | Lack::Workflows(_) => Judgment::Unconfirmed(lack),
+        Lack::Job | Lack::Execution | Lack::Workflows(_) | Lack::LaterJobs(_) => Judgment::Unconfirmed(lack),
     }
+}
+
+/// `None` if no run keeps the build from passing.
+fn judge_later_jobs<'a>(labeled: &LabeledFacts, runs: &[LaterJobs<'a>], now: Timestamp) -> Option<Judgment<'a>> {
+    let obstacles = || runs.iter().filter_map(|run| run.obstacle);
+    if let Some(failed) = obstacles().find(|status| status.has_failed()) {
+        return Some(Judgment::Failed(failed));
+    }
+    // No deadline applies to a person.
+    if let Some(on_hold) = obstacles().find(|status| status.awaits_approval()) {
+        return Some(Judgment::Running(on_hold));
+    }
+
+    let policy = &labeled.policy;
+    runs.iter().find_map(|run| {
+        let wait_s = if run.obstacle.is_some() { policy.expect_result_within_s } else { Some(policy.within_s()) };
+        let wait = wait_s.map(|seconds| SignedDuration::from_secs(seconds.into()));
+        let until = wait.and_then(|wait| run.progressed_at.checked_add(wait).ok());
+
+        let lack = Lack::LaterJobs(run.names.clone());
+        match (until, run.obstacle) {
+            (Some(until), _) if now < until => Some(Judgment::Awaited(lack, until)),
+            (Some(_), Some(_)) => Some(Judgment::Unconfirmed(lack)),
+            (None, Some(pending)) => Some(Judgment::Running(pending)),
+            (_, None) => None,
+        }
+    })
 }

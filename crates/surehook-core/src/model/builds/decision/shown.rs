@@ -162,9 +162,12 @@ pub fn is_decided_by_own_commit(labeled: &LabeledFacts, push: &BuildTarget) -> b
     !own.status.is_cancelled() && !is_empty_success(labeled, push, own.status)
 }
 
-impl ShownBuild<'_> {
+impl<'a> ShownBuild<'a> {
     /// `ending` is that of its ref or pull request.
-    fn apply(&mut self, judgment: Judgment<'_>, ending: Option<Ending>) {
+    fn apply(&mut self, judgment: Judgment<'a>, ending: Option<Ending>) {
+        if let Judgment::Failed(status) | Judgment::Running(status) = judgment {
+            self.status = Some(status);
+        }
         if let Judgment::Awaited(_, until) = judgment {
             self.due_at = Some(until);
         }

@@ -32,4 +32,12 @@ impl ContextGlob {
             Self::Invalid => false,
         }
     }
+
+    /// Whether it selects a context without the help of a wildcard, as `{lint,test-*}` selects `lint`.
+    pub(crate) fn names(&self, context: &str) -> bool {
+        let Self::Matcher(matcher) = self else { return false };
+        // No context has a control character.
+        let without_wildcards = matcher.glob().glob().replace(['*', '?'], "\0");
+        Self::parse(&without_wildcards).is_ok_and(|glob| glob.matches(context))
+    }
 }

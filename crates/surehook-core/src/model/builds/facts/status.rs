@@ -49,7 +49,17 @@ pub struct Report {
 
 impl Report {
     pub(crate) fn is_pending(&self) -> bool {
-        self.status.state == StatusState::Pending
+        self.status.is_pending()
+    }
+
+    /// Whether its job ran and found no fault. Other statuses can also have the state of a success.
+    pub fn has_succeeded(&self) -> bool {
+        self.status.state == StatusState::Success && !self.origin.is_skipped && self.origin.caveat.is_none()
+    }
+
+    /// Whether its job did not succeed, and the forge does not hold that against its run.
+    pub fn is_allowed_failure(&self) -> bool {
+        self.status.state == StatusState::Success && self.origin.caveat == Some(Caveat::AllowedFailure)
     }
 
     pub(crate) fn is_manual(&self) -> bool {
@@ -63,6 +73,10 @@ impl Report {
 }
 
 impl CommitStatus {
+    pub(crate) fn is_pending(&self) -> bool {
+        self.state == StatusState::Pending
+    }
+
     pub(crate) fn has_failed(&self) -> bool {
         matches!(self.state, StatusState::Failure | StatusState::Error)
     }
@@ -121,6 +135,8 @@ pub struct StatusOrigin {
     pub suite_id: Option<i64>,
     /// The check run or job. Within a suite, the highest applies.
     pub run_id: Option<i64>,
+    /// For a job of the forge's own CI, the `run_id` of its workflow run or pipeline.
+    pub parent_run_id: Option<i64>,
     /// The branch or tag that was built, without `refs/heads/` or `refs/tags/`.
     pub branch: Option<String>,
     pub trigger: Option<Trigger>,
@@ -131,6 +147,8 @@ pub struct StatusOrigin {
     pub started_at: Option<Timestamp>,
     /// The job did not run. Its state is a success.
     pub is_skipped: bool,
+    /// Why its success proves nothing, although its job was not skipped.
+    pub caveat: Option<Caveat>,
     /// Its run accompanies a pull request, and usually does not test it: `pull_request_target` or a review has started it.
     /// Its trigger is still [`Trigger::PullRequest`].
     pub is_incidental: bool,
@@ -151,10 +169,26 @@ impl StatusOrigin {
         self.source.starts_with("pipeline ")
     }
 
+    /// Whether it is a whole workflow run or pipeline.
+    pub(crate) fn is_whole_run(&self) -> bool {
+        self.is_pipeline() || self.workflow_id().is_some_and(|(_, is_run)| is_run)
+    }
+
     /// The slug of the app that has reported a check run.
     pub(crate) fn app(&self) -> Option<&str> {
         self.source.strip_prefix("app ")
     }
+}
+
+/// Why a result neither fails nor passes a build. Unlike a skipped job, it replaces the earlier results of its check.
+/// It is stored, so names must not change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub enum Caveat {
+    /// The check has ended without a verdict.
+    Neutral,
+    /// The job failed or was cancelled, and the forge does not hold that against its run.
+    AllowedFailure,
 }
 
 /// Why a failed workflow run or pipeline executed nothing. It is stored, so names must not change.

@@ -133,6 +133,7 @@ impl LabeledFacts {
         };
         let mut build = self.commit_build(update, progress, proofs);
         build.is_accepted = is_accepted;
+        self.add_merge_queue_jobs(update, &mut build);
         Some(build)
     }
 

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::owners::heads_of;
 use super::roles::{LabeledFacts, Role};
 use super::workflows::{NAMES_PER_UPDATE_MAX, workflows_of};
-use crate::model::builds::facts::checks::{Dated, Progress};
+use crate::model::builds::facts::checks::{self, Dated, Progress};
 use crate::model::builds::facts::keys::UpdateKeys;
 use crate::model::builds::facts::reporter::{Reporter, is_auxiliary};
-use crate::model::builds::facts::status::{Report, StatusState};
-use crate::model::builds::facts::update::Update;
+use crate::model::builds::facts::status::{CommitStatus, Report};
+use crate::model::builds::facts::update::{MERGE_QUEUE, Update};
 use crate::model::builds::usual::due::Due;
 use crate::model::builds::usual::record::BuildRecord;
 use crate::model::builds::usual::recorded_update::{RecordedUpdate, RunSource, recorded_name};
@@ -31,7 +31,7 @@ pub(crate) struct CommitBuild<'a> {
 
 impl CommitBuild<'_> {
     pub(crate) fn has_successful_job(&self) -> bool {
-        self.jobs.iter().any(|job| job.report.status.state == StatusState::Success && !job.report.origin.is_skipped)
+        self.jobs.iter().any(|job| job.report.has_succeeded())
     }
 
     /// The names of the workflows of its jobs, by id.
@@ -96,7 +96,22 @@ impl LabeledFacts {
         for job in &build.jobs {
             due.stages.remove(&stage_of(job.report));
         }
+        self.remove_finished_jobs(build, &mut due);
         due
+    }
+
+    /// An allowed failure that still fails a build: the glob names its job, or no other job has succeeded.
+    pub(crate) fn required_failure<'a>(&self, build: &CommitBuild<'a>) -> Option<&'a CommitStatus> {
+        let allowed = build.jobs.iter().filter(|job| job.report.is_allowed_failure());
+        let allowed = BTreeSet::from_iter(allowed.map(|job| job.report.status.status_id));
+        if allowed.is_empty() {
+            return None;
+        }
+
+        let has_success = build.has_successful_job();
+        let is_required = |status: &&CommitStatus| !has_success || self.glob.names(&status.context);
+        let current = checks::current(&build.jobs).into_iter().filter(|status| allowed.contains(&status.status_id));
+        current.filter(is_required).max_by_key(|status| status.status_id)
     }
 
     /// The context of the newest status on the update's head, if no job of the CI server has reported. It may be that
@@ -132,6 +147,22 @@ impl LabeledFacts {
         let builder = reporters.fold(self.least_builder(), Reporter::max);
         let jobs = proofs.iter().filter(|dated| Reporter::of(dated.report) == builder).copied().collect();
         CommitBuild { progress, jobs, reported: proofs, is_accepted: false }
+    }
+
+    /// If the push has skipped every job, adds those with which the branch's merge queue has passed the same commit.
+    pub(super) fn add_merge_queue_jobs<'a>(&'a self, update: &Update, build: &mut CommitBuild<'a>) {
+        if build.jobs.is_empty()
+            || !build.jobs.iter().all(|job| job.report.origin.is_skipped || job.report.is_pending())
+        {
+            return;
+        }
+
+        let prefix = format!("{MERGE_QUEUE}{}/pr-", update.branch);
+        let mut queued = self.statuses_of_head(update);
+        queued.retain(|dated| dated.report.origin.branch.as_ref().is_some_and(|branch| branch.starts_with(&prefix)));
+        if Progress::of(&queued).is_some_and(|progress| progress.has_passed()) {
+            build.jobs.extend(queued);
+        }
     }
 
     /// A preview is the build only in a repository without a CI server, and a bot only if the glob also names one.

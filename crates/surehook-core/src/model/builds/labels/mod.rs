@@ -5,7 +5,7 @@
 //!   update's own statuses.
 //! - `coverage` adds later updates and the ref's end. `unproven` has the statuses that stand in place of a build, and
 //!   `recorded` what the record keeps of an update.
-//! - `jobs` has the statuses by which a build can pass.
+//! - `jobs` has the statuses by which a build can pass, and `later_jobs` those that its runs have yet to start.
 //!
 //! The rules about commits that two refs share are frozen, because some cases cannot be decided. If `main` usually has
 //! `test` and `deploy`, and a commit that a new branch shares gets only `test`, `main` has either lost its webhook or
@@ -16,6 +16,7 @@ mod attribution;
 pub(super) mod coverage;
 mod foreign_build;
 pub(super) mod jobs;
+pub(super) mod later_jobs;
 pub(super) mod owners;
 pub(super) mod recorded;
 mod rivals;

@@ -135,6 +135,7 @@ impl LabeledFacts {
             missed: BTreeMap::new(),
             others: Some(workflows_of(&self.own_statuses_of_others(&update))),
             stages: build.stages(),
+            partial_runs: self.recorded_runs(&build),
             has_passed: build.progress.has_passed(),
             is_documentation: update.is_documentation,
             is_from_fork: update.is_from_fork,

@@ -19,6 +19,7 @@ use crate::model::builds::facts::class::UpdateClass;
 use crate::model::builds::facts::context_glob::ContextGlob;
 use crate::model::builds::facts::gathered::BuildFacts;
 use crate::model::builds::facts::reporter::{CiKind, Reporter};
+use crate::model::builds::facts::runs;
 use crate::model::builds::facts::status::{self, Report, StatusState, Trigger};
 use crate::model::builds::policy::BuildPolicy;
 use crate::model::builds::usual::memories::UsualBuilds;
@@ -79,6 +80,7 @@ impl BuildFacts {
         let mut fixed_roles = HashMap::new();
         for reports in self.statuses.values_mut() {
             status::mark_approvals(reports);
+            runs::apply_verdicts(reports, &glob);
             fixed_roles.extend(fixed_roles_of(reports, &glob, usual_builder));
         }
 

@@ -12,6 +12,7 @@ mod queues;
 mod records;
 mod reporters;
 mod rescues;
+mod runs;
 mod timeline;
 mod twins;
 mod verdicts;

@@ -9,6 +9,8 @@ use super::recorded_update::RecordedUpdate;
 
 /// A stage is awaited if this many builds in a row have passed with it.
 const STAGE_BUILDS: usize = 3;
+/// A job is awaited if it ran in one of this many runs, or in one between them that was cut short.
+const JOB_RUNS: usize = 3;
 
 /// What is due for one update at one endpoint. It is stored, so names must not change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +23,9 @@ pub struct Due {
     /// See [`RecordedUpdate::stages`].
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) stages: BTreeSet<String>,
+    /// By the id of their workflow, the jobs that its runs may start late.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) jobs: BTreeMap<String, UsualJobs>,
     /// The survey of the update has not ended, and may still find that a workflow is disabled.
     #[serde(skip)]
     pub is_provisional: bool,
@@ -34,10 +39,22 @@ pub(crate) struct DueWorkflow {
     pub(crate) last_run_at: Timestamp,
 }
 
+/// The jobs of a workflow's last runs. See `labels/later_jobs`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct UsualJobs {
+    /// The selected jobs that ran in any of them.
+    pub(crate) selected: BTreeSet<String>,
+    /// Those that ran in all that were not cut short.
+    pub(crate) regular: BTreeSet<String>,
+    /// The other jobs that they may need.
+    pub(crate) predecessors: BTreeSet<String>,
+}
+
 impl Due {
     /// Whether nothing is due.
     pub fn is_empty(&self) -> bool {
-        self.workflows.is_empty() && self.stages.is_empty()
+        self.workflows.is_empty() && self.stages.is_empty() && self.jobs.is_empty()
     }
 
     /// Whether a workflow is due.
@@ -57,4 +74,25 @@ pub(super) fn usual_stages(updates: &[RecordedUpdate]) -> BTreeSet<String> {
         return BTreeSet::new();
     }
     last[0].stages.iter().filter(|stage| last.iter().all(|update| update.stages.contains(*stage))).cloned().collect()
+}
+
+/// By the id of their workflow, the jobs of the last runs among these updates.
+pub(super) fn usual_jobs(updates: &[RecordedUpdate]) -> BTreeMap<String, UsualJobs> {
+    let mut jobs: BTreeMap<String, UsualJobs> = BTreeMap::new();
+    let mut whole_runs: BTreeMap<&str, usize> = BTreeMap::new();
+    for (id, run) in updates.iter().rev().flat_map(|update| &update.partial_runs) {
+        let count = whole_runs.entry(id).or_default();
+        if *count == JOB_RUNS {
+            continue;
+        }
+
+        let usual = jobs.entry(id.clone()).or_default();
+        usual.selected.extend(run.selected.iter().cloned());
+        usual.predecessors.extend(run.predecessors.iter().cloned());
+        if !run.is_cut_short {
+            usual.regular = if *count == 0 { run.selected.clone() } else { &usual.regular & &run.selected };
+            *count += 1;
+        }
+    }
+    jobs
 }

@@ -35,6 +35,9 @@ pub struct RecordedUpdate {
     /// another, whereas one that names the event reports all at once. Only the latest updates keep them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) stages: BTreeSet<String>,
+    /// By the id of their workflow, the runs of which the glob selects only some jobs. Only the latest updates keep them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) partial_runs: BTreeMap<String, RecordedRun>,
     /// Every workflow that it starts should have reported. A failure, for example, keeps later stages from starting.
     pub(crate) is_conclusive: bool,
     /// Its build has passed, so a deployment that waits for that should have reported.
@@ -43,6 +46,18 @@ pub struct RecordedUpdate {
     pub(crate) is_from_fork: bool,
     /// The top-level directories that it changes, if they are known.
     pub(crate) directories: Option<BTreeSet<String>>,
+}
+
+/// The jobs of one workflow run or pipeline. It is stored, so names must not change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct RecordedRun {
+    /// The selected jobs that ran. Those that started only after a deployment's request are not among them.
+    pub(crate) selected: BTreeSet<String>,
+    /// The other jobs that had succeeded before the last of those ended.
+    pub(crate) predecessors: BTreeSet<String>,
+    /// It had failed or was still running selected jobs, so it may lack some.
+    pub(crate) is_cut_short: bool,
 }
 
 /// The newest recorded run of a workflow.

@@ -1,0 +1,121 @@
+//! The forge's verdict on a run decides what is sent. Core's `builds::tests::runs` has the cases.
+
+use jiff::SignedDuration;
+use serde_json::json;
+use surehook_test_app::ForgeSite;
+use surehook_testkit::forge::{Dialect, Run, RunOutcome};
+
+use super::{NOTHING, Stage};
+use crate::forges::new_site;
+
+const APP: &str = "acme/app";
+const CI: Run<'_> = Run { workflow: "CI", event: "push", branch: "main" };
+
+/// Follows a repository whose last three commits have got a run from `build`.
+async fn after_builds(dialect: Dialect, build: impl Fn(&ForgeSite, i64)) -> ForgeSite {
+    let site = new_site(dialect).await;
+    site.create(APP, &[]);
+    site.mock.set_clock_offset(SignedDuration::from_mins(-10));
+    for _ in 0..3 {
+        let commit = site.mock.commit(APP, "main");
+        build(&site, site.mock.add_run(APP, &commit, CI, RunOutcome::Passed));
+    }
+    site.mock.set_clock_offset(SignedDuration::ZERO);
+    site.connect(json!({})).await;
+    site
+}
+
+async fn prod<'a>(site: &'a ForgeSite, glob: &str) -> Stage<'a> {
+    Stage::new(&site.test, "if-passed", json!({ "expect_status": glob, "branches": ["main"] })).await
+}
+
+async fn push(site: &ForgeSite) -> String {
+    let commit = site.mock.commit(APP, "main");
+    site.fetch(APP).await;
+    commit
+}
+
+/// The commits that the hook has got once the forge has been read again.
+async fn sent_after_read(stage: &mut Stage<'_>) -> Vec<String> {
+    stage.sent_after(1).await;
+    let pass_time = "UPDATE status_reads SET changed_at = changed_at - interval '1 minute', started_at = NULL;
+                     UPDATE deployments SET due_at = now() WHERE due_at IS NOT NULL";
+    stage.test.execute(pass_time).await;
+    stage.sent().await
+}
+
+#[tokio::test]
+async fn a_selected_job_that_waits_for_another_is_awaited() {
+    for dialect in [Dialect::Github, Dialect::Gitlab] {
+        let site = after_builds(dialect, |site, run| {
+            for name in ["test-unit", "test-e2e"] {
+                site.mock.set_job(APP, run, name, "success");
+            }
+        })
+        .await;
+        let mut stage = prod(&site, "test-*").await;
+        let _worker = site.test.start_worker();
+
+        let commit = push(&site).await;
+        let run = site.mock.add_run(APP, &commit, CI, RunOutcome::Queued);
+        site.mock.set_job(APP, run, "test-unit", "success");
+        assert_eq!(sent_after_read(&mut stage).await, NOTHING);
+        assert_eq!(stage.shown(&commit).await, "waiting: no status from \"test-e2e\"");
+
+        // The run stays pending, as it does while one of its jobs waits for the deployment.
+        site.mock.set_job(APP, run, "test-e2e", "success");
+        assert_eq!(sent_after_read(&mut stage).await, [commit]);
+        assert_eq!(stage.alerts().await, NOTHING);
+    }
+}
+
+#[tokio::test]
+async fn a_child_pipeline_holds_its_commit_until_it_passes() {
+    let site = after_builds(Dialect::Gitlab, |_, _| {}).await;
+    let mut stage = prod(&site, "*").await;
+    let _worker = site.test.start_worker();
+
+    let commit = push(&site).await;
+    let parent = site.mock.add_run(APP, &commit, CI, RunOutcome::Passed);
+    let child = site.mock.add_child_pipeline(APP, parent, "tests", RunOutcome::Failed);
+    assert_eq!(sent_after_read(&mut stage).await, NOTHING);
+
+    site.mock.rerun(APP, child, RunOutcome::Passed);
+    assert_eq!(sent_after_read(&mut stage).await, [commit]);
+}
+
+#[tokio::test]
+async fn a_rerun_that_succeeds_is_sent_despite_a_cancelled_matrix_and_an_allowed_failure() {
+    let site = after_builds(Dialect::Github, |_, _| {}).await;
+    let mut stage = prod(&site, "*").await;
+    let _worker = site.test.start_worker();
+
+    let commit = push(&site).await;
+    let run = site.mock.add_run(APP, &commit, CI, RunOutcome::Cancelled);
+    site.mock.set_job(APP, run, "test (${{ matrix.os }})", "cancelled");
+    assert_eq!(sent_after_read(&mut stage).await, NOTHING);
+
+    site.mock.rerun(APP, run, RunOutcome::Passed);
+    site.mock.set_job(APP, run, "nightly", "failure");
+    site.mock.set_run_state(APP, run, "success");
+    assert_eq!(sent_after_read(&mut stage).await, [commit]);
+}
+
+#[tokio::test]
+async fn a_neutral_check_is_no_proof_and_the_merge_queues_run_is() {
+    let site = after_builds(Dialect::Github, |_, _| {}).await;
+    let mut stage = prod(&site, "*").await;
+    let _worker = site.test.start_worker();
+
+    let commit = push(&site).await;
+    site.mock.add_run(APP, &commit, CI, RunOutcome::Skipped);
+    site.mock.set_app_check_run(APP, &commit, "circleci-checks", "scan", Some("neutral"));
+    assert_eq!(sent_after_read(&mut stage).await, NOTHING);
+
+    let commit = site.mock.commit(APP, "main");
+    let queue = Run { event: "merge_group", branch: "gh-readonly-queue/main/pr-1-abc", ..CI };
+    site.mock.add_run(APP, &commit, queue, RunOutcome::Passed);
+    site.fetch(APP).await;
+    site.mock.add_run(APP, &commit, CI, RunOutcome::Skipped);
+    assert_eq!(sent_after_read(&mut stage).await, [commit]);
+}
