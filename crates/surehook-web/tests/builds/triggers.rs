@@ -264,6 +264,25 @@ async fn a_lost_run_of_the_merge_queue_is_missing_whatever_the_filters_for_pushe
     }
 }
 
+#[tokio::test]
+async fn a_workflow_on_gitea_is_matched_with_its_file_whatever_its_name() {
+    let name = "Docker build/push";
+    let add_history = |site: &ForgeSite| {
+        let file = format!("name: {name}\non:\n  push:\n    paths: ['api/**']\njobs: {{}}\n");
+        let sha = commit(site, "refs/heads/main", &[(".gitea/workflows/docker.yml", &file), ("api/a.c", "")]);
+        seconds_ago(site, 60, || site.mock.add_status(APP, &sha, &format!("{name} / image (push)"), "success"));
+    };
+    let receiver = Receiver::accepting().await;
+    let site = watch_after(Dialect::Gitea, &receiver, "push", add_history).await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    push(&site, &[("tools/a.sh", "")]).await;
+    assert_eq!(settle(&site, &mut check).await, "dismissed");
+    push(&site, &[("api/b.c", "")]).await;
+    assert_eq!(settle(&site, &mut check).await, "missing");
+}
+
 /// Opens a pull request that writes these files. The head of a fork has no branch in the repository.
 async fn open_pull(site: &ForgeSite, branch: &str, paths: &[&str], change: impl FnOnce(&mut PullRequest)) -> String {
     let is_from_fork = branch.starts_with("fork");

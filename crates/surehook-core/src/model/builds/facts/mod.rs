@@ -2,14 +2,16 @@
 //!
 //! - `gathered` holds the facts about one ref. `update` has one push or pull request, with its `class` and its `keys`.
 //!   `demand` applies an endpoint's filters to it, and `sightings` has the other refs that had its commit.
-//! - `status` has one report of a CI server, and `reporter` classifies the service behind it. `checks` decides which
-//!   statuses are current, and what they say together. `runs` applies the verdict of a whole run to its jobs.
+//! - `status` has one report of a CI server, and `reporter` classifies the service behind it, with its `context_parts`.
+//!   `checks` decides which statuses are current, and what they say together.
+//!   `runs` applies the verdict of a whole run to its jobs.
 //! - `triggers` says which workflows of Actions an update starts.
 
 pub(super) mod checks;
 pub(super) mod ci_files;
 pub(super) mod class;
 pub(super) mod context_glob;
+pub(super) mod context_parts;
 pub mod demand;
 pub(super) mod deployed;
 pub(super) mod ending;

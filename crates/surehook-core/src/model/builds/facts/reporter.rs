@@ -4,8 +4,8 @@
 //! tests: Vercel's success would hide a lost build, and Renovate's status stays pending for days. In a repository
 //! without a CI server, the preview is the build. A bot's status never is. `labels/roles` applies this.
 
+use super::context_parts::ContextParts;
 use super::status::{Report, Trigger};
-use super::triggers::UNNAMED_PREFIX;
 
 const BOT_WORDS: &str = "codecov coveralls sonarcloud snyk gitguardian coderabbit mergify renovate cla dco wip";
 const PREVIEW_WORDS: &str = "preview previews vercel netlify cloudflare amplify readthedocs chromatic atlantis";
@@ -17,7 +17,6 @@ const CI_PREFIXES: [&str; 7] =
 /// The slugs of the apps through which CI servers report check runs have one of these at the start of a word.
 const CI_APPS: &str = "github-actions appveyor azure-pipelines bitrise buildkite circleci cirrus-ci codemagic \
     google-cloud-build jenkins semaphore teamcity travis-ci xcode-cloud";
-const ACTIONS_APP: &str = "github-actions";
 /// The events whose workflows accompany a pull request, such as a labeler or an assistant that answers reviews.
 pub const INCIDENTAL_EVENTS: [&str; 3] = ["pull_request_target", "pull_request_review", "pull_request_review_comment"];
 /// For a branch without earlier builds, a context with one of these words is assumed to be a tag's.
@@ -56,7 +55,7 @@ pub(crate) struct Workflow {
 
 /// Whether a [`Workflow::id`] is that of a workflow of GitHub Actions.
 pub(crate) fn is_github_workflow(id: &str) -> bool {
-    id.starts_with("workflow ")
+    id.strip_prefix("workflow ").is_some_and(|number| number.parse::<u64>().is_ok())
 }
 
 /// Whether a context is that of a preview or a bot.
@@ -95,9 +94,7 @@ impl Reporter {
 impl CiKind {
     /// Gitea's Actions report plain statuses, such as `CI / test (push)`.
     pub fn named_in(context: &str) -> Self {
-        let has_workflow = context.contains(" / ") || context.starts_with(UNNAMED_PREFIX);
-        let is_job = has_workflow && context.ends_with(')') && Trigger::named_in(context).is_some();
-        if is_job { Self::Actions } else { Self::External }
+        if ContextParts::of(context).is_of_actions { Self::Actions } else { Self::External }
     }
 }
 
@@ -109,7 +106,7 @@ impl Report {
 
     /// The kind of CI server that has reported it.
     pub fn ci_kind(&self) -> CiKind {
-        if self.origin.workflow_id().is_some() || self.origin.app() == Some(ACTIONS_APP) {
+        if self.origin.is_of_github_actions() {
             CiKind::Actions
         } else if self.origin.is_pipeline() {
             CiKind::Pipelines
@@ -119,8 +116,8 @@ impl Report {
     }
 
     pub(crate) fn is_incidental(&self) -> bool {
-        let event = self.status.context.strip_suffix(')').and_then(|start| start.rsplit_once('('));
-        self.origin.is_incidental || event.is_some_and(|(_, event)| INCIDENTAL_EVENTS.contains(&event))
+        let event = self.composed_context().and_then(|context| ContextParts::of(context).event);
+        self.origin.is_incidental || event.is_some_and(|event| INCIDENTAL_EVENTS.contains(&event))
     }
 
     /// The forge's id separates workflows where it has one, because the name of each run can differ.
@@ -133,9 +130,14 @@ impl Report {
         let name = match self.origin.app() {
             Some(app) => app.to_owned(),
             None if self.has_ci_origin() => "pipeline".to_owned(),
-            None => workflow_named_in(context),
+            None => ContextParts::of(context).workflow(),
         };
-        Workflow { id: name.to_lowercase(), name, is_named_by_job: false }
+        let mut id = name.to_lowercase();
+        // A name such as `Workflow 2` is not GitHub's id.
+        if is_github_workflow(&id) {
+            id.insert_str(0, "named ");
+        }
+        Workflow { id, name, is_named_by_job: false }
     }
 
     /// A forge names the trigger only for the jobs of its own CI.
@@ -168,20 +170,4 @@ fn is_bot_context(context: &str) -> bool {
 fn has_word(context: &str, known_words: &str) -> bool {
     let mut words = context.split(|character: char| !character.is_alphanumeric());
     words.any(|word| known_words.split(' ').any(|known| known == word))
-}
-
-/// Removes the job and the event from `CI / test (push)`, `ci/circleci: test` or `ci/woodpecker/push/test`.
-fn workflow_named_in(context: &str) -> String {
-    let without_job = context.split_once(" / ").or(context.split_once(": ")).map_or(context, |(start, _)| start);
-    if Trigger::named_in(context).is_none() {
-        return without_job.to_owned();
-    }
-
-    let without_event = match without_job.rsplit_once(" (") {
-        Some((start, _)) if without_job == context => start,
-        _ => without_job,
-    };
-    let parts = without_event.split('/').enumerate();
-    let kept = parts.filter(|(index, part)| !(1..=2).contains(index) || Trigger::of_word(part).is_none());
-    Vec::from_iter(kept.map(|(_, part)| part)).join("/")
 }

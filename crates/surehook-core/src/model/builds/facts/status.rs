@@ -8,6 +8,8 @@ use strum::{Display, EnumString, IntoStaticStr};
 use url::Url;
 use utoipa::ToSchema;
 
+use super::context_parts::ContextParts;
+
 /// The description of a pending status whose forge says that a person must approve the build.
 pub const AWAITS_APPROVAL: &str = "waiting for approval";
 /// The description of a pending status whose build is delayed on purpose. It counts like a wait for an approval.
@@ -68,7 +70,12 @@ impl Report {
 
     /// What the forge says has started the build, or else what the context names.
     pub(crate) fn trigger(&self) -> Option<Trigger> {
-        self.origin.trigger.or_else(|| Trigger::named_in(&self.status.context))
+        self.origin.trigger.or_else(|| Trigger::named_in(self.composed_context()?))
+    }
+
+    /// The context, if a CI server may have put an event in it. On GitHub, that of Actions is only a name.
+    pub(super) fn composed_context(&self) -> Option<&str> {
+        if self.origin.is_of_github_actions() { None } else { Some(&self.status.context) }
     }
 }
 
@@ -164,6 +171,11 @@ impl StatusOrigin {
         Some((id, of_run.is_some()))
     }
 
+    /// Whether it is a run or a job of GitHub Actions. The run of a job can be unknown.
+    pub(crate) fn is_of_github_actions(&self) -> bool {
+        self.workflow_id().is_some() || self.app() == Some("github-actions")
+    }
+
     /// Whether it is a whole pipeline of the forge's own CI.
     pub(crate) fn is_pipeline(&self) -> bool {
         self.source.starts_with("pipeline ")
@@ -241,12 +253,7 @@ impl Trigger {
     /// The trigger in a context such as Woodpecker's `ci/woodpecker/pr/test`, Buildbot's `buildbot/pull_request/test`,
     /// or Gitea Actions' `CI / test (push)`.
     pub fn named_in(context: &str) -> Option<Self> {
-        if let Some((_, event)) = context.strip_suffix(')').and_then(|start| start.rsplit_once(" (")) {
-            return if event == "push" { Some(Self::Push) } else { Self::of_word(event) };
-        }
-        // In a shorter context, such as `docker/push`, the word is the name of a job.
-        let [_, second, third, ..] = Vec::from_iter(context.split('/'))[..] else { return None };
-        Self::of_word(second).or(Self::of_word(third))
+        ContextParts::of(context).trigger
     }
 
     pub(crate) fn of_word(word: &str) -> Option<Self> {

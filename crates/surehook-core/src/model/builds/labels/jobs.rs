@@ -167,11 +167,16 @@ impl LabeledFacts {
 
     /// A preview is the build only in a repository without a CI server, and a bot only if the glob also names one.
     fn least_builder(&self) -> Reporter {
-        let workflows = self.learned_ci.workflows.values().flat_map(|workflows| workflows.values());
-        let mut known = workflows.chain(&self.learned_ci.unrecognized).filter(|name| self.glob.matches(name));
+        let is_builder = |name: &str| self.glob.matches(name) && !is_auxiliary(name);
+        // A workflow of Actions is the CI server's, whatever its name.
+        let is_workflow = |(id, name): (&String, &String)| {
+            is_builder(name) || (self.retirements.is_of_actions(id) && self.glob.matches(name))
+        };
+        let has_builder = self.learned_ci.workflows.values().flatten().any(is_workflow)
+            || self.learned_ci.unrecognized.iter().any(|name| is_builder(name));
 
         // If the endpoint chooses its contexts, the precedents have decided this.
-        if !self.policy.chooses_contexts() && known.any(|name| !is_auxiliary(name)) {
+        if !self.policy.chooses_contexts() && has_builder {
             Reporter::CiServer
         } else if is_auxiliary(self.policy.context()) {
             Reporter::Bot

@@ -5,6 +5,7 @@ use crate::model::builds::ExpectationState::{Expected, Finished, Missing, Runnin
 use crate::model::builds::UpdateClass::{BranchWithPullRequest, OrdinaryBranch, PullRequest};
 use crate::model::builds::UpdateKind::Reset;
 use crate::model::builds::demand::Demand;
+use crate::model::builds::facts::reporter::is_github_workflow;
 use crate::model::builds::precedent::Precedents;
 use crate::model::builds::status::StatusState::{Failure, Pending, Success};
 use crate::model::builds::status::{StartFailure, Trigger};
@@ -168,4 +169,17 @@ fn a_bystander_is_no_precedent_where_a_ci_server_is_usual() {
 
     usual_ci.accepted.insert("review".into());
     assert!(usual_ci.own_precedents(all).has(&documentation));
+}
+
+#[test]
+fn a_name_in_actions_is_only_a_name() {
+    let report = |timeline: Timeline| timeline.labeled().facts.statuses["a"][0].clone();
+    for name in ["label (pull_request_target)", "deploy (manual)", "docker/tag/latest"] {
+        let job = report(row("").status(10, "a", name, Success).run("workflow 1 for a ref", 1, 5));
+        assert!(job.trigger().is_none() && job.is_recognized(), "{name}");
+    }
+    for name in ["Workflow checks", "Workflow 2"] {
+        let workflow = report(row("").status(10, "a", &format!("{name} / test (push)"), Success)).workflow();
+        assert!(workflow.name == name && !is_github_workflow(&workflow.id), "{workflow:?}");
+    }
 }
