@@ -91,7 +91,7 @@ pub struct CommitResults {
     pub is_partial: bool,
 }
 
-/// The build of a pull request from a fork that the results of its head lack.
+/// The build of a pull request that the results of its head lack, because it ran in a fork or on a merge.
 #[derive(Debug)]
 pub struct ForkBuild {
     /// The head that was built. The pull request can have a newer one.
@@ -280,8 +280,8 @@ impl Client {
         self.dialect().may_have_deleted_results(self, full_name, built_at, latest).await
     }
 
-    /// The build of a pull request from a fork, unless [`Self::results`] has it. It costs no request on a forge that
-    /// reports such builds to the pull request's repository.
+    /// The build of a pull request, unless [`Self::results`] has it. It costs no request on a forge that reports every
+    /// build on the head, in the pull request's repository.
     pub async fn fork_build(&self, id: i64, number: i64) -> Result<Option<ForkBuild>, ForgeError> {
         self.dialect().fork_build(self, id, number).await
     }

@@ -15,7 +15,7 @@ use surehook_store::{forges, installation};
 use uuid::Uuid;
 
 use super::reader::{
-    DatabaseClock, ExtraRead, READ_TIME_MAX, ReadError, Reader, client_of, fork_number, has_matching_run,
+    DatabaseClock, ExtraRead, READ_TIME_MAX, ReadError, Reader, client_of, has_matching_run, pull_number,
     read_head_now, read_now,
 };
 use super::rescue::may_be_rescued;
@@ -58,7 +58,7 @@ pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: boo
     let Some(update) = events::updates(database, &[event_id]).await?.pop() else {
         return Ok(ExtraRead::Unneeded);
     };
-    let fork_number = fork_number(&update);
+    let pull_number = pull_number(&update);
     let push = update.target;
 
     let Some(source) = status_reads::source(database, push.repository_id).await? else {
@@ -74,7 +74,7 @@ pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: boo
     };
 
     let interval = if is_pending { REPEAT_INTERVAL } else { Duration::ZERO };
-    let read = read_head_now(database, client.clone(), &source, &push.commit_sha, fork_number, interval.into()).await?;
+    let read = read_head_now(database, client.clone(), &source, &push.commit_sha, pull_number, interval.into()).await?;
     if read == ExtraRead::Stored {
         for earlier in demands::earlier_commits(database, &push).await? {
             if read_now(database, client.clone(), &source, &earlier, interval).await? == ExtraRead::Failed {
@@ -246,7 +246,7 @@ async fn read_own_commits(
 ) -> Result<LabeledFacts, ReadError> {
     let push = &read.build.push;
     let updates = if push.is_pull_request() { events::updates(database, &[push.event_id]).await? } else { Vec::new() };
-    let number = updates.first().and_then(fork_number);
+    let number = updates.first().and_then(pull_number);
     if let Some(in_fork) = reader.read_head(&read.source, &push.commit_sha, number).await? {
         record_fork_build(database, read, policy, &in_fork).await?;
     }

@@ -206,7 +206,8 @@ impl<'a> MissingBuild<'a> {
             self.show_status(labeled, status);
             return Ok(MissCause::StartFailure(failure));
         }
-        if build.has_conflict {
+        // GitLab builds the head if it cannot build the merge.
+        if build.has_conflict && ci != Some(CiKind::Pipelines) {
             return Ok(MissCause::Conflict);
         }
         // A webhook can start a workflow in other ways.

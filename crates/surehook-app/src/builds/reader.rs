@@ -75,9 +75,9 @@ pub(super) async fn client_of(database: &Database, connection_id: Uuid) -> Resul
     Ok(forge.client(database).await.map_err(|error| ForgeError::Unreachable(error_chain(&error).into()))??)
 }
 
-/// The number of the update's pull request, if that is from a fork.
-pub(super) fn fork_number(update: &Update) -> Option<i64> {
-    number_in(&update.target.ref_name).filter(|_| update.is_from_fork)?.parse().ok()
+/// The number of the update's pull request.
+pub(super) fn pull_number(update: &Update) -> Option<i64> {
+    number_in(&update.target.ref_name).filter(|_| update.target.is_pull_request())?.parse().ok()
 }
 
 /// Whether a fork's pipeline has a matching context, and has not failed to start.
@@ -99,13 +99,13 @@ pub(super) async fn read_now(
     read_head_now(database, client, source, sha, None, terms.into()).await
 }
 
-/// Like [`read_now`], for the head of the pull request from a fork that has this number.
+/// Like [`read_now`], for the head of the pull request that has this number.
 pub(super) async fn read_head_now(
     database: &Database,
     client: Client,
     source: &ForgeSource,
     sha: &str,
-    fork_number: Option<i64>,
+    pull_number: Option<i64>,
     terms: ReadTerms,
 ) -> Result<ExtraRead, DatabaseError> {
     let started = Instant::now();
@@ -115,7 +115,7 @@ pub(super) async fn read_head_now(
         ReadPermit::BudgetSpent => return Ok(ExtraRead::Failed),
     };
     let mut reader = Reader::new(database, client, DatabaseClock { as_of, started });
-    match Box::pin(reader.read_head(source, sha, fork_number)).await {
+    match Box::pin(reader.read_head(source, sha, pull_number)).await {
         Ok(_) => status_reads::finish(database, source.repository_id, sha, as_of).await.map(|()| ExtraRead::Stored),
         Err(ReadError::Database(error)) => Err(error),
         Err(ReadError::Forge(_)) => Ok(ExtraRead::Failed),
@@ -184,17 +184,17 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Like [`Self::read_commit`]. With the number of a pull request from a fork, it also stores the repository's build
+    /// Like [`Self::read_commit`]. With the number of a pull request, it also stores the repository's build
     /// of the merge. A build that ran in the fork is only returned, because every stored status can decide a result.
     pub(super) async fn read_head(
         &mut self,
         source: &ForgeSource,
         sha: &str,
-        fork_number: Option<i64>,
+        pull_number: Option<i64>,
     ) -> Result<Option<ForkBuild>, ReadError> {
         self.read_commit(source, sha).await?;
 
-        let Some(number) = fork_number else { return Ok(None) };
+        let Some(number) = pull_number else { return Ok(None) };
         let Some(build) = self.client.fork_build(source.upstream_id, number).await? else { return Ok(None) };
         if build.is_in_fork {
             return Ok(Some(build));
@@ -236,8 +236,8 @@ impl<'a> Reader<'a> {
 
         let state = &pull.state;
         if state.is_open && !state.is_draft {
-            missing::record_conflict(&self.database.session().await?, build.event_id, pull.has_blocking_conflict())
-                .await?;
+            let has_conflict = Box::pin(self.can_conflict_stop_build(read, labeled, &pull)).await?;
+            missing::record_conflict(&self.database.session().await?, &read.build, has_conflict).await?;
             // A pull request joins its stack only after the event that opens it.
             if let Some(base) = pull.stack_base().filter(|_| labeled.facts.update(build).stack_base.is_none()) {
                 pull_request_changes::save_stack_base(&self.database.session().await?, build.event_id, &base).await?;
@@ -268,6 +268,20 @@ impl<'a> Reader<'a> {
             Err(error) if is_needed => Err(error.into()),
             Ok(false) | Err(_) => Ok(()),
         }
+    }
+
+    /// The Actions of Gitea build a head despite its conflict, so there it explains nothing.
+    async fn can_conflict_stop_build(
+        &self,
+        read: &DueRead,
+        labeled: &LabeledFacts,
+        pull: &PullDetails,
+    ) -> Result<bool, DatabaseError> {
+        if pull.has_blocking_conflict() || !pull.has_conflict() {
+            return Ok(pull.has_blocking_conflict());
+        }
+        let history = triggers::read_history(self.database, &read.build, labeled).await?;
+        Ok(!history.is_some_and(|history| history.is_only_ci()))
     }
 
     /// Where only Actions are usual, a conflict or a path filter spares the page. So it waits for the forge to find a

@@ -22,7 +22,13 @@ pub struct PullDetails {
 }
 
 impl PullDetails {
-    /// Whether a conflict keeps the CI from building it. Only GitHub has this field; the other forges build its head.
+    /// Whether an open pull request that is no draft has a conflict. A CI server that builds merges then cannot build it.
+    pub fn has_conflict(&self) -> bool {
+        // Gitea's `mergeable` is also false during the short check that follows a push.
+        self.has_blocking_conflict() || self.fields["mergeable"] == false || self.fields["has_conflicts"] == true
+    }
+
+    /// Whether a conflict keeps the forge's own CI from building it. Only GitHub has this field; the others build its head.
     pub fn has_blocking_conflict(&self) -> bool {
         self.fields["mergeable_state"] == "dirty"
     }

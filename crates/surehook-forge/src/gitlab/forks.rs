@@ -1,4 +1,5 @@
-//! Reads the build of a merge request from a fork. GitLab runs it in the fork, so the target project does not list it.
+//! Reads the build of a merge request that the target project does not list for its head: one that ran in a fork, or a
+//! merged-results pipeline, whose commit is a merge.
 //!
 //! The merge request names it as `head_pipeline`, even if the token cannot see the fork. That stays the pipeline of an
 //! earlier head until a new one is created, so the results belong to the commit that the pipeline names.
@@ -34,6 +35,7 @@ pub(super) async fn read(client: &Client, project_id: i64, number: i64) -> Resul
     }
     let Some(sha) = built_head(client, project_id, &found).await? else { return Ok(None) };
 
+    let is_of_merge = found.is_of_merge;
     let mut statuses = results(client, found).await?.statuses;
 
     // They are named like a pipeline of the merge request in its target. A fork's branch is none of the target's.
@@ -46,6 +48,10 @@ pub(super) async fn read(client: &Client, project_id: i64, number: i64) -> Resul
             status.origin.source.clone_from(&ref_name);
         }
         status.origin.branch = None;
+        // Only the newest merge is read, so its jobs must replace those that an earlier one has left pending.
+        if is_of_merge {
+            status.origin.suite_id = None;
+        }
     }
     Ok(Some(ForkBuild { sha, statuses, is_in_fork }))
 }

@@ -114,6 +114,49 @@ async fn a_closed_pull_request_shows_that_its_commit_passed_on_its_branch() {
     }
 }
 
+#[tokio::test]
+async fn a_merged_results_pipeline_is_the_build_of_its_head() {
+    let receiver = Receiver::accepting().await;
+    let (site, _) = prepare_pulls(Dialect::Gitlab, &receiver).await;
+    let ForgeSite { test, mock, .. } = &site;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let [built, lost] = ["built", "lost"].map(|branch| mock.commit(APP, branch));
+    let build_merge = |number: u32, head: &str, title: &str, outcome| {
+        let merge = mock.git(APP, ["commit-tree", "main^{tree}", "-p", "main", "-p", head, "-m", title]);
+        let branch = &format!("refs/merge-requests/{number}/merge");
+        mock.add_run(APP, &merge, Run { workflow: "Test", event: "merge_request_event", branch }, outcome);
+    };
+    for head in [&built, &lost] {
+        mock.open_pull(APP, head, SignedDuration::from_mins(10));
+    }
+    test.compare_pull_requests().await;
+
+    build_merge(1, &built, "Abandoned", RunOutcome::Queued);
+    assert_status(test, &built, Pending, "ci running").await;
+    build_merge(1, &built, "Repeated", RunOutcome::Passed);
+    build_merge(2, &mock.commit(APP, "former"), "Of a former head", RunOutcome::Passed);
+    assert_eq!(check.states_after(2).await, "finished missing");
+    assert_status(test, &built, Success, "ci passed").await;
+}
+
+#[tokio::test]
+async fn the_alert_about_a_pull_request_names_its_conflict() {
+    for dialect in [Dialect::Gitea, Dialect::Gitlab] {
+        let receiver = Receiver::accepting().await;
+        let (site, _) = prepare_pulls(dialect, &receiver).await;
+        let _worker = site.test.start_worker();
+        let mut check = site.test.start_deadline_check().await;
+        site.mock.open_pull(APP, &sha(1), SignedDuration::from_mins(10));
+        change(&site, 1, 9, |pull| pull.has_conflict = true);
+        site.test.compare_pull_requests().await;
+
+        assert_eq!(check.states_after(2).await, "missing");
+        let alert = assert_reported(&site.test, "build_missing").await.to_string();
+        assert!(alert.contains("Resolve the conflict"), "{alert}");
+    }
+}
+
 /// Changes a pull request without a webhook.
 fn change(site: &ForgeSite, number: usize, minutes_ago: i64, change: impl FnOnce(&mut PullRequest)) {
     site.mock.update_pull(APP, number, SignedDuration::from_mins(minutes_ago), change);

@@ -341,6 +341,47 @@ async fn a_pull_request_is_excused_by_a_path_filter_or_a_conflict() {
 }
 
 #[tokio::test]
+async fn a_conflict_does_not_excuse_the_actions_of_gitea() {
+    let add_history = |site: &ForgeSite| {
+        commit(site, "refs/heads/main", &[(API_FILE, &workflow("Api", "main"))]);
+        let sha = commit(site, "refs/heads/first", &[("api/a.c", "first")]);
+        let number = site.mock.open_pull(APP, &sha, SignedDuration::from_hours(3));
+        site.mock.update_pull(APP, number, SignedDuration::from_hours(3), |pull| pull.branch = Some("first".into()));
+        seconds_ago(site, 60, || site.mock.add_status(APP, &sha, "Api / test (pull_request)", "success"));
+    };
+    let receiver = Receiver::accepting().await;
+    let site = watch_after(Dialect::Gitea, &receiver, "pull_request", add_history).await;
+    site.test.execute("UPDATE endpoints SET updated_at = now() - interval '1 hour'").await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    open_pull(&site, "conflict", &["api/a.c"], |pull| pull.has_conflict = true).await;
+    assert_eq!(settle(&site, &mut check).await, "missing");
+}
+
+#[tokio::test]
+async fn a_head_that_has_only_got_its_labels_has_not_passed() {
+    let receiver = Receiver::accepting().await;
+    let site = watch(&receiver, "pull_request").await;
+    site.test.execute("UPDATE endpoints SET updated_at = now() - interval '1 hour'").await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    let tested = open_pull(&site, "fork", &["api/a.c"], |_| {}).await;
+    run(&site, &tested, "Api", ("pull_request", "fork"));
+    assert_eq!(settle(&site, &mut check).await, "finished");
+
+    let conflicting = commit(&site, "refs/forks/fork", &[("api/a.c", "second")]);
+    site.mock.push_to_pull(APP, 1, &conflicting, SignedDuration::from_mins(5));
+    site.mock.update_pull(APP, 1, SignedDuration::from_mins(5), |pull| pull.has_conflict = true);
+    site.test.compare_pull_requests().await;
+    run(&site, &conflicting, "Label", ("pull_request_target", "fork"));
+    settle(&site, &mut check).await;
+    site.test.execute("UPDATE commit_statuses SET created_at = created_at - interval '3 hours'").await;
+    assert_status(&site.test, &conflicting, Failure, "no status from \"Api\"").await;
+}
+
+#[tokio::test]
 async fn a_fork_whose_files_cannot_be_read_now_gets_its_verdict_later() {
     let receiver = Receiver::accepting().await;
     let site = watch_pull_requests(&receiver).await;

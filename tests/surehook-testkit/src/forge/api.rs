@@ -347,7 +347,12 @@ fn pull_requests(state: &State, call: &Call<'_>, segments: &[&str]) -> Option<Re
         (Gitlab, ["groups", org, "merge_requests"]) => {
             return Some(search(state, call, &org.replace("%2F", "/"), call.parameter("updated_after")));
         }
-        (Gitlab, ["projects", _, "repository", "commits", sha]) => return Some(Reply::ok(json!({ "id": sha }))),
+        (Gitlab, ["projects", id, "repository", "commits", sha]) => {
+            let project = state.repositories.iter().find(|repository| repository.id.to_string() == *id);
+            let log = ["log", "-1", "--ignore-missing", "--format=%P", sha, "--"];
+            let parents = project.map(|project| repositories::git(&project.path, log)).unwrap_or_default();
+            return Some(Reply::ok(json!({ "id": sha, "parent_ids": Vec::from_iter(parents.split_whitespace()) })));
+        }
         (Github | Gitea, ["repos", owner, name, "pulls", rest @ ..]) => {
             (named(state, &format!("{owner}/{name}"))?, rest)
         }

@@ -145,6 +145,7 @@ pub(super) fn details(state: &State, repository: &Repository, pull: &PullRequest
         body["project_id"] = repository.id.into();
         body["target_project_id"] = repository.id.into();
         body["source_project_id"] = pull.source_id.into();
+        body["has_conflicts"] = pull.has_conflict.into();
         body["author"] = json!({ "id": 1, "username": "ada", "name": "Ada" });
     } else {
         body["head"] = json!({ "sha": pull.head });
@@ -152,6 +153,9 @@ pub(super) fn details(state: &State, repository: &Repository, pull: &PullRequest
         body["user"] = json!({ "id": 1, "login": "ada" });
         if state.dialect == Dialect::Github && (pull.has_conflict || pull.is_merge_untried) {
             body["mergeable_state"] = if pull.is_merge_untried { "unknown" } else { "dirty" }.into();
+        }
+        if state.dialect == Dialect::Gitea && pull.has_conflict {
+            body["mergeable"] = false.into();
         }
         if let Some(branch) = &pull.branch {
             body["head"]["ref"] = branch.as_str().into();

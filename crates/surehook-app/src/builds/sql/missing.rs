@@ -76,14 +76,14 @@ pub(crate) async fn await_merge(client: &impl Sql, build: &ExpectedBuild, within
     client.run(&AWAIT_MERGE, &[&build.push.event_id, &build.endpoint_id, &within_s]).await.map(drop)
 }
 
-/// Records for every endpoint whether the pull request of this event has a conflict. Idempotent.
+/// Records whether the pull request of a build has a conflict that can keep it from starting. Idempotent.
 pub(crate) async fn record_conflict(
     client: &impl Sql,
-    event_id: Uuid,
+    build: &ExpectedBuild,
     has_conflict: bool,
 ) -> Result<(), DatabaseError> {
     statement!(
-        RECORD_CONFLICT = "UPDATE expected_builds SET has_conflict = $2 WHERE event_id = $1 AND has_conflict <> $2"
+        RECORD_CONFLICT = "UPDATE expected_builds SET has_conflict = $3 WHERE event_id = $1 AND endpoint_id = $2 AND has_conflict <> $3"
     );
-    client.run(&RECORD_CONFLICT, &[&event_id, &has_conflict]).await.map(drop)
+    client.run(&RECORD_CONFLICT, &[&build.push.event_id, &build.endpoint_id, &has_conflict]).await.map(drop)
 }

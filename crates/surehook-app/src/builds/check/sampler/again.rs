@@ -105,7 +105,7 @@ impl Sampler<'_> {
             let head = &mut self.heads[index];
             head.reports = stored.remove(&head.commit).unwrap_or_default();
             if index == 0 || head.commit == found.head_sha || head.commit == found.commit_sha {
-                self.read_head(index, found.pull_request.filter(|_| found.facts.is_from_fork)).await?;
+                self.read_head(index, found.pull_request).await?;
             }
         }
 

@@ -262,14 +262,14 @@ impl<'a> Sampler<'a> {
         Ok(())
     }
 
-    /// With the number of a pull request from a fork, it also reads the build that ran there.
-    async fn read_head(&mut self, index: usize, fork_number: Option<i64>) -> Result<(), ReadError> {
+    /// With the number of a pull request, it also reads the build of its merge, or the one that ran in its fork.
+    async fn read_head(&mut self, index: usize, pull_number: Option<i64>) -> Result<(), ReadError> {
         let head = &mut self.heads[index];
         let repository_id = self.repository.repository_id;
         if let (Some((_, source)), Some(reader)) = (&self.forge, &mut self.reader) {
-            let in_fork = Box::pin(reader.read_head(source, &head.commit, fork_number)).await?;
+            let in_fork = Box::pin(reader.read_head(source, &head.commit, pull_number)).await?;
             if in_fork.is_some_and(|build| build.sha == head.commit && has_matching_run(&build, &self.run.glob)) {
-                self.built_in_forks.extend(fork_number);
+                self.built_in_forks.extend(pull_number);
             }
             self.unreadable_runs = reader.note(repository_id).map(String::from);
             head.is_partial = reader.is_partial(&head.commit);

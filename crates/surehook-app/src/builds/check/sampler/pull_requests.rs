@@ -114,7 +114,7 @@ impl Sampler<'_> {
             ..SampledHead::default()
         };
         self.heads.push(head);
-        self.read_head(self.heads.len() - 1, pull.facts.is_from_fork.then_some(pull.number)).await
+        self.read_head(self.heads.len() - 1, Some(pull.number)).await
     }
 
     /// Reads what can excuse one that lacks a build, and returns its deadline. `None` if it cannot be a finding. It asks

@@ -9,6 +9,7 @@ use super::owners::heads_of;
 use super::roles::{LabeledFacts, Role};
 use super::workflows::{NAMES_PER_UPDATE_MAX, workflows_of};
 use crate::model::builds::facts::checks::{self, Dated, Progress};
+use crate::model::builds::facts::class::UpdateClass;
 use crate::model::builds::facts::keys::UpdateKeys;
 use crate::model::builds::facts::reporter::{Reporter, is_auxiliary};
 use crate::model::builds::facts::status::{CommitStatus, Report};
@@ -50,10 +51,12 @@ impl CommitBuild<'_> {
 impl LabeledFacts {
     /// What the record makes due for an update with these keys. The workflows' triggers can correct that.
     pub fn usually_due(&self, update: &Update, keys: &UpdateKeys, record: &BuildRecord) -> Due {
+        let build = self.build_of(update);
         let described = RecordedUpdate {
             commit: update.target.commit_sha.clone(),
+            ref_name: recorded_name(&update.target.ref_name),
             pushed_at: update.target.pushed_at,
-            workflows: self.build_of(update).map(|build| workflows_of(&build.reported)).unwrap_or_default(),
+            workflows: build.as_ref().map(|build| workflows_of(&build.reported)).unwrap_or_default(),
             // Whatever has kept a workflow from starting, the build lacks it.
             is_conclusive: true,
             is_documentation: update.is_documentation,
@@ -63,6 +66,11 @@ impl LabeledFacts {
         };
 
         let mut due = record.due(&update.class, &described);
+        // During a conflict, GitHub starts only the runs that accompany a pull request.
+        let has_ci_job = build.is_some_and(|build| build.jobs.iter().any(|job| job.report.is_recognized()));
+        if update.class == UpdateClass::PullRequest && !has_ci_job {
+            record.add_previous_head(&mut due, &update.class, &described);
+        }
         // The record takes whatever a chosen glob selects for a workflow, even a bot.
         if self.policy.is_glob_chosen() {
             due.workflows.retain(|id, workflow| !is_auxiliary(&workflow.name) || self.retirements.is_of_actions(id));

@@ -192,3 +192,36 @@ fn the_merge_queues_build_counts_if_the_push_skips_every_job() {
         assert_eq!(timeline.judgments(), expected, "row {index}");
     }
 }
+
+#[test]
+fn a_run_that_accompanies_a_pull_request_does_not_replace_the_tests_of_its_previous_head() {
+    fn run(timeline: Timeline, id: i64, is_incidental: bool) -> Timeline {
+        timeline
+            .pull_request(false)
+            .status(10, "a", &format!("Run {id}"), Success)
+            .started_by(Trigger::PullRequest)
+            .origin(|origin| {
+                origin.source = format!("run of workflow {id} for a pull request");
+                origin.is_incidental = is_incidental;
+            })
+    }
+    let labeled: fn(Timeline) -> Timeline = |timeline| run(timeline, 1, true);
+    let tested: fn(Timeline) -> Timeline = |timeline| run(timeline, 2, false);
+    let other_tested: fn(Timeline) -> Timeline = |timeline| {
+        let mut other = run(timeline, 2, false);
+        other.update.target.ref_name = "refs/pull/2/head".into();
+        other
+    };
+    let after = |history: &[fn(Timeline) -> Timeline]| labeled(with_glob("*").pull_request(false).after(history));
+    let rows = [
+        (after(&[tested]), "awaited, unconfirmed"),
+        (after(&[tested, labeled]), "awaited, unconfirmed"),
+        (tested(after(&[tested])), "passed"),
+        // Such a run can be a repository's only test.
+        (after(&[labeled]), "passed"),
+        (after(&[other_tested]), "passed"),
+    ];
+    for (index, (timeline, expected)) in rows.into_iter().enumerate() {
+        assert_eq!(timeline.judgments(), expected, "row {index}");
+    }
+}

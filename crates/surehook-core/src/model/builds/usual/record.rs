@@ -111,6 +111,18 @@ impl BuildRecord {
         due
     }
 
+    /// Makes the workflows due that have built the last head of the update's ref which had any.
+    pub(crate) fn add_previous_head(&self, due: &mut Due, class: &UpdateClass, update: &RecordedUpdate) {
+        let is_earlier_head = |other: &&RecordedUpdate| {
+            other.ref_name == update.ref_name && other.commit != update.commit && other.pushed_at <= update.pushed_at
+        };
+        let mut earlier = self.classes.get(&class.to_key()).into_iter().flatten().filter(is_earlier_head);
+        let Some(previous) = earlier.rfind(|other| other.is_by_ci()) else { return };
+        for (id, name) in &previous.workflows {
+            due.add_workflow(id, name, previous.pushed_at);
+        }
+    }
+
     /// Whether the existing heads of the class have been added.
     pub fn is_seeded(&self, class: &UpdateClass) -> bool {
         self.classes.contains_key(&class.to_key())
