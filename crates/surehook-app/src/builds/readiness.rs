@@ -1,7 +1,7 @@
 //! Decides whether the build of one update lets an endpoint with `--send if-passed` have it.
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::builds::{Update, judge};
+use surehook_core::model::builds::{Update, judge_for_deployment};
 use surehook_core::model::deployments::{CandidateBuild, HistoryState, Readiness};
 use surehook_runtime::{Database, DatabaseError};
 use surehook_store::endpoints::build_policies;
@@ -40,7 +40,7 @@ pub(crate) async fn survey_and_judge(
     let labeled = read_labeled(database, &[&update.target], policy).await?;
     let update = labeled.facts.update(&update.target);
     let due = DueReader::new(database, &[event_id]).await?.read(&labeled, &update).await?;
-    let judgment = judge(&labeled, &update, &due, now);
+    let judgment = judge_for_deployment(&labeled, &update, &due, now);
     let expectation = build.as_ref().map(|build| build.expectation.state);
     let starts_by = build.and_then(|build| build.expectation.counted_from.checked_add(within).ok());
     let starts_by = starts_by.filter(|&deadline| deadline > now);

@@ -9,8 +9,9 @@ use surehook_core::model::builds::keys::UpdateKeys;
 use surehook_core::model::builds::record::BuildRecord;
 use surehook_core::model::builds::{
     BuildPolicy, CiFile, Due, ExpectationState, Judgment, LabeledFacts, Lack, RecordedUpdate, RequestedFacts,
-    StoredBuild, Update, judge, step,
+    StoredBuild, Update, judge, judge_for_deployment, step,
 };
+use surehook_outbox::model::send_mode::SendMode;
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -89,6 +90,7 @@ impl<'a> Recorder<'a> {
 
         let absent = Box::pin(self.save_absent(build, &labeled, update, &[])).await?;
         // Otherwise the record would forget each job that starts later than one deadline.
+        let judge = if self.policy.send == SendMode::IfPassed { judge_for_deployment } else { judge };
         if matches!(judge(&labeled, update, &absent, self.due.as_of), Judgment::Awaited(Lack::LaterJobs(_), _)) {
             return Ok(false);
         }

@@ -12,13 +12,13 @@ const APP: &str = "acme/app";
 const CI: Run<'_> = Run { workflow: "CI", event: "push", branch: "main" };
 
 /// Follows a repository whose last three commits have got a run from `build`.
-async fn after_builds(dialect: Dialect, build: impl Fn(&ForgeSite, i64)) -> ForgeSite {
+async fn after_builds(dialect: Dialect, build: impl Fn(&ForgeSite, &str, i64)) -> ForgeSite {
     let site = new_site(dialect).await;
     site.create(APP, &[]);
     site.mock.set_clock_offset(SignedDuration::from_mins(-10));
     for _ in 0..3 {
         let commit = site.mock.commit(APP, "main");
-        build(&site, site.mock.add_run(APP, &commit, CI, RunOutcome::Passed));
+        build(&site, &commit, site.mock.add_run(APP, &commit, CI, RunOutcome::Passed));
     }
     site.mock.set_clock_offset(SignedDuration::ZERO);
     site.connect(json!({})).await;
@@ -47,7 +47,7 @@ async fn sent_after_read(stage: &mut Stage<'_>) -> Vec<String> {
 #[tokio::test]
 async fn a_selected_job_that_waits_for_another_is_awaited() {
     for dialect in [Dialect::Github, Dialect::Gitlab] {
-        let site = after_builds(dialect, |site, run| {
+        let site = after_builds(dialect, |site, _, run| {
             for name in ["test-unit", "test-e2e"] {
                 site.mock.set_job(APP, run, name, "success");
             }
@@ -71,7 +71,7 @@ async fn a_selected_job_that_waits_for_another_is_awaited() {
 
 #[tokio::test]
 async fn a_child_pipeline_holds_its_commit_until_it_passes() {
-    let site = after_builds(Dialect::Gitlab, |_, _| {}).await;
+    let site = after_builds(Dialect::Gitlab, |_, _, _| {}).await;
     let mut stage = prod(&site, "*").await;
     let _worker = site.test.start_worker();
 
@@ -86,7 +86,7 @@ async fn a_child_pipeline_holds_its_commit_until_it_passes() {
 
 #[tokio::test]
 async fn a_rerun_that_succeeds_is_sent_despite_a_cancelled_matrix_and_an_allowed_failure() {
-    let site = after_builds(Dialect::Github, |_, _| {}).await;
+    let site = after_builds(Dialect::Github, |_, _, _| {}).await;
     let mut stage = prod(&site, "*").await;
     let _worker = site.test.start_worker();
 
@@ -103,7 +103,7 @@ async fn a_rerun_that_succeeds_is_sent_despite_a_cancelled_matrix_and_an_allowed
 
 #[tokio::test]
 async fn a_neutral_check_is_no_proof_and_the_merge_queues_run_is() {
-    let site = after_builds(Dialect::Github, |_, _| {}).await;
+    let site = after_builds(Dialect::Github, |_, _, _| {}).await;
     let mut stage = prod(&site, "*").await;
     let _worker = site.test.start_worker();
 
@@ -117,5 +117,47 @@ async fn a_neutral_check_is_no_proof_and_the_merge_queues_run_is() {
     site.mock.add_run(APP, &commit, queue, RunOutcome::Passed);
     site.fetch(APP).await;
     site.mock.add_run(APP, &commit, CI, RunOutcome::Skipped);
+    assert_eq!(sent_after_read(&mut stage).await, [commit]);
+}
+
+#[tokio::test]
+async fn tests_that_follow_a_manual_job_hold_the_deployment() {
+    let site = after_builds(Dialect::Gitlab, |site, _, run| site.mock.set_job(APP, run, "test", "success")).await;
+    let mut stage = prod(&site, "*").await;
+    let _worker = site.test.start_worker();
+
+    let commit = push(&site).await;
+    let run = site.mock.add_run(APP, &commit, CI, RunOutcome::Passed);
+    for (name, state) in [("approve", "manual"), ("test", "created"), ("deploy-prod", "manual"), ("notify", "created")]
+    {
+        site.mock.set_job(APP, run, name, state);
+    }
+    site.mock.set_run_state(APP, run, "manual");
+    assert_eq!(sent_after_read(&mut stage).await, NOTHING);
+    assert_eq!(stage.shown(&commit).await, "waiting: no status from \"test\"");
+
+    site.mock.set_job(APP, run, "test", "success");
+    site.mock.set_run_state(APP, run, "manual");
+    assert_eq!(sent_after_read(&mut stage).await, [commit]);
+}
+
+#[tokio::test]
+async fn a_workflow_that_follows_the_tests_holds_the_deployment() {
+    const IMAGE: Run<'_> = Run { workflow: "Image", event: "workflow_run", branch: "main" };
+    let site = after_builds(Dialect::Github, |site, commit, _| {
+        site.mock.add_run(APP, commit, IMAGE, RunOutcome::Passed);
+    })
+    .await;
+    let mut stage = prod(&site, "*").await;
+    let _worker = site.test.start_worker();
+
+    let commit = push(&site).await;
+    site.mock.add_run(APP, &commit, CI, RunOutcome::Passed);
+    assert_eq!(sent_after_read(&mut stage).await, NOTHING);
+    assert_eq!(stage.shown(&commit).await, "waiting: no status from \"Image\"");
+
+    let image = site.mock.add_run(APP, &commit, IMAGE, RunOutcome::Failed);
+    assert_eq!(sent_after_read(&mut stage).await, NOTHING);
+    site.mock.rerun(APP, image, RunOutcome::Passed);
     assert_eq!(sent_after_read(&mut stage).await, [commit]);
 }

@@ -104,8 +104,7 @@ impl Dialect for Gitlab {
         let is_tolerated = fields["allow_failure"] == true && matches!(status, "failed" | "canceled");
         let state = match status {
             _ if is_tolerated => StatusState::Success,
-            // A job that is only created may never run.
-            "created" | "manual" | "skipped" => return None,
+            "manual" | "skipped" => return None,
             "success" => StatusState::Success,
             "failed" => StatusState::Failure,
             "canceled" => StatusState::Error,
@@ -114,6 +113,7 @@ impl Dialect for Gitlab {
         let description = match status {
             _ if is_tolerated => Some(format!("{status}, which is allowed")),
             "canceled" => text(&fields["description"]).or_else(|| Some(status.to_owned())),
+            "created" => Some(pipelines::UNSTARTED.to_owned()),
             _ => text(&fields["description"]),
         };
         // `pipelines::combine` keeps this only if it holds for the whole pipeline.

@@ -15,6 +15,10 @@ use crate::api::{Newest, if_visible};
 use crate::{Client, CommitResults, EXAMINED_RUNS_MAX, line, time};
 
 pub(super) const CONTEXT: &str = "pipeline";
+/// Marks a job that is only created, and may never run. [`combine`] removes it, and no description has this character.
+pub(super) const UNSTARTED: &str = "\0";
+/// The most jobs that a blocked pipeline names.
+const BLOCKED_JOBS_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Pipeline {
@@ -55,6 +59,7 @@ pub(super) async fn combine(
     CommitResults { mut statuses, unreadable, is_partial }: CommitResults,
     pipelines: Vec<Pipeline>,
 ) -> Result<CommitResults, ForgeError> {
+    let mut created = take_created(&mut statuses);
     let mut unstarted = HashSet::new();
     for job in &mut statuses {
         if job.origin.start_failure.take().is_some() {
@@ -96,12 +101,25 @@ pub(super) async fn combine(
         let is_build = !matches!(status.origin.trigger, Some(Trigger::Unrelated | Trigger::Skipped));
         if has_jobs && is_build && !is_external && status.origin.start_failure.is_none() {
             Box::pin(children.add(&mut status, &mut statuses)).await?;
+            created.extend(take_created(&mut statuses));
+        }
+        if status.description.as_deref() == Some(AWAITS_APPROVAL) {
+            let blocked = created.iter().filter(|job| job.origin.suite_id == Some(status.id));
+            status.origin.blocked_jobs = blocked.take(BLOCKED_JOBS_MAX).map(|job| job.context.clone()).collect();
         }
         if !is_external || !has_jobs {
             statuses.push(status);
         }
     }
     Ok(CommitResults { statuses, unreadable, is_partial: is_partial || children.is_partial })
+}
+
+fn take_created(statuses: &mut Vec<ForgeStatus>) -> Vec<ForgeStatus> {
+    statuses.extract_if(.., |job| is_created(job)).collect()
+}
+
+pub(super) fn is_created(job: &ForgeStatus) -> bool {
+    job.description.as_deref() == Some(UNSTARTED)
 }
 
 /// The source of a pipeline whose jobs have this one.

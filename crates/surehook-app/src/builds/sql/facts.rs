@@ -25,7 +25,8 @@ const REPORT_COLUMNS: &str =
     "s.status_id, s.sha, s.state, s.context, s.description, s.target_url, s.creator, s.created_at,
     s.is_skipped, coalesce(o.source, '') AS source, o.suite_id, o.run_id, o.branch, o.started_at,
     CASE WHEN o.is_release THEN 'release' ELSE o.trigger END AS trigger,
-    coalesce(o.is_from_base, false) AS is_incidental, o.start_failure, o.event, o.path, o.parent_run_id, o.caveat";
+    coalesce(o.is_from_base, false) AS is_incidental, o.start_failure, o.event, o.path, o.parent_run_id, o.caveat,
+    coalesce(o.blocked_jobs, '{}') AS blocked_jobs";
 const LATEST_STATUSES_MAX: u32 = 200;
 const LATEST_PUSHES_MAX: u32 = 100;
 const SIGHTINGS_MAX: i64 = 10_000;
@@ -352,7 +353,8 @@ fn report(row: &Row) -> Result<Report, DatabaseError> {
     let start_failure = row.try_get::<_, Option<&str>>("start_failure")?.and_then(|failure| failure.parse().ok());
     let caveat = row.try_get::<_, Option<&str>>("caveat")?.and_then(|caveat| caveat.parse().ok());
     let origin = read_row!(row => StatusOrigin {
-        source, suite_id, run_id, parent_run_id, branch, started_at, is_skipped, is_incidental, event, path;
+        source, suite_id, run_id, parent_run_id, branch, started_at, is_skipped, is_incidental, event, path,
+        blocked_jobs;
         trigger, start_failure, caveat,
     });
     Ok(Report { status: statuses::from_row(row)?, origin })

@@ -31,6 +31,7 @@ pub mod unmatched;
 mod usual;
 
 pub use self::decision::deadlines::{Expectation, ExpectationState};
+pub use self::decision::deployable::judge_for_deployment;
 pub use self::decision::lessons::Lesson;
 pub use self::decision::passed::{Judgment, Lack, judge};
 pub use self::decision::queue::{AwaitedBuild, QUEUE_WAIT_MAX, Queue, QueueEntry, QueuePlace};

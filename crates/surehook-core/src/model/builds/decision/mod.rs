@@ -2,9 +2,10 @@
 //!
 //! It applies the `deadlines`, postpones them behind a `queue`, and asks for the `verdict` on an overdue build. `rescue`
 //! searches for a reason not to send a withheld webhook. `passed` defines when a build has passed, and `shown` turns
-//! both into what people and scripts see.
+//! both into what people and scripts see. `deployable` adds what only a deployment waits for.
 
 pub(super) mod deadlines;
+pub(super) mod deployable;
 pub(super) mod lessons;
 pub(super) mod passed;
 pub(super) mod queue;

@@ -48,7 +48,7 @@ pub enum Lack {
     Workflows(Vec<String>),
     /// The contexts of the usual stages that have not reported.
     Stages(Vec<String>),
-    /// The names of the usual jobs that an unfinished run has not started.
+    /// The names of the usual jobs that an unfinished run has not started, or of the workflows that must follow it.
     LaterJobs(Vec<String>),
 }
 

@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::status::{CommitStatus, Report, StatusState, Trigger, decisive};
 
 /// Forges round their times, so a job that starts this close to a result may have run beside it, or after it.
-pub(super) const TIME_ROUNDING: SignedDuration = SignedDuration::from_secs(1);
+pub(crate) const TIME_ROUNDING: SignedDuration = SignedDuration::from_secs(1);
 
 /// A report, and when its build started.
 #[derive(Clone, Copy)]

@@ -159,6 +159,8 @@ pub struct StatusOrigin {
     /// Its run accompanies a pull request, and usually does not test it: `pull_request_target` or a review has started it.
     /// Its trigger is still [`Trigger::PullRequest`].
     pub is_incidental: bool,
+    /// For a pipeline that waits for a manual job, the names of the jobs that follow it.
+    pub blocked_jobs: Vec<String>,
     /// Why its whole run executed nothing. `None` if that is unknown.
     pub start_failure: Option<StartFailure>,
 }

@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use surehook_outbox::model::send_mode::SendMode;
+
 use super::owners::heads_of;
 use super::roles::{LabeledFacts, Role};
 use super::workflows::{NAMES_PER_UPDATE_MAX, workflows_of};
@@ -70,6 +72,9 @@ impl LabeledFacts {
         let has_ci_job = build.is_some_and(|build| build.jobs.iter().any(|job| job.report.is_recognized()));
         if update.class == UpdateClass::PullRequest && !has_ci_job {
             record.add_previous_head(&mut due, &update.class, &described);
+        }
+        if self.policy.send != SendMode::IfPassed {
+            due.followers.clear();
         }
         // The record takes whatever a chosen glob selects for a workflow, even a bot.
         if self.policy.is_glob_chosen() {

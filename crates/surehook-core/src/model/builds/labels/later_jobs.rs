@@ -22,6 +22,7 @@ use super::jobs::CommitBuild;
 use super::roles::LabeledFacts;
 use super::workflows::NAMES_PER_UPDATE_MAX;
 use crate::model::builds::facts::checks::{self, dated};
+use crate::model::builds::facts::context_glob::ContextGlob;
 use crate::model::builds::facts::runs::latest_attempts;
 use crate::model::builds::facts::status::{CommitStatus, Report, decisive};
 use crate::model::builds::usual::due::{Due, UsualJobs};
@@ -36,7 +37,7 @@ pub(crate) struct LaterJobs<'a> {
     pub(crate) progressed_at: Timestamp,
 }
 
-/// A run that has jobs in a build, and that the glob does not select as a whole.
+/// A run that has jobs in a build, and whose own status does not make the build wait for all of them.
 struct PartlySelectedRun<'a> {
     /// The id of its workflow, as it is recorded.
     id: String,
@@ -53,6 +54,17 @@ impl LabeledFacts {
         }
         let runs = self.partly_selected_runs(build);
         runs.iter().filter_map(|run| run.later_jobs(build, due.jobs.get(&run.id)?)).collect()
+    }
+
+    /// The jobs that ran every time, and now follow a manual job that nobody has started. The obstacle is the pipeline.
+    pub(crate) fn blocked_jobs<'a>(&'a self, build: &CommitBuild<'a>, due: &Due) -> Option<LaterJobs<'a>> {
+        self.partly_selected_runs(build).into_iter().find_map(|PartlySelectedRun { id, run, .. }| {
+            let usual = due.jobs.get(&id).filter(|_| run.is_blocked_run())?;
+            let mut names = Vec::from_iter(run.origin.blocked_jobs.iter().map(|name| recorded_name(name)));
+            names.retain(|name| usual.regular.contains(name));
+            let status = &run.status;
+            (!names.is_empty()).then_some(LaterJobs { names, obstacle: Some(status), progressed_at: status.created_at })
+        })
     }
 
     /// Removes the jobs that have run, and those of the runs that have succeeded without them.
@@ -74,10 +86,11 @@ impl LabeledFacts {
     /// See `RecordedUpdate::partial_runs`.
     pub(super) fn recorded_runs(&self, build: &CommitBuild<'_>) -> BTreeMap<String, RecordedRun> {
         let runs = self.partly_selected_runs(build).into_iter().take(NAMES_PER_UPDATE_MAX);
-        runs.filter_map(|run| Some((run.id.clone(), run.to_record(build)?))).collect()
+        runs.filter_map(|run| Some((run.id.clone(), run.to_record(build, &self.glob)?))).collect()
     }
 
-    /// Of several runs of one workflow, only the newest. A run that the glob selects is awaited by its own status.
+    /// Of several runs of one workflow, only the newest. A run that the glob selects is awaited by its own status,
+    /// unless it is a pipeline, which can be blocked.
     fn partly_selected_runs<'a>(&'a self, build: &CommitBuild<'a>) -> Vec<PartlySelectedRun<'a>> {
         let Some(reports) = self.facts.statuses.get(&build.progress.status.sha) else { return Vec::new() };
         let attempts = latest_attempts(reports);
@@ -87,7 +100,7 @@ impl LabeledFacts {
         for &run in run_ids.iter().filter_map(|run_id| attempts.get(run_id)) {
             newest.insert(recorded_name(&run.workflow().id), run);
         }
-        newest.retain(|_, run| !self.glob.matches(&run.status.context));
+        newest.retain(|_, run| run.origin.is_pipeline() || !self.glob.matches(&run.status.context));
 
         let mut runs = Vec::new();
         for (id, run) in newest {
@@ -129,7 +142,7 @@ impl<'a> PartlySelectedRun<'a> {
     }
 
     /// `None` if no selected job has run. Of too many jobs, those that ended last are kept.
-    fn to_record(&self, build: &CommitBuild<'_>) -> Option<RecordedRun> {
+    fn to_record(&self, build: &CommitBuild<'_>, glob: &ContextGlob) -> Option<RecordedRun> {
         let jobs = build.jobs.iter().map(|job| job.report);
         let selected =
             Vec::from_iter(jobs.filter(|job| job.origin.parent_run_id == self.run.origin.run_id && has_run(job)));
@@ -137,10 +150,11 @@ impl<'a> PartlySelectedRun<'a> {
 
         let predecessors =
             self.others.iter().copied().filter(|job| job.has_succeeded() && job.status.created_at < ended_at);
+        let is_blocked = self.run.origin.blocked_jobs.iter().any(|name| glob.matches(name));
         Some(RecordedRun {
             selected: names_of(selected.into_iter().rev().take(NAMES_PER_UPDATE_MAX)),
             predecessors: names_of(predecessors.rev().take(NAMES_PER_UPDATE_MAX)),
-            is_cut_short: self.run.status.has_failed() || !build.progress.has_passed(),
+            is_cut_short: is_blocked || self.run.status.has_failed() || !build.progress.has_passed(),
         })
     }
 }

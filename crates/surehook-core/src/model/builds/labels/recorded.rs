@@ -136,6 +136,7 @@ impl LabeledFacts {
             others: Some(workflows_of(&self.own_statuses_of_others(&update))),
             stages: build.stages(),
             partial_runs: self.recorded_runs(&build),
+            followers: self.recorded_followers(&update),
             has_passed: build.progress.has_passed(),
             is_documentation: update.is_documentation,
             is_from_fork: update.is_from_fork,

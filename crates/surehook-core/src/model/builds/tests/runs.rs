@@ -1,11 +1,13 @@
 //! The forge's verdict on a run comes before the statuses of its jobs.
 
+use surehook_outbox::model::send_mode::SendMode;
+
 use super::timeline::{Timeline, at, check, row};
 use crate::model::builds::ExpectationState::{Finished, Running};
 use crate::model::builds::keys::UpdateKeys;
 use crate::model::builds::status::StatusState::{self, Error, Failure, Pending, Success};
 use crate::model::builds::status::{AWAITS_APPROVAL, Caveat, Trigger};
-use crate::model::builds::{Judgment, RecordedUpdate, judge};
+use crate::model::builds::{Judgment, RecordedUpdate, UpdateClass, judge, judge_for_deployment};
 
 const RUN: i64 = 1_000_000;
 const QUEUE: &str = "gh-readonly-queue/main/pr-7-abc";
@@ -52,6 +54,7 @@ impl Timeline {
         let keys = UpdateKeys::unknown(timeline.update.class.clone());
         let due = labeled.usually_due(&timeline.update, &keys, &timeline.usual.record);
 
+        let judge = if labeled.policy.send == SendMode::IfPassed { judge_for_deployment } else { judge };
         let judged = |seconds| match judge(&labeled, &timeline.update, &due, at(seconds)) {
             Judgment::Passed => "passed".to_owned(),
             Judgment::Failed(status) => format!("failed {}", status.context),
@@ -220,6 +223,103 @@ fn a_run_that_accompanies_a_pull_request_does_not_replace_the_tests_of_its_previ
         // Such a run can be a repository's only test.
         (after(&[labeled]), "passed"),
         (after(&[other_tested]), "passed"),
+    ];
+    for (index, (timeline, expected)) in rows.into_iter().enumerate() {
+        assert_eq!(timeline.judgments(), expected, "row {index}");
+    }
+}
+
+#[test]
+fn a_job_that_has_only_started_after_the_request_is_not_awaited() {
+    fn smoke_tested(timeline: Timeline) -> Timeline {
+        let waiting =
+            timeline.deploying().job(10, "test-unit", Success).attempt(1, 10, Pending).job(11, "deploy", Pending);
+        waiting.requested().job(20, "deploy", Success).job(30, "test-smoke", Success).attempt(1, 31, Success)
+    }
+    let started = with_glob("test-*").deploying().after(&[smoke_tested]).attempt(1, 2, Pending);
+    assert_eq!(started.job(10, "test-unit", Success).job(11, "deploy", Pending).judgments(), "passed");
+}
+
+#[test]
+fn a_blocked_pipeline_holds_a_deployment_only_through_a_usual_job() {
+    fn pipeline(timeline: Timeline, blocked_jobs: &[&str]) -> Timeline {
+        let reported = timeline.attempt(1, 50, Success).origin(|origin| {
+            origin.source = "pipeline ".into();
+            origin.blocked_jobs = blocked_jobs.iter().map(ToString::to_string).collect();
+        });
+        if blocked_jobs.is_empty() { reported } else { reported.described(AWAITS_APPROVAL) }
+    }
+    fn linted(timeline: Timeline) -> Timeline {
+        timeline.deploying().job(10, "lint", Success)
+    }
+    let tested: fn(Timeline) -> Timeline = |timeline| pipeline(linted(timeline).job(20, "test", Success), &[]);
+    let blocked: fn(Timeline) -> Timeline = |timeline| pipeline(linted(timeline), &["test"]);
+    let before_notify: fn(Timeline) -> Timeline = |timeline| pipeline(linted(timeline), &["notify"]);
+    let notified: fn(Timeline) -> Timeline =
+        |timeline| pipeline(pipeline(linted(timeline), &["notify"]).requested().job(60, "notify", Success), &[]);
+    let after = |history: &[fn(Timeline) -> Timeline]| with_glob("*").deploying().after(history);
+    let rows = [
+        (blocked(after(&[tested])), "awaited, unconfirmed"),
+        (blocked(after(&[tested, blocked, blocked, blocked])), "awaited, unconfirmed"),
+        (blocked(after(&[tested])).with_own_webhook(), "passed"),
+        (tested(after(&[tested])), "passed"),
+        // Its rules have left `test` out of this pipeline.
+        (before_notify(after(&[tested])), "passed"),
+        (before_notify(after(&[before_notify])), "passed"),
+        (before_notify(after(&[notified])), "passed"),
+    ];
+    for (index, (timeline, expected)) in rows.into_iter().enumerate() {
+        assert_eq!(timeline.judgments(), expected, "row {index}");
+    }
+}
+
+#[test]
+fn a_deployment_waits_for_the_workflow_that_usually_follows_the_build() {
+    fn image(timeline: Timeline, started_s: i64, state: StatusState) -> Timeline {
+        timeline.status(started_s + 5, "a", "Image", state).of("main").started_by(Trigger::Unrelated).origin(|origin| {
+            origin.source = "run of workflow 2 for a different event".into();
+            origin.run_id = Some(RUN + started_s);
+            origin.event = Some("workflow_run".into());
+            origin.started_at = Some(at(started_s));
+        })
+    }
+    fn tested(timeline: Timeline) -> Timeline {
+        timeline.deploying().attempt(1, 20, Success)
+    }
+    let followed: fn(Timeline) -> Timeline = |timeline| image(tested(timeline), 21, Success);
+    let waited: fn(Timeline) -> Timeline =
+        |timeline| image(image(tested(timeline), 21, Pending).requested(), 21, Success);
+    let after = |glob, history: &[fn(Timeline) -> Timeline]| tested(with_glob(glob).deploying().after(history));
+    let usual = || after("*", &[followed; 3]);
+    let linted = |timeline: Timeline| {
+        timeline.attempt(1, 5, Success).origin(|origin| {
+            origin.source = "run of workflow 3 for a ref".into();
+            origin.run_id = Some(RUN - 1);
+        })
+    };
+    let mut on_other_branch = image(usual(), 21, Failure);
+    on_other_branch.update.class = UpdateClass::OrdinaryBranch;
+    let mut retired = usual();
+    retired.usual.record.retire(at(30));
+
+    let rows = [
+        (usual(), "awaited, unconfirmed"),
+        (image(usual(), 21, Pending), "awaited, unconfirmed"),
+        (image(usual(), 21, Success), "passed"),
+        (image(usual(), 21, Failure), "failed Image"),
+        (image(after("*", &[]), 21, Failure), "failed Image"),
+        // Pull requests have caused the other runs.
+        (image(usual(), 10, Success), "awaited, unconfirmed"),
+        (image(image(usual(), 10, Failure), 21, Success), "passed"),
+        (image(image(usual(), 21, Failure), 40, Success), "failed Image"),
+        // It follows a workflow that has ended sooner.
+        (image(linted(usual()), 6, Success), "awaited, passed"),
+        (after("*", &[followed, followed, tested]), "passed"),
+        (image(after("CI", &[followed; 3]), 21, Failure), "passed"),
+        (image(after("*", &[waited; 3]), 21, Pending), "passed"),
+        (image(usual(), 21, Failure).with_own_webhook(), "passed"),
+        (on_other_branch, "passed"),
+        (retired, "passed"),
     ];
     for (index, (timeline, expected)) in rows.into_iter().enumerate() {
         assert_eq!(timeline.judgments(), expected, "row {index}");

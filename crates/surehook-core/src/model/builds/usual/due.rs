@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::recorded_update::RecordedUpdate;
 
-/// A stage is awaited if this many builds in a row have passed with it.
+/// A stage or a follower is awaited if this many builds in a row have passed with it.
 const STAGE_BUILDS: usize = 3;
 /// A job is awaited if it ran in one of this many runs, or in one between them that was cut short.
 const JOB_RUNS: usize = 3;
@@ -26,6 +26,9 @@ pub struct Due {
     /// By the id of their workflow, the jobs that its runs may start late.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) jobs: BTreeMap<String, UsualJobs>,
+    /// By id, the workflows that have followed each of the last builds. Only a deployment waits for them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) followers: BTreeMap<String, DueWorkflow>,
     /// The survey of the update has not ended, and may still find that a workflow is disabled.
     #[serde(skip)]
     pub is_provisional: bool,
@@ -52,7 +55,7 @@ pub(crate) struct UsualJobs {
 }
 
 impl Due {
-    /// Whether nothing is due.
+    /// Whether nothing is due for the build to pass.
     pub fn is_empty(&self) -> bool {
         self.workflows.is_empty() && self.stages.is_empty() && self.jobs.is_empty()
     }
@@ -95,4 +98,14 @@ pub(super) fn usual_jobs(updates: &[RecordedUpdate]) -> BTreeMap<String, UsualJo
         }
     }
     jobs
+}
+
+/// The followers that the last builds among these updates all had.
+pub(super) fn usual_followers(updates: &[RecordedUpdate]) -> BTreeMap<String, DueWorkflow> {
+    let last = Vec::from_iter(updates.iter().rev().filter(|update| update.has_passed).take(STAGE_BUILDS));
+    if last.len() < STAGE_BUILDS {
+        return BTreeMap::new();
+    }
+    let usual = last[0].followers.iter().filter(|(id, _)| last.iter().all(|update| update.followers.contains_key(*id)));
+    usual.map(|(id, name)| (id.clone(), DueWorkflow { name: name.clone(), last_run_at: last[0].pushed_at })).collect()
 }

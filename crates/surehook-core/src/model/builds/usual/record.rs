@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::due::{Due, usual_jobs, usual_stages};
+use super::due::{Due, usual_followers, usual_jobs, usual_stages};
 use super::recorded_update::{RecordedUpdate, recorded_name};
 use super::retirements::Retirements;
 use super::stops::{self, StoppedWorkflow};
@@ -98,7 +98,12 @@ impl BuildRecord {
         let is_earlier = |other: &&RecordedUpdate| other.commit != update.commit && other.pushed_at <= update.pushed_at;
         let earlier = Vec::from_iter(known.filter(is_earlier).cloned());
 
-        let mut due = Due { stages: usual_stages(&earlier), jobs: usual_jobs(&earlier), ..Due::default() };
+        let mut due = Due {
+            stages: usual_stages(&earlier),
+            jobs: usual_jobs(&earlier),
+            followers: usual_followers(&earlier),
+            ..Due::default()
+        };
         // Beside a recognized CI server, the other services are bystanders, whose success must decide nothing.
         if !self.usual_ci.builds(class) {
             stops::add_regular(&mut due, class, (&watched_others(class, &earlier), update), &self.retirements);
@@ -163,6 +168,7 @@ impl BuildRecord {
         for update in known.iter_mut().rev().skip(UPDATES_WITH_STAGES_MAX) {
             update.stages.clear();
             update.partial_runs.clear();
+            update.followers.clear();
         }
 
         let mut of_others = stops::find(class, &watched_others(class, known), &self.retirements);

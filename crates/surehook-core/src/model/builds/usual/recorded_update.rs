@@ -35,9 +35,14 @@ pub struct RecordedUpdate {
     /// another, whereas one that names the event reports all at once. Only the latest updates keep them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) stages: BTreeSet<String>,
-    /// By the id of their workflow, the runs of which the glob selects only some jobs. Only the latest updates keep them.
+    /// By the id of their workflow, its pipelines, and the runs of which the glob selects only some jobs.
+    /// Only the latest updates keep them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) partial_runs: BTreeMap<String, RecordedRun>,
+    /// By id, the names of the [followers](crate::model::builds::labels::followers) that ended before any deployment's
+    /// request. Only the latest updates keep them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) followers: BTreeMap<String, String>,
     /// Every workflow that it starts should have reported. A failure, for example, keeps later stages from starting.
     pub(crate) is_conclusive: bool,
     /// Its build has passed, so a deployment that waits for that should have reported.
@@ -56,7 +61,7 @@ pub(crate) struct RecordedRun {
     pub(crate) selected: BTreeSet<String>,
     /// The other jobs that had succeeded before the last of those ended.
     pub(crate) predecessors: BTreeSet<String>,
-    /// It had failed or was still running selected jobs, so it may lack some.
+    /// It had failed, or selected jobs were still running or blocked, so it may lack some.
     pub(crate) is_cut_short: bool,
 }
 

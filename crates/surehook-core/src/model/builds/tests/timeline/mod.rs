@@ -11,9 +11,9 @@ use crate::model::builds::precedent::Precedents;
 use crate::model::builds::rescue::{AuthorHistory, RescueEvidence, RescueObstacle};
 use crate::model::builds::status::{CommitStatus, StatusOrigin, StatusState, Trigger};
 use crate::model::builds::{
-    AwaitedBuild, BuildFacts, BuildPer, BuildPolicy, BuildTarget, Ending, Expectation, ExpectationState,
-    ExpectedBuilds, LabeledFacts, Queue, QueueEntry, Report, SharedPush, Sighting, SightingKind, Update, UpdateClass,
-    UpdateKind, UsualBuilds,
+    AwaitedBuild, BuildFacts, BuildPer, BuildPolicy, BuildTarget, DeployedCommit, Ending, Expectation,
+    ExpectationState, ExpectedBuilds, LabeledFacts, Queue, QueueEntry, Report, SharedPush, Sighting, SightingKind,
+    Update, UpdateClass, UpdateKind, UsualBuilds,
 };
 use crate::model::pushes::payload::Commit;
 
@@ -183,6 +183,26 @@ impl Timeline {
     /// `--send never` or `if-missing`
     pub(super) fn with_own_webhook(mut self) -> Self {
         self.policy.send = SendMode::Never;
+        self
+    }
+
+    /// `--send if-passed`, for the default branch.
+    pub(super) fn deploying(mut self) -> Self {
+        self.policy.send = SendMode::IfPassed;
+        self.update.class = UpdateClass::DefaultBranch("main".into());
+        self
+    }
+
+    /// The hook gets its request after the statuses so far.
+    pub(super) fn requested(mut self) -> Self {
+        let last = &self.statuses.last().unwrap().status;
+        self.facts.deployed.push(DeployedCommit {
+            sha: "a".into(),
+            endpoint_id: ENDPOINT_ID,
+            context: self.policy.context().into(),
+            last_status_id: last.status_id,
+            requested_at: last.created_at,
+        });
         self
     }
 
