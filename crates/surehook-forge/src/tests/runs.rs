@@ -269,9 +269,9 @@ async fn the_build_of_a_merge_counts_only_for_the_head_that_it_contains() {
 
 /// The context and the state of each status, sorted.
 fn states(statuses: &[ForgeStatus]) -> String {
-    let mut states = Vec::from_iter(statuses.iter().map(|status| format!("{} {}", status.context, status.state)));
-    states.sort();
-    states.join(", ")
+    let mut sorted = Vec::from_iter(statuses);
+    sorted.sort_by_key(|status| status.context.clone());
+    Vec::from_iter(sorted.iter().map(|status| format!("{} {}", status.context, status.state))).join(", ")
 }
 
 #[tokio::test]

@@ -400,7 +400,8 @@ impl EndpointProgress {
         if let Some(other) = &build.assumed_for {
             self.detail += &format!("; the commit's statuses name no ref, and are assumed to be those of {other}");
         }
-        if build.state == BuildState::Incomplete && matches!(build.lack, Some(Lack::Workflows(_))) {
+        if build.state == BuildState::Incomplete && matches!(build.lack, Some(Lack::Workflows(_) | Lack::LaterJobs(_)))
+        {
             self.remedy = Some(Remedy::AcceptAbsence);
         }
         self.add_ignored_context(build);

@@ -37,7 +37,7 @@ pub fn judge_for_deployment<'a>(labeled: &'a LabeledFacts, update: &Update, due:
     if let Some(failed) = followers.values().filter_map(|follower| follower.status).find(|status| status.has_failed()) {
         return Judgment::Failed(failed);
     }
-    if let Some(blocked) = labeled.blocked_jobs(&build, due) {
+    if let Some(blocked) = labeled.blocked_jobs(&build, &labeled.absent_from(&build, due.clone())) {
         return wait(blocked.names, blocked.progressed_at, result_s);
     }
 

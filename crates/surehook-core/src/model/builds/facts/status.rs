@@ -55,12 +55,12 @@ impl Report {
     }
 
     /// Whether its job ran and found no fault. Other statuses can also have the state of a success.
-    pub fn has_succeeded(&self) -> bool {
+    pub(crate) fn has_succeeded(&self) -> bool {
         self.status.state == StatusState::Success && !self.origin.is_skipped && self.origin.caveat.is_none()
     }
 
     /// Whether its job did not succeed, and the forge does not hold that against its run.
-    pub fn is_allowed_failure(&self) -> bool {
+    pub(crate) fn is_allowed_failure(&self) -> bool {
         self.status.state == StatusState::Success && self.origin.caveat == Some(Caveat::AllowedFailure)
     }
 

@@ -15,7 +15,6 @@ use super::roles::LabeledFacts;
 use super::workflows::NAMES_PER_UPDATE_MAX;
 use crate::model::builds::facts::checks::{self, TIME_ROUNDING, dated};
 use crate::model::builds::facts::class::UpdateClass;
-use crate::model::builds::facts::deployed::DeployedCommit;
 use crate::model::builds::facts::runs::latest_attempts;
 use crate::model::builds::facts::status::{CommitStatus, Report, Trigger, decisive};
 use crate::model::builds::facts::update::Update;
@@ -75,12 +74,8 @@ impl LabeledFacts {
 
     /// See `RecordedUpdate::followers`.
     pub(super) fn recorded_followers(&self, update: &Update) -> BTreeMap<String, String> {
-        let is_own_request = |deployed: &&DeployedCommit| {
-            deployed.sha == update.target.commit_sha && deployed.endpoint_id == self.policy.endpoint_id
-        };
-        let last_status_id = self.facts.deployed.iter().find(is_own_request).map(|deployed| deployed.last_status_id);
-        let has_ended_first =
-            |status: &CommitStatus| !status.is_pending() && last_status_id.is_none_or(|last| status.status_id <= last);
+        let last_status_id = self.last_status_before_request(&update.target.commit_sha);
+        let has_ended_first = |status: &CommitStatus| !status.is_pending() && status.status_id <= last_status_id;
 
         let mut followers = self.followers(update);
         followers.retain(|_, follower| follower.status.is_some_and(has_ended_first));

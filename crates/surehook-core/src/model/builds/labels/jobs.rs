@@ -11,7 +11,6 @@ use super::owners::heads_of;
 use super::roles::{LabeledFacts, Role};
 use super::workflows::{NAMES_PER_UPDATE_MAX, workflows_of};
 use crate::model::builds::facts::checks::{self, Dated, Progress};
-use crate::model::builds::facts::class::UpdateClass;
 use crate::model::builds::facts::keys::UpdateKeys;
 use crate::model::builds::facts::reporter::{Reporter, is_auxiliary};
 use crate::model::builds::facts::status::{CommitStatus, Report};
@@ -35,6 +34,12 @@ pub(crate) struct CommitBuild<'a> {
 impl CommitBuild<'_> {
     pub(crate) fn has_successful_job(&self) -> bool {
         self.jobs.iter().any(|job| job.report.has_succeeded())
+    }
+
+    /// Whether it has runs that accompany a pull request, and no other job of a recognized CI server.
+    fn is_only_incidental(&self) -> bool {
+        self.jobs.iter().any(|job| job.report.is_incidental())
+            && !self.jobs.iter().any(|job| job.report.is_recognized())
     }
 
     /// The names of the workflows of its jobs, by id.
@@ -69,8 +74,7 @@ impl LabeledFacts {
 
         let mut due = record.due(&update.class, &described);
         // During a conflict, GitHub starts only the runs that accompany a pull request.
-        let has_ci_job = build.is_some_and(|build| build.jobs.iter().any(|job| job.report.is_recognized()));
-        if update.class == UpdateClass::PullRequest && !has_ci_job {
+        if build.is_some_and(|build| build.is_only_incidental()) {
             record.add_previous_head(&mut due, &update.class, &described);
         }
         if self.policy.send != SendMode::IfPassed {

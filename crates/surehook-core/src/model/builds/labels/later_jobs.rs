@@ -12,7 +12,8 @@
 //! | A predecessor is pending | Waits up to the deadline for a result |
 //! | The run is pending for another reason | Waits one start deadline, because the job may have been renamed |
 //!
-//! A job that waits for the result ends after every selected job, and so is never a predecessor.
+//! A job that waits for the deployment ends after its request. The record leaves out everything from then on, so that job
+//! is never a predecessor, and the jobs that need it are never awaited.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,7 +68,7 @@ impl LabeledFacts {
         })
     }
 
-    /// Removes the jobs that have run, and those of the runs that have succeeded without them.
+    /// Removes the jobs that have run or were retired, and those of the runs that have succeeded without them.
     pub(super) fn remove_finished_jobs(&self, build: &CommitBuild<'_>, due: &mut Due) {
         if due.jobs.is_empty() {
             return;
@@ -80,13 +81,22 @@ impl LabeledFacts {
         for usual in due.jobs.values_mut() {
             usual.selected.retain(|name| !executed.contains(name));
         }
-        due.jobs.retain(|_, usual| !usual.selected.is_empty());
+        due.jobs
+            .retain(|id, usual| !usual.selected.is_empty() && Some(usual.last_run_at) > self.retirements.of(id, ""));
     }
 
     /// See `RecordedUpdate::partial_runs`.
     pub(super) fn recorded_runs(&self, build: &CommitBuild<'_>) -> BTreeMap<String, RecordedRun> {
+        let last_status_id = self.last_status_before_request(&build.progress.status.sha);
         let runs = self.partly_selected_runs(build).into_iter().take(NAMES_PER_UPDATE_MAX);
-        runs.filter_map(|run| Some((run.id.clone(), run.to_record(build, &self.glob)?))).collect()
+        runs.filter_map(|run| Some((run.id.clone(), run.to_record(build, &self.glob, last_status_id)?))).collect()
+    }
+
+    /// The id of a commit's newest status before its deployment. It is above every id until a hook has got the commit.
+    pub(super) fn last_status_before_request(&self, commit: &str) -> i64 {
+        let requests = self.facts.deployed.iter().filter(|deployed| deployed.sha == commit);
+        let own = requests.filter(|deployed| self.policy.ignores_statuses_after(deployed));
+        own.map(|deployed| deployed.last_status_id).min().unwrap_or(i64::MAX)
     }
 
     /// Of several runs of one workflow, only the newest. A run that the glob selects is awaited by its own status,
@@ -142,14 +152,15 @@ impl<'a> PartlySelectedRun<'a> {
     }
 
     /// `None` if no selected job has run. Of too many jobs, those that ended last are kept.
-    fn to_record(&self, build: &CommitBuild<'_>, glob: &ContextGlob) -> Option<RecordedRun> {
-        let jobs = build.jobs.iter().map(|job| job.report);
+    fn to_record(&self, build: &CommitBuild<'_>, glob: &ContextGlob, last_status_id: i64) -> Option<RecordedRun> {
+        let precedes_request = |job: &&Report| job.status.status_id <= last_status_id;
+        let jobs = build.jobs.iter().map(|job| job.report).filter(precedes_request);
         let selected =
             Vec::from_iter(jobs.filter(|job| job.origin.parent_run_id == self.run.origin.run_id && has_run(job)));
         let ended_at = selected.iter().map(|job| job.status.created_at).max()?;
 
-        let predecessors =
-            self.others.iter().copied().filter(|job| job.has_succeeded() && job.status.created_at < ended_at);
+        let others = self.others.iter().copied().filter(precedes_request);
+        let predecessors = others.filter(|job| job.has_succeeded() && job.status.created_at < ended_at);
         let is_blocked = self.run.origin.blocked_jobs.iter().any(|name| glob.matches(name));
         Some(RecordedRun {
             selected: names_of(selected.into_iter().rev().take(NAMES_PER_UPDATE_MAX)),

@@ -150,8 +150,11 @@ fn a_usual_job_is_awaited_while_its_run_can_still_start_it() {
     };
     let building = |history: &[fn(Timeline) -> Timeline]| started(history).job(11, "build", Pending);
     let built = || building(&[whole]).job(20, "build", Success);
+    let mut dismissed = building(&[whole]);
+    dismissed.usual.record.retire(at(20));
     let rows = [
         (building(&[whole]), "awaited, unconfirmed"),
+        (dismissed, "passed"),
         (building(&[whole, without_e2e, without_e2e]), "awaited, unconfirmed"),
         (building(&[whole, broken, broken, broken]), "awaited, unconfirmed"),
         (building(&[whole, without_e2e, without_e2e, without_e2e]), "passed"),
@@ -231,13 +234,15 @@ fn a_run_that_accompanies_a_pull_request_does_not_replace_the_tests_of_its_previ
 
 #[test]
 fn a_job_that_has_only_started_after_the_request_is_not_awaited() {
-    fn smoke_tested(timeline: Timeline) -> Timeline {
-        let waiting =
-            timeline.deploying().job(10, "test-unit", Success).attempt(1, 10, Pending).job(11, "deploy", Pending);
-        waiting.requested().job(20, "deploy", Success).job(30, "test-smoke", Success).attempt(1, 31, Success)
+    fn waiting(timeline: Timeline) -> Timeline {
+        timeline.deploying().attempt(1, 2, Pending).job(10, "test-unit", Success).job(11, "deploy", Pending)
     }
-    let started = with_glob("test-*").deploying().after(&[smoke_tested]).attempt(1, 2, Pending);
-    assert_eq!(started.job(10, "test-unit", Success).job(11, "deploy", Pending).judgments(), "passed");
+    fn smoke_tested(timeline: Timeline, state: StatusState) -> Timeline {
+        waiting(timeline).requested().job(20, "deploy", Success).job(30, "test-smoke", state).attempt(1, 31, state)
+    }
+    let history: [fn(Timeline) -> Timeline; 2] =
+        [|timeline| smoke_tested(timeline, Success), |timeline| smoke_tested(timeline, Failure)];
+    assert_eq!(waiting(with_glob("test-*").deploying().after(&history)).judgments(), "passed");
 }
 
 #[test]

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::recorded_update::RecordedUpdate;
+use super::retirements::Retirements;
 
 /// A stage or a follower is awaited if this many builds in a row have passed with it.
 const STAGE_BUILDS: usize = 3;
@@ -52,6 +53,8 @@ pub(crate) struct UsualJobs {
     pub(crate) regular: BTreeSet<String>,
     /// The other jobs that they may need.
     pub(crate) predecessors: BTreeSet<String>,
+    /// The time of the newest of their updates.
+    pub(crate) last_run_at: Timestamp,
 }
 
 impl Due {
@@ -79,17 +82,19 @@ pub(super) fn usual_stages(updates: &[RecordedUpdate]) -> BTreeSet<String> {
     last[0].stages.iter().filter(|stage| last.iter().all(|update| update.stages.contains(*stage))).cloned().collect()
 }
 
-/// By the id of their workflow, the jobs of the last runs among these updates.
-pub(super) fn usual_jobs(updates: &[RecordedUpdate]) -> BTreeMap<String, UsualJobs> {
+/// By the id of their workflow, the jobs of the last runs among these updates that follow any retirement.
+pub(super) fn usual_jobs(updates: &[RecordedUpdate], retirements: &Retirements) -> BTreeMap<String, UsualJobs> {
     let mut jobs: BTreeMap<String, UsualJobs> = BTreeMap::new();
     let mut whole_runs: BTreeMap<&str, usize> = BTreeMap::new();
-    for (id, run) in updates.iter().rev().flat_map(|update| &update.partial_runs) {
+    let runs = updates.iter().rev().flat_map(|update| update.partial_runs.iter().map(|run| (update.pushed_at, run)));
+    for (pushed_at, (id, run)) in runs {
         let count = whole_runs.entry(id).or_default();
-        if *count == JOB_RUNS {
+        if *count == JOB_RUNS || Some(pushed_at) <= retirements.of(id, "") {
             continue;
         }
 
         let usual = jobs.entry(id.clone()).or_default();
+        usual.last_run_at = usual.last_run_at.max(pushed_at);
         usual.selected.extend(run.selected.iter().cloned());
         usual.predecessors.extend(run.predecessors.iter().cloned());
         if !run.is_cut_short {

@@ -100,7 +100,7 @@ impl BuildRecord {
 
         let mut due = Due {
             stages: usual_stages(&earlier),
-            jobs: usual_jobs(&earlier),
+            jobs: usual_jobs(&earlier, &self.retirements),
             followers: usual_followers(&earlier),
             ..Due::default()
         };
