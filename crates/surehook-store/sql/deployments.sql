@@ -77,6 +77,7 @@ BEGIN
         DELETE FROM deployments WHERE endpoint_id = NEW.endpoint_id;
         RETURN NULL;
     END IF;
+    DELETE FROM deployment_ledgers WHERE endpoint_id = NEW.endpoint_id;
     UPDATE deployments
        SET revision = revision + 1, started_at = clock_timestamp(), decided_at = NULL, due_at = NULL,
            state = 'unneeded', detail = 'the endpoint''s --send has changed since', base_sha = NULL

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::read_labeled;
 use super::recording::reconsider;
 use super::sql::expected::{self, ExpectedBuild};
-use super::sql::{excuses, keys, missing, records, unbuilt_heads};
+use super::sql::{debts, excuses, keys, missing, records, unbuilt_heads};
 use crate::lookup::filters;
 use crate::wording::count;
 use crate::{App, AppError, endpoints, time};
@@ -26,7 +26,8 @@ use crate::{App, AppError, endpoints, time};
 pub struct DismissBuilds {
     /// An endpoint's name or id.
     pub endpoint: String,
-    /// Only the build of this push, or the unbuilt head with this `head_id`.
+    /// Only the build of this push, or the unbuilt head with this `head_id`. At an endpoint that sends `if-passed`, it
+    /// also releases the checks that this push owes.
     pub event_id: Option<Uuid>,
     /// Also expect no builds of the build's `similar_updates`. It needs `event_id`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -55,6 +56,9 @@ pub struct DismissedBuilds {
     /// With `stopped`, the number of repositories whose stopped workflows are no longer expected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted_repositories: Option<i64>,
+    /// Present if the push had checks that did not succeed. They no longer hold later deployments.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub released: Option<bool>,
 }
 
 /// Selects the `excused_updates` that need builds again.
@@ -80,7 +84,11 @@ impl DismissedBuilds {
         if let Some(repositories) = self.accepted_repositories {
             return format!("Accepted the stopped workflows of {}.", count(repositories, "repository", "repositories"));
         }
-        let dismissed = format!("Dismissed {}.", count(self.dismissed, "missing build", "missing builds"));
+        let mut dismissed = format!("Dismissed {}.", count(self.dismissed, "missing build", "missing builds"));
+        if self.released.is_some() {
+            let released = "The checks of that push no longer hold later deployments.";
+            dismissed = if self.dismissed == 0 { released.to_owned() } else { format!("{dismissed} {released}") };
+        }
         match &self.remembered {
             Some(updates) => format!("{dismissed} Its repository no longer alerts about {updates}."),
             None => dismissed,
@@ -115,7 +123,15 @@ pub async fn dismiss(app: &App, request: DismissBuilds) -> Result<DismissedBuild
         if remaining == 0 {
             alerts::clear(&app.database.session().await?, Kind::BuildMissing, &endpoint_id.to_string()).await?;
         }
-        Ok::<_, AppError>(DismissedBuilds { dismissed, remaining, remembered, accepted_repositories: None })
+
+        let mut released = None;
+        if let Some(event_id) = request.event_id
+            && debts::release(&app.database, endpoint_id, event_id).await?
+        {
+            debts::reconsider_holds(&app.database, endpoint_id).await?;
+            released = Some(true);
+        }
+        Ok::<_, AppError>(DismissedBuilds { dismissed, remaining, remembered, accepted_repositories: None, released })
     };
     let mut details = json!({ "event_id": request.event_id, "remember": request.remember });
     if request.similar {
@@ -192,6 +208,7 @@ async fn accept_stopped_workflows(
             records::change(&app.database, (endpoint_id, id), policy.context(), BuildRecord::retire).await?;
             accepted += 1;
         }
+        debts::reconsider_holds(&app.database, endpoint_id).await?;
     }
 
     let session = app.database.session().await?;
@@ -199,7 +216,13 @@ async fn accept_stopped_workflows(
         alerts::clear(&session, Kind::WorkflowStopped, &endpoint_id.to_string()).await?;
     }
     let remaining = missing::list(&session, &policies).await?.iter().map(|misses| misses.builds).sum();
-    Ok(DismissedBuilds { dismissed: 0, remaining, remembered: None, accepted_repositories: Some(accepted) })
+    Ok(DismissedBuilds {
+        dismissed: 0,
+        remaining,
+        remembered: None,
+        accepted_repositories: Some(accepted),
+        released: None,
+    })
 }
 
 /// Excuses the keys of a missed build, or accepts the contexts that have reported in place of the usual CI server.

@@ -7,7 +7,7 @@
 //! - `checker` turns deliveries into expected builds, with facts from `heads` and `declines`. `examination` gives the
 //!   rules the further facts that they need for one build, such as its `queues`, and carries out their decision.
 //! - `triggers` reads which workflows of Actions an update starts, and `due` what its build must have to pass.
-//!   `readiness` applies that for a deployment.
+//!   `readiness` applies that for a deployment, and `results` lists the checks of the pushes that it contains.
 //! - `dismissal` dismisses missing builds, and corrects the record of the updates that are not built.
 //! - `rescue` sends a withheld webhook unless `evidence` speaks against it. `redelivery` prepares it.
 //! - `survey` reads existing heads for precedents, and `recording` records what builds each update. `check/` compares
@@ -37,6 +37,7 @@ mod recording;
 mod redelivery;
 mod relayed;
 mod rescue;
+mod results;
 pub mod sql;
 pub mod statuses;
 pub(crate) mod stopped_workflows;
@@ -64,6 +65,7 @@ pub(crate) use self::reader::{ExtraRead, ReadError};
 pub(crate) use self::readiness::survey_and_judge;
 pub(crate) use self::redelivery::{former_name, prepare_redelivery};
 pub(crate) use self::relayed::note_relayed;
+pub(crate) use self::results::{read_history, read_pushes};
 use self::sql::{facts, precedents, records};
 pub(crate) use self::view::{BuildView, Recipients, builds_of, missing_build_notes};
 

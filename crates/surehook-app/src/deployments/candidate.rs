@@ -15,7 +15,7 @@ use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::sql::{Decision, DeployedRef, Deployment, Push, first_delivered, latest_pushes};
-use super::{selection, tags};
+use super::{proof, selection, tags};
 use crate::builds::{self, read_repository};
 
 /// One search for a ref's candidate.
@@ -78,6 +78,8 @@ pub(super) async fn decide(
         if decision.readiness.state == Cleared && !search.changes_paths(push).await? {
             decision.readiness = Readiness::new(Unneeded, "no selected path has changed since the last commit sent");
         }
+        let earlier = Box::pin(proof::require(database, (deployed, row), push, &mut decision.readiness)).await?;
+        decision.commits.splice(..0, earlier);
         let may_have_been_sent = search.predates_restore(push) && push.event.sequence > row.forced_sequence;
         decision.ends_rollback = decision.readiness.state == Cleared || may_have_been_sent;
     }

@@ -11,12 +11,14 @@
 //! - `decider` runs on the repository's server. It stores the one update that a ref may send, which `candidate` finds by
 //!   the rules in core's `model/deployments`, and queues that update's withheld webhooks again.
 //! - `selection` checks for both that the endpoint still selects a push. `tags` compares a tag with the hook's.
+//! - `proof` holds a candidate that has passed while it lacks what core's `model/proof` requires.
 //! - `resend` handles an operator's redelivery or replay. A forced one is a rollback.
 //! - `view` says what became of an update, and `task` runs the decider.
 
 mod candidate;
 mod decider;
 mod gate;
+mod proof;
 mod resend;
 mod selection;
 pub(crate) mod sql;

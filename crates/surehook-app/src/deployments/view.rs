@@ -121,7 +121,7 @@ fn describe(
         let newer = row.commit_sha.as_ref().map_or("the deletion of the ref".to_owned(), |sha| format!("{sha:.7}"));
         let may_be_sent = row.state == DeploymentState::Waiting
             && row.commit_sha.as_deref() != Some(after)
-            && row.commits.iter().any(|commit| commit == after);
+            && row.commits.last().is_some_and(|previous_head| previous_head == after);
         if may_be_sent {
             return (Waiting, format!("held back by {newer}, unless that needs no build"));
         }

@@ -1,6 +1,7 @@
 //! Endpoints with `--send latest` and `--send if-passed`. The oracle is the list of requests that the hook has got.
 
 mod database_faults;
+mod debts;
 mod forges;
 mod resending;
 mod runs;

@@ -7,6 +7,7 @@
 
 pub mod backup;
 pub mod commit;
+pub mod comparison;
 pub mod heads;
 pub mod hook_socket;
 pub mod hosted;

@@ -10,6 +10,7 @@ pub mod installation;
 pub mod json;
 pub mod message;
 pub mod outline;
+pub mod proof;
 pub mod pushes;
 pub mod repositories;
 pub mod state;

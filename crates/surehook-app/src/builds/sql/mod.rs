@@ -5,7 +5,7 @@
 //! - `expected` has a row for each delivered or withheld update, and `demands` applies the endpoint's filters to it.
 //!   `pull_request_changes` starts and ends those of pull requests, and `deadline_checks` has each server's progress.
 //! - `facts` gathers what decides a build, with `events` and `shared_pushes`. `queues`, `precedents`, `keys`, `excuses`,
-//!   `records`, `due` and `rescues` serve the rules of the same names.
+//!   `records`, `due` and `rescues` serve the rules of the same names. `debts` releases held deployments.
 //! - `list` pages through builds for people, and `counts` has the sizes of those lists.
 //! - `missing` and `outcomes` are read for alerts, `start_times` for statistics, and `samples` for the check of an endpoint.
 //!   `unbuilt_heads` keeps the findings of that check, and `contexts` is read for an endpoint's health.
@@ -13,6 +13,7 @@
 pub(crate) mod contexts;
 pub mod counts;
 pub mod deadline_checks;
+pub(super) mod debts;
 pub(super) mod demands;
 pub(super) mod due;
 pub(crate) mod events;

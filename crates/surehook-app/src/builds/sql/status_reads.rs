@@ -1,5 +1,6 @@
 //! Reads of a commit's statuses outside the schedule of `forge_statuses`, and the budget that limits them.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -72,6 +73,43 @@ pub(crate) async fn request_again(
     pushed_at: Timestamp,
 ) -> Result<(), DatabaseError> {
     client.run(&REQUEST_READ, &[&repository_id, &sha, &pushed_at]).await.map(drop)
+}
+
+/// Like [`request`], for a caller that asks until the read is stored. A new request would outdate a read in flight.
+pub(crate) async fn request_unless_open(
+    client: &impl Sql,
+    repository_id: Uuid,
+    sha: &str,
+) -> Result<(), DatabaseError> {
+    statement!(
+        REQUEST_UNLESS_OPEN = "
+        INSERT INTO status_reads AS q (repository_id, sha, requested_at) VALUES ($1, $2, clock_timestamp())
+            ON CONFLICT (repository_id, sha) DO UPDATE SET requested_at = excluded.requested_at, changed_at = excluded.changed_at
+         WHERE (q.requested_at > now() - interval '{REQUEST_AGE_MAX_S} seconds') IS NOT TRUE",
+        REQUEST_AGE_MAX_S
+    );
+    client.run(&REQUEST_UNLESS_OPEN, &[&repository_id, &sha]).await.map(drop)
+}
+
+/// For each of these commits, the start of its last extra read, if that was stored and no request has followed it. Empty
+/// unless a connection follows the repository.
+pub(crate) async fn last_stored(
+    database: &Database,
+    repository_id: Uuid,
+    commits: &[&str],
+) -> Result<HashMap<String, Option<Timestamp>>, DatabaseError> {
+    // Only a request and the end of a read set `changed_at` to a later time than the start.
+    statement!(
+        LIST_STORED_READS = "
+        SELECT c.sha, (SELECT q.started_at FROM status_reads AS q
+                        WHERE q.repository_id = $1 AND q.sha = c.sha AND q.requested_at IS NULL
+                          AND q.changed_at > q.started_at)
+          FROM remotes AS m, unnest($2::text[]) AS c (sha)
+         WHERE m.repository_id = $1 AND m.connection_id IS NOT NULL AND m.stopped IS NULL"
+    );
+    let reads: Vec<(String, Option<Timestamp>)> =
+        database.session().await?.fetch_pairs(&LIST_STORED_READS, &[&repository_id, &commits]).await?;
+    Ok(reads.into_iter().collect())
 }
 
 /// Like [`request`], unless a read of the commit is known to have succeeded. Returns whether one is needed.

@@ -1,5 +1,6 @@
 //! Reads and writes the table `deployments`.
 
+mod ledgers;
 mod requests;
 
 use base64::Engine as _;

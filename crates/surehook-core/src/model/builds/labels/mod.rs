@@ -6,7 +6,7 @@
 //! - `coverage` adds later updates and the ref's end. `unproven` has the statuses that stand in place of a build, and
 //!   `recorded` what the record keeps of an update.
 //! - `jobs` has the statuses by which a build can pass, and `later_jobs` those that its runs have yet to start.
-//!   `followers` has the runs that the end of a build starts.
+//!   `followers` has the runs that the end of a build starts, and `results` what became of each check.
 //!
 //! The rules about commits that two refs share are frozen, because some cases cannot be decided. If `main` usually has
 //! `test` and `deploy`, and a commit that a new branch shares gets only `test`, `main` has either lost its webhook or
@@ -21,6 +21,7 @@ pub(super) mod jobs;
 pub(super) mod later_jobs;
 pub(super) mod owners;
 pub(super) mod recorded;
+pub(super) mod results;
 mod rivals;
 pub(super) mod roles;
 mod unproven;

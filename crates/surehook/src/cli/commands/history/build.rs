@@ -66,7 +66,7 @@ pub(crate) enum BuildCommand {
         /// The endpoint whose builds are missing
         #[arg(long, value_name = "NAME", required_unless_present = "build")]
         endpoint: Option<String>,
-        /// Only the build of this push
+        /// Only the build of this push. With --send if-passed, its checks also stop holding later deployments
         #[arg(long, value_name = "ID", value_parser = parse_id)]
         event: Option<Uuid>,
         /// Also expect no builds of updates with the same kind of ref, committer and files. If the alert names a context that may be your CI, accept that instead. Needs one build, and an endpoint with --expect-builds usual

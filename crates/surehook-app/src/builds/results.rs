@@ -1,0 +1,60 @@
+//! Reads what became of the checks of several pushes to one ref, for the gate of an endpoint with `--send if-passed`.
+
+use jiff::Timestamp;
+use surehook_core::model::builds::{BuildPolicy, CheckResult, Due, ExpectationState, Update};
+use surehook_core::model::proof::PushReading;
+use surehook_runtime::{Database, DatabaseError};
+use uuid::Uuid;
+
+use super::due::DueReader;
+use super::label;
+use super::sql::{events, expected, facts, status_reads};
+
+/// Leaves out the deletions, and the events that have expired. The build of the event `passed` is known to lack nothing.
+pub(crate) async fn read_pushes(
+    database: &Database,
+    policy: &BuildPolicy,
+    event_ids: &[Uuid],
+    passed: Option<Uuid>,
+) -> Result<Vec<PushReading>, DatabaseError> {
+    let updates = events::updates(database, event_ids).await?;
+    let targets = Vec::from_iter(updates.iter().map(|update| &update.target));
+    let Some(repository_id) = targets.first().map(|push| push.repository_id) else { return Ok(Vec::new()) };
+
+    // The times of the reads come before the statuses, so that a read which ends in between cannot hide one.
+    let mut builds = expected::of_events(database, event_ids).await?;
+    builds.retain(|build| build.endpoint_id == policy.endpoint_id);
+    let commits = Vec::from_iter(targets.iter().map(|push| push.commit_sha.as_str()));
+    let extra_reads = status_reads::last_stored(database, repository_id, &commits).await?;
+    let last_expected = builds.iter().map(|build| build.push.sequence).max();
+
+    let labeled = label(database, facts::read_own(database, &targets).await?, policy.clone()).await?;
+    let endings = expected::endings(database, event_ids).await?;
+    let mut due_reader = DueReader::new(database, event_ids).await?;
+
+    let mut readings = Vec::new();
+    for push in targets {
+        let update = labeled.facts.update(push);
+        let due =
+            if passed == Some(push.event_id) { Due::default() } else { due_reader.read(&labeled, &update).await? };
+        let results = labeled.results_of(&update, due, endings.get(&(push.event_id, policy.endpoint_id)).copied());
+
+        let build = builds.iter().find(|build| build.push.event_id == push.event_id);
+        let state = build.map(|build| build.expectation.state);
+        // Builds are expected in the order of their pushes, so one that was left out is filtered, and is never read.
+        let is_read = state.map_or(Some(push.sequence) > last_expected, |state| state != ExpectationState::Dismissed);
+        let known_until = extra_reads.get(&push.commit_sha).filter(|_| is_read).map(|&extra_read_at| {
+            extra_read_at.max(build.and_then(|build| build.forge_read_at)).unwrap_or(Timestamp::UNIX_EPOCH)
+        });
+
+        let is_missing = state == Some(ExpectationState::Missing);
+        readings.push(PushReading { push: push.clone(), results, known_until, is_missing });
+    }
+    Ok(readings)
+}
+
+/// The repository's latest results for updates like this one, on any commit.
+pub(crate) async fn read_history(database: &Database, update: &Update) -> Result<Vec<CheckResult>, DatabaseError> {
+    let reports = facts::latest_statuses(database, update.target.repository_id).await?;
+    Ok(CheckResult::of_similar(update, &reports))
+}

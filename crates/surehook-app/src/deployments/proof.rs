@@ -1,0 +1,151 @@
+//! Gathers the facts for core's `model/proof`, which can hold a candidate although its own build has passed.
+
+use std::path::Path;
+
+use surehook_capture::repository::comparison;
+use surehook_core::model::builds::{BuildPolicy, Update};
+use surehook_core::model::deployments::{DeploymentState, Readiness};
+use surehook_core::model::proof::{CiChanges, Hold, HoldReason, Ledger, PUSHES_READ_MAX, PushReading};
+use surehook_runtime::{Database, DatabaseError};
+use surehook_store::endpoints::build_policies;
+use uuid::Uuid;
+
+use super::sql::{DeployedRef, Deployment, Push};
+use crate::builds::sql::status_reads;
+use crate::builds::{read_history, read_pushes, read_repository};
+
+/// One examination of a ref's candidate.
+struct Examination<'a> {
+    database: &'a Database,
+    deployed: &'a DeployedRef,
+    row: &'a Deployment,
+    policy: BuildPolicy,
+    candidate: Update,
+    has_passed: bool,
+}
+
+/// Replaces a `readiness` that clears the candidate if a proof is lacking. Returns the earlier commits whose statuses
+/// can change that.
+///
+/// It also runs for a candidate that has not passed, whose failures must be in the ledger before they expire.
+pub(super) async fn require(
+    database: &Database,
+    (deployed, row): (&DeployedRef, &Deployment),
+    push: &Push,
+    readiness: &mut Readiness,
+) -> Result<Vec<String>, DatabaseError> {
+    let candidate = Update::of_push(push.event_id, push.pushed_at, push.event.clone());
+    let Some(candidate) = candidate.filter(|_| row.needs_build) else { return Ok(Vec::new()) };
+    // A request has ended all debts up to its push.
+    if candidate.target.sequence <= row.requested_sequence {
+        return Ok(Vec::new());
+    }
+
+    let policy = build_policies::load(&database.session().await?, deployed.endpoint_id).await?;
+    let has_passed = readiness.state == DeploymentState::Cleared;
+    let examination = Examination { database, deployed, row, policy, candidate, has_passed };
+    let ledger = Box::pin(examination.update_ledger()).await?;
+    if !has_passed {
+        return Ok(Vec::new());
+    }
+
+    if let Some(hold) = examination.find_debt(&ledger).await? {
+        examination.request_reads(&ledger, &hold).await?;
+        *readiness = hold.readiness(&examination.policy, row.as_of);
+    }
+    Ok(ledger.watched().into_iter().map(|(_, commit)| commit).collect())
+}
+
+impl Examination<'_> {
+    /// Enters the pushes up to the candidate, reads the watched ones again, and stores the result.
+    async fn update_ledger(&self) -> Result<Ledger, DatabaseError> {
+        let Self { database, deployed, policy, .. } = self;
+        let head = &self.candidate.target;
+        let stored = deployed.ledger(database).await?;
+        let dismissed = stored.as_ref().map_or(&[][..], |stored| &stored.dismissed);
+        let mut ledger = match &stored {
+            Some(stored) => stored.ledger.clone(),
+            None => Ledger::starting_after(deployed.ledger_start(database).await?.unwrap_or(head.sequence - 1)),
+        };
+
+        ledger.release(self.row.requested_sequence, dismissed);
+        if let Some(discarded) = self.discarded(ledger.commits_to_locate(head)).await? {
+            ledger.move_to(head, &discarded);
+        }
+
+        let mut new = Vec::new();
+        if ledger.sequence() < head.sequence {
+            new = deployed.pushes_between(database, ledger.sequence(), head.sequence).await?;
+        }
+
+        // A long backlog is stored in steps, so that a decision which is interrupted keeps its progress.
+        let (backlog, latest) = new.split_at(new.len().saturating_sub(PUSHES_READ_MAX));
+        for pushes in backlog.chunks(PUSHES_READ_MAX) {
+            let event_ids = Vec::from_iter(pushes.iter().map(|push| push.event_id));
+            ledger.enter(self.read(&event_ids, ledger.sequence()).await?, policy);
+            ledger.advance_to(pushes[pushes.len() - 1].sequence);
+            deployed.save_ledger(database, &ledger, dismissed).await?;
+        }
+
+        let watched = ledger.watched().into_iter().map(|(event_id, _)| event_id);
+        let event_ids = Vec::from_iter(watched.chain(latest.iter().map(|push| push.event_id)));
+        ledger.enter(self.read(&event_ids, ledger.sequence()).await?, policy);
+        ledger.advance_to(head.sequence);
+        if ledger.needs_history() {
+            ledger.note_history(&read_history(database, &self.candidate).await?);
+        }
+
+        if stored.as_ref().is_none_or(|stored| stored.ledger != ledger) || !dismissed.is_empty() {
+            deployed.save_ledger(database, &ledger, dismissed).await?;
+        }
+        Ok(ledger)
+    }
+
+    /// Of the pushes after the number `entered`, it leaves out those that the candidate does not contain.
+    async fn read(&self, event_ids: &[Uuid], entered: i64) -> Result<Vec<PushReading>, DatabaseError> {
+        let head = &self.candidate.target;
+        let passed = self.has_passed.then_some(head.event_id);
+        let mut readings = Box::pin(read_pushes(self.database, &self.policy, event_ids, passed)).await?;
+
+        let new = readings.iter().filter(|reading| reading.push.sequence > entered);
+        let commits = new.map(|reading| reading.push.commit_sha.clone()).filter(|commit| *commit != head.commit_sha);
+        let discarded = self.discarded(commits.collect()).await?.unwrap_or_default();
+        readings.retain(|reading| !discarded.contains(&reading.push.commit_sha));
+        Ok(readings)
+    }
+
+    /// Those of these commits that the candidate does not contain. `None` if the repository cannot be read.
+    async fn discarded(&self, commits: Vec<String>) -> Result<Option<Vec<String>>, DatabaseError> {
+        if commits.is_empty() {
+            return Ok(Some(commits));
+        }
+        let head = self.candidate.target.commit_sha.clone();
+        let read = move |git_dir: &Path, id| comparison::discarded(git_dir, id, &head, commits);
+        read_repository(self.database, self.deployed.repository_id, read).await
+    }
+
+    async fn find_debt(&self, ledger: &Ledger) -> Result<Option<Hold>, DatabaseError> {
+        let sequence = self.candidate.target.sequence;
+        let owing = ledger.owing_before(sequence);
+        let mut changes = CiChanges::new();
+        if !owing.is_empty() {
+            let head = self.candidate.target.commit_sha.clone();
+            let read = move |git_dir: &Path, id| Some(comparison::ci_changes(git_dir, id, &head, owing));
+            changes = read_repository(self.database, self.deployed.repository_id, read).await?.unwrap_or_default();
+        }
+        Ok(ledger.hold(sequence, &changes, &self.policy))
+    }
+
+    /// The regular reads of a build end once a later one covers it, and a forge may send no webhook for a rerun.
+    async fn request_reads(&self, ledger: &Ledger, hold: &Hold) -> Result<(), DatabaseError> {
+        let session = self.database.session().await?;
+        let head = &self.candidate.target;
+        if matches!(hold.reason, HoldReason::Owed { .. }) {
+            status_reads::request_again(&session, head.repository_id, &hold.commit, head.pushed_at).await?;
+        }
+        for commit in ledger.unread_before(head.sequence) {
+            status_reads::request_unless_open(&session, head.repository_id, &commit).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,55 @@
+//! Compares the former heads of a ref with its present one. Blocking.
+
+use std::path::Path;
+
+use gix::ObjectId;
+use surehook_core::model::builds::CiFile;
+use surehook_core::model::proof::{ChangedCiFile, CiChanges};
+use uuid::Uuid;
+
+use super::heads;
+use crate::capture::directory;
+use crate::payload::objects::{Objects, Unreadable};
+use crate::payload::range::range;
+
+const VISITS_MAX: usize = 100_000;
+/// The most files of the CI that are read for one comparison.
+const CI_FILES_MAX: usize = 50;
+
+/// Those of `commits` that `head` is known not to contain. `None` if the repository cannot be read.
+pub fn discarded(git_dir: &Path, repository_id: Uuid, head: &str, mut commits: Vec<String>) -> Option<Vec<String>> {
+    let repository = directory::open(git_dir, repository_id).ok()?;
+    let mut objects = Objects::new(&repository);
+    let parse = |id: &str| ObjectId::from_hex(id.as_bytes()).ok().filter(|id| id.kind() == repository.object_hash());
+    let head = parse(head)?;
+    objects.link(head).ok()?;
+
+    commits.retain(|commit| {
+        let Some(commit) = parse(commit) else { return false };
+        if matches!(objects.link(commit), Err(Unreadable::Missing)) {
+            return true;
+        }
+        let walk = range(&mut objects, head, &[commit], Some(commit), 0, VISITS_MAX);
+        !walk.ancestor_reached && !walk.cut && walk.unreadable.is_empty()
+    });
+    Some(commits)
+}
+
+/// The CI's files that differ between each of `commits` and `head`.
+pub fn ci_changes(git_dir: &Path, repository_id: Uuid, head: &str, commits: Vec<String>) -> CiChanges {
+    let mut changes = CiChanges::new();
+    for commit in commits {
+        let Some(mut paths) = heads::changed_paths(git_dir, repository_id, &commit, head) else { continue };
+        paths.retain(|path| CiFile::of(path, None).is_some());
+
+        let mut files = Vec::new();
+        for path in paths.into_iter().take(CI_FILES_MAX) {
+            let read = |commit: &str| heads::file(git_dir, repository_id, commit, &path);
+            let Some(before) = CiFile::of(&path, read(&commit).as_deref()) else { continue };
+            let after = read(head).and_then(|content| CiFile::of(&path, Some(&content)));
+            files.push(ChangedCiFile { path, before, after });
+        }
+        changes.insert(commit, files);
+    }
+    changes
+}

@@ -1,0 +1,227 @@
+//! Lists what became of each check of one update, for a gate that judges several pushes together.
+//!
+//! Bots and the runs that accompany a pull request are no checks. An unknown service is one, because it may be the
+//! team's real CI server.
+
+use std::collections::HashMap;
+
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::roles::LabeledFacts;
+use crate::model::builds::facts::checks::{self, Dated};
+use crate::model::builds::facts::ending::Ending;
+use crate::model::builds::facts::reporter::{CiKind, Reporter};
+use crate::model::builds::facts::status::{CommitStatus, Report, StatusState};
+use crate::model::builds::facts::update::{SkipRequest, Update};
+use crate::model::builds::usual::due::Due;
+use crate::model::builds::usual::recorded_update::recorded_name;
+
+/// Forges round their times to seconds.
+const TIME_ROUNDING: SignedDuration = SignedDuration::from_secs(1);
+
+/// What became of one check on one commit. It is stored, so names must not change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CheckOutcome {
+    Succeeded,
+    Skipped,
+    Running,
+    Failed,
+    Cancelled,
+    /// It was due, and has no status.
+    Absent,
+}
+
+/// The latest attempt of a job or a workflow. It is stored, so names must not change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckResult {
+    /// Its context, or the name of an absent workflow.
+    pub(crate) name: String,
+    /// The id of its workflow, which is the same for every update.
+    pub(crate) workflow: String,
+    /// The file of that workflow, if the forge names it.
+    pub(crate) path: Option<String>,
+    /// Its context in lowercase. `None` for a whole workflow of Actions, whose name can differ in each run.
+    pub(crate) job: Option<String>,
+    /// It stands for several jobs.
+    pub(crate) is_run: bool,
+    pub(crate) is_of_actions: bool,
+    pub(crate) outcome: CheckOutcome,
+    /// When it started. For an absent one, the time of the push.
+    pub(crate) since: Timestamp,
+    /// It may not run in a good build: it started after another job of its run had failed, or a cancellation reached
+    /// it before it could be skipped.
+    pub(crate) may_be_side_effect: bool,
+}
+
+/// The checks of one update.
+#[derive(Clone, Debug, Default)]
+pub struct UpdateResults {
+    pub(crate) checks: Vec<CheckResult>,
+    /// The oldest status of its commit, which is the first to expire.
+    pub(crate) first_status_id: Option<i64>,
+    /// The time of its latest status that counts.
+    pub(crate) reported_at: Option<Timestamp>,
+}
+
+impl CheckOutcome {
+    /// Whether the check ran or was due, and has not succeeded.
+    pub(crate) fn is_owed(self) -> bool {
+        !matches!(self, Self::Succeeded | Self::Skipped)
+    }
+
+    pub(crate) fn of(report: &Report) -> Self {
+        match report.status.state {
+            StatusState::Success if report.origin.is_skipped => Self::Skipped,
+            StatusState::Success => Self::Succeeded,
+            StatusState::Pending => Self::Running,
+            _ if report.status.is_cancelled() => Self::Cancelled,
+            StatusState::Failure | StatusState::Error => Self::Failed,
+        }
+    }
+}
+
+impl CheckResult {
+    /// One for each of these statuses that a build of the update's ref can have reported.
+    pub fn of_similar(update: &Update, reports: &[Report]) -> Vec<Self> {
+        reports.iter().filter(|report| report.fits(&update.class) && !report.excludes(update)).map(Self::of).collect()
+    }
+
+    /// One status, without regard to the others of its run.
+    fn of(report: &Report) -> Self {
+        let is_workflow_run = matches!(report.origin.workflow_id(), Some((_, true)));
+        Self {
+            name: report.status.context.clone(),
+            workflow: recorded_name(&report.workflow().id),
+            path: report.origin.path.as_deref().map(recorded_name),
+            job: (!is_workflow_run).then(|| report.status.context.to_lowercase()),
+            is_run: is_run(report),
+            is_of_actions: report.ci_kind() == CiKind::Actions,
+            outcome: CheckOutcome::of(report),
+            since: report.status.created_at,
+            may_be_side_effect: false,
+        }
+    }
+}
+
+impl LabeledFacts {
+    /// `due` is as for [`judge`](crate::model::builds::judge). `ending` says why the update's build was dismissed.
+    pub fn results_of(&self, update: &Update, due: Due, ending: Option<Ending>) -> UpdateResults {
+        let statuses = self.statuses_of_checks(update);
+        let by_id: HashMap<i64, Dated<'_>> = statuses.iter().map(|one| (one.report.status.status_id, *one)).collect();
+        let mut current = Vec::from_iter(checks::current(&statuses).iter().map(|status| by_id[&status.status_id]));
+        current.sort_by_key(|dated| dated.report.status.status_id);
+
+        let all = self.facts.statuses.get(&update.target.commit_sha).map_or(&[][..], Vec::as_slice);
+        let mut checks = Vec::new();
+        for dated in &current {
+            let follows_failure = current.iter().any(|other| may_follow_failure(dated, other.report));
+            let may_be_side_effect =
+                is_job_of_run(dated.report) && (follows_failure || dated.report.status.is_cancelled());
+            let check = CheckResult { since: dated.started_at, may_be_side_effect, ..CheckResult::of(dated.report) };
+            if !check.outcome.is_owed() || !is_accepted_by_run(dated.report, all) {
+                checks.push(check);
+            }
+        }
+
+        let ending = ending.or(self.facts.exemption(update.target.event_id, self.policy.endpoint_id));
+        if !statuses.is_empty() || starts_workflows(update, ending) {
+            checks.extend(self.absent_checks(update, due));
+        }
+
+        let counted = self.statuses_of_head(update).into_iter().chain(statuses);
+        UpdateResults {
+            checks,
+            first_status_id: all.first().map(|report| report.status.status_id),
+            reported_at: counted.map(|dated| dated.report.status.created_at).max(),
+        }
+    }
+
+    /// In the order of their ids.
+    fn statuses_of_checks(&self, update: &Update) -> Vec<Dated<'_>> {
+        let mut statuses = self.build_of(update).map(|build| build.jobs).unwrap_or_default();
+        for label in self.labels(update) {
+            let report = label.dated.report;
+            let is_check = Reporter::of(report) == Reporter::CiServer && !report.is_incidental();
+            if label.is_own && label.role.counts() && is_check {
+                statuses.push(label.dated);
+            }
+        }
+        statuses.sort_by_key(|dated| dated.report.status.status_id);
+        statuses.dedup_by_key(|dated| dated.report.status.status_id);
+        statuses
+    }
+
+    fn absent_checks(&self, update: &Update, due: Due) -> Vec<CheckResult> {
+        let mut absent = Vec::new();
+        for (id, workflow) in self.absent(update, due).workflows {
+            if Some(workflow.last_run_at) <= self.retirements.of(&id, &workflow.name) {
+                continue;
+            }
+            // The path of its file stands for the id of a workflow that has never run.
+            let path = (workflow.last_run_at == Timestamp::MIN).then(|| id.clone());
+            absent.push(CheckResult {
+                name: workflow.name,
+                is_of_actions: path.is_some() || self.retirements.is_of_actions(&id),
+                workflow: id,
+                path,
+                job: None,
+                is_run: true,
+                outcome: CheckOutcome::Absent,
+                since: update.target.pushed_at,
+                may_be_side_effect: false,
+            });
+        }
+        absent
+    }
+}
+
+/// Whether an update that has no build should have got the workflows that its triggers and the record make due.
+fn starts_workflows(update: &Update, ending: Option<Ending>) -> bool {
+    let is_marked = matches!(update.skip, SkipRequest::Whole | SkipRequest::LastPush);
+    let is_by_workflow = !update.is_ordinary_push && !update.is_pusher_unknown && !update.may_be_combined;
+    let is_excused = ending.is_some_and(|ending| ending == Ending::UsuallyUnbuilt || !ending.is_unconfirmed());
+    !is_marked && !is_by_workflow && !is_excused
+}
+
+fn is_run(report: &Report) -> bool {
+    matches!(report.origin.workflow_id(), Some((_, true))) || report.origin.is_pipeline()
+}
+
+/// Of another CI server's plain statuses, it is unknown which belong to one run.
+fn is_job_of_run(report: &Report) -> bool {
+    let is_grouped = report.ci_kind() == CiKind::Actions || report.origin.suite_id.is_some();
+    is_grouped && !is_run(report)
+}
+
+/// GitLab dates a job from the creation of its pipeline, so there only the ends can be compared.
+fn may_follow_failure(job: &Dated<'_>, other: &Report) -> bool {
+    let own = job.report;
+    let has_own_start = own.ci_kind() == CiKind::Actions || own.origin.started_at.is_none();
+    let started_at = if has_own_start { job.started_at } else { own.status.created_at };
+
+    let is_peer = !is_run(other) && other.status.status_id != own.status.status_id;
+    is_peer
+        && other.status.has_failed()
+        && other.workflow().id == own.workflow().id
+        && other.status.created_at.duration_since(started_at) < TIME_ROUNDING
+}
+
+/// Whether the job's run has succeeded although the job has not: it may fail, or a rerun has replaced it. The glob
+/// need not select the run, so `all` are the statuses of the commit.
+fn is_accepted_by_run(job: &Report, all: &[Report]) -> bool {
+    let is_own_run = |run: &&Report| match (run.origin.workflow_id(), job.origin.workflow_id()) {
+        (Some((run_workflow, true)), Some((job_workflow, false))) => {
+            run_workflow == job_workflow
+                && run.origin.event == job.origin.event
+                && run.origin.branch == job.origin.branch
+        }
+        _ => run.origin.is_pipeline() && job.origin.suite_id.is_some() && run.origin.suite_id == job.origin.suite_id,
+    };
+    let runs = checks::current(&checks::dated(all.iter().filter(is_own_run)));
+    let has_succeeded_since = |run: &&CommitStatus| {
+        run.state == StatusState::Success && job.status.created_at.duration_since(run.created_at) <= TIME_ROUNDING
+    };
+    !is_run(job) && !runs.is_empty() && runs.iter().all(has_succeeded_since)
+}

@@ -1,0 +1,86 @@
+//! Why a commit that has passed is not sent, what releases it, and from when that opens an alert.
+
+use jiff::{SignedDuration, Timestamp};
+use uuid::Uuid;
+
+use crate::model::builds::{BuildPolicy, CheckOutcome, default_result_within_s};
+use crate::model::deployments::{DeploymentState, Readiness};
+
+/// One thing that the gate still needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hold {
+    pub reason: HoldReason,
+    /// The commit on which the proof is lacking.
+    pub commit: String,
+    /// When it opens an alert. `None` if another alert covers it.
+    pub deadline: Option<Timestamp>,
+}
+
+/// What a [`Hold`] lacks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum HoldReason {
+    /// A check has not succeeded on the earlier push with this event, nor since.
+    Owed { check: String, outcome: CheckOutcome, event_id: Uuid },
+    /// The statuses of an earlier push have not been read from the forge.
+    Unread,
+}
+
+impl Hold {
+    /// The decision about the candidate at the endpoint of `policy`.
+    pub fn readiness(&self, policy: &BuildPolicy, now: Timestamp) -> Readiness {
+        let state = match self.deadline {
+            None => DeploymentState::Held,
+            Some(deadline) if deadline <= now => DeploymentState::Stuck,
+            Some(_) if self.may_end_unaided() => DeploymentState::Waiting,
+            Some(_) => DeploymentState::Held,
+        };
+        let mut readiness = Readiness::new(state, self.describe(&policy.endpoint_name));
+        readiness.changes_at = self.deadline.filter(|&deadline| deadline > now);
+        readiness
+    }
+
+    /// Whether it can end although nobody acts.
+    pub(super) fn may_end_unaided(&self) -> bool {
+        match self.reason {
+            HoldReason::Owed { outcome, .. } => matches!(outcome, CheckOutcome::Running | CheckOutcome::Absent),
+            HoldReason::Unread => true,
+        }
+    }
+
+    fn describe(&self, endpoint: &str) -> String {
+        let commit = &self.commit;
+        match &self.reason {
+            HoldReason::Owed { check, outcome, event_id } => format!(
+                "\"{check}\" {} on the earlier commit {commit:.7}, and must succeed there or on a later push. \
+                 To deploy without it, run: surehook build dismiss --endpoint {endpoint} --event {event_id}",
+                describe_outcome(*outcome)
+            ),
+            HoldReason::Unread => {
+                format!("waits until the checks of the earlier commit {commit:.7} are read from the forge")
+            }
+        }
+    }
+}
+
+/// The time that is this many seconds later.
+pub(super) fn seconds_after(time: Timestamp, seconds: i32) -> Timestamp {
+    time.checked_add(SignedDuration::from_secs(seconds.into())).unwrap_or(Timestamp::MAX)
+}
+
+/// The time by which a check that started at this time should have ended. An endpoint can do without that deadline for
+/// its builds, but no hold may stay silent.
+pub(super) fn result_deadline(started_at: Timestamp, policy: &BuildPolicy) -> Timestamp {
+    let default_s = default_result_within_s(policy.expect_within_s);
+    seconds_after(started_at, policy.expect_result_within_s.unwrap_or(default_s))
+}
+
+fn describe_outcome(outcome: CheckOutcome) -> &'static str {
+    match outcome {
+        CheckOutcome::Succeeded => "has succeeded",
+        CheckOutcome::Skipped => "was skipped",
+        CheckOutcome::Running => "is still running",
+        CheckOutcome::Failed => "has failed",
+        CheckOutcome::Cancelled => "was cancelled",
+        CheckOutcome::Absent => "has not reported",
+    }
+}

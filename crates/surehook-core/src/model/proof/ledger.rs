@@ -1,0 +1,380 @@
+//! Remembers the checks that are *owed* on one ref: they were due on a push since the last one sent, and have succeeded
+//! neither there nor on a later push.
+//!
+//! For example, push A breaks `api/`, and its workflow fails. Push B changes only `web/`, and passes. B contains A, so
+//! it is held until that workflow succeeds.
+//!
+//! | A debt | Ends when |
+//! |---|---|
+//! | Any | The check succeeds on that push or a later one. A check that is skipped or absent pays nothing |
+//! | Any | Its push is sent, forced, dismissed, or no ancestor of the ref any more |
+//! | Of a job that has never succeeded, as with `if: failure()` | Another job of its run explains it |
+//! | Of a matrix that was cancelled before it had its jobs | One of those jobs succeeds |
+//! | Of a job or workflow that no longer reports | The CI's configuration has changed in a way that can remove it |
+//!
+//! The ledger outlives events and statuses. It keeps the latest pushes, whose statuses are read for each decision, and of
+//! the older ones only the newest debt of each check. So its size follows the number of checks, and not that of pushes.
+
+use std::collections::{BTreeMap, HashSet};
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::ci_change::{ChangedCiFile, CiChanges};
+use super::hold::{Hold, HoldReason, result_deadline, seconds_after};
+use crate::model::builds::{BuildPolicy, BuildTarget, CheckOutcome, CheckResult, UpdateResults};
+
+/// The latest pushes that a decision reads again. It also reads this many older ones that can still hold it.
+pub const PUSHES_READ_MAX: usize = 20;
+/// The most commits whose CI files are compared with those of the candidate.
+const COMPARED_MAX: usize = 100;
+/// Only checks whose names differ in each push reach this. The debts that remain still hold the ref.
+const PUSHES_MAX: usize = 1_000;
+/// Whoever can report statuses chooses the names. A check that is forgotten must succeed again.
+const CHECKS_MAX: usize = 2_000;
+
+/// The debts of one ref at one endpoint. It is stored, so names must not change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Ledger {
+    /// The number of the newest push that has been entered, or that needs no entry.
+    sequence: i64,
+    /// The commit that is known to contain the pushes before it.
+    head: String,
+    /// Oldest first.
+    pushes: Vec<Entry>,
+    /// By [`key`].
+    checks: BTreeMap<String, LastSeen>,
+}
+
+/// What is known about one push now.
+pub struct PushReading {
+    pub push: BuildTarget,
+    pub results: UpdateResults,
+    /// The time up to which its statuses are known. `None` unless they are read from a forge.
+    pub known_until: Option<Timestamp>,
+    /// Its build is missing, which has its own alert.
+    pub is_missing: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct Entry {
+    event_id: Uuid,
+    sequence: i64,
+    commit: String,
+    pushed_at: Timestamp,
+    /// The checks that did not succeed on this push. A later one may have paid for them.
+    debts: Vec<CheckResult>,
+    first_status_id: Option<i64>,
+    reported_at: Option<Timestamp>,
+    /// It had no check when its forge was read at this time, before its deadline.
+    unbuilt_as_of: Option<Timestamp>,
+    is_missing: bool,
+    /// It owes nothing, and can still pay for earlier pushes.
+    is_dismissed: bool,
+}
+
+/// The numbers of the last pushes for which a check has reported. 0 stands for an unknown earlier one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct LastSeen {
+    reported: i64,
+    succeeded: Option<i64>,
+}
+
+impl Ledger {
+    /// For a ref whose pushes up to this number owe nothing.
+    pub fn starting_after(sequence: i64) -> Self {
+        Self { sequence, ..Self::default() }
+    }
+
+    /// The pushes after this number have yet to be entered.
+    pub fn sequence(&self) -> i64 {
+        self.sequence
+    }
+
+    /// Notes that every push up to this number has been entered, or needs no entry.
+    pub fn advance_to(&mut self, sequence: i64) {
+        self.sequence = self.sequence.max(sequence);
+    }
+
+    /// Ends the debts of the pushes up to this number, which the hook has got or a person has forced, and those of the
+    /// dismissed events.
+    pub fn release(&mut self, sent_sequence: i64, dismissed: &[Uuid]) {
+        self.pushes.retain(|entry| entry.sequence > sent_sequence);
+        self.advance_to(sent_sequence);
+        for entry in self.pushes.iter_mut().filter(|entry| dismissed.contains(&entry.event_id)) {
+            entry.is_dismissed = true;
+            entry.debts.clear();
+            entry.unbuilt_as_of = None;
+        }
+    }
+
+    /// The commits of which it is unknown whether this head contains them.
+    pub fn commits_to_locate(&self, head: &BuildTarget) -> Vec<String> {
+        if self.head == head.commit_sha {
+            return Vec::new();
+        }
+        // A later push that needs no build stays, because it can still get one.
+        self.before(head.sequence).map(|entry| entry.commit.clone()).collect()
+    }
+
+    /// Removes the pushes of the `discarded` commits, which `head` does not contain, and takes back what they paid.
+    pub fn move_to(&mut self, head: &BuildTarget, discarded: &[String]) {
+        self.head.clone_from(&head.commit_sha);
+        let Some(first) = self.pushes.iter().position(|entry| discarded.contains(&entry.commit)) else { return };
+
+        // The pushes that remain pay again when they are next read.
+        let last_kept = self.pushes[..first].last().map_or(0, |entry| entry.sequence);
+        for seen in self.checks.values_mut().filter(|seen| seen.reported > last_kept) {
+            *seen = LastSeen { reported: 0, succeeded: seen.succeeded.map(|_| 0) };
+        }
+        self.pushes.retain(|entry| !discarded.contains(&entry.commit));
+    }
+
+    /// The events and commits of the pushes whose statuses can still change the decision.
+    pub fn watched(&self) -> Vec<(Uuid, String)> {
+        let (older, latest) = self.pushes.split_at(self.older_count());
+        let mut older = Vec::from_iter(older.iter().rev());
+        older.sort_by_key(|entry| (!self.is_unread(entry), entry.debts.is_empty()));
+        let watched = older.into_iter().take(PUSHES_READ_MAX).chain(latest);
+        watched.map(|entry| (entry.event_id, entry.commit.clone())).collect()
+    }
+
+    /// Enters these pushes, or replaces what it knows about them.
+    pub fn enter(&mut self, readings: Vec<PushReading>, policy: &BuildPolicy) {
+        for reading in readings {
+            self.note_results(reading.push.sequence, &reading.results.checks);
+
+            let position = self.pushes.binary_search_by_key(&reading.push.sequence, |entry| entry.sequence);
+            let position = position.unwrap_or_else(|position| {
+                self.pushes.insert(position, Entry::new(&reading.push));
+                position
+            });
+            self.pushes[position].update(reading, policy);
+        }
+        self.condense();
+    }
+
+    /// Whether a debt depends on a job ever having succeeded, which [`Self::note_history`] may show.
+    pub fn needs_history(&self) -> bool {
+        let mut debts = self.pushes.iter().flat_map(|entry| &entry.debts);
+        debts.any(|debt| debt.may_be_side_effect && self.last_success(debt).is_none())
+    }
+
+    /// Notes which jobs have succeeded on any commit. That pays nothing.
+    pub fn note_history(&mut self, results: &[CheckResult]) {
+        self.note_results(0, results);
+    }
+
+    /// The newest commits before the candidate with this number that have a debt. [`Self::hold`] needs their changes.
+    pub fn owing_before(&self, candidate: i64) -> Vec<String> {
+        let owing = self.before(candidate).rev().filter(|entry| self.unpaid(entry).next().is_some());
+        owing.take(COMPARED_MAX).map(|entry| entry.commit.clone()).collect()
+    }
+
+    /// The commits before the candidate that must be read from the forge before it is sent.
+    pub fn unread_before(&self, candidate: i64) -> Vec<String> {
+        let unread = self.before(candidate).rev().filter(|entry| self.is_unread(entry));
+        unread.take(PUSHES_READ_MAX).map(|entry| entry.commit.clone()).collect()
+    }
+
+    /// What holds the candidate with this number, whose own build has passed. Of several debts, it names the newest
+    /// one that needs a person.
+    pub fn hold(&self, candidate: i64, changes: &CiChanges, policy: &BuildPolicy) -> Option<Hold> {
+        let own = self.pushes.iter().find(|entry| entry.sequence == candidate);
+        let passed_at = own.map_or(Timestamp::UNIX_EPOCH, Entry::last_news_at);
+        let grace_ends_at = seconds_after(passed_at, policy.within_s());
+        let glob = policy.glob();
+        // The candidate has passed with these, so no later push would pay for them either.
+        let tolerated = own.map_or(&[][..], |entry| &entry.debts);
+        let is_tolerated =
+            |debt: &CheckResult| tolerated.iter().any(|own| own.outcome == debt.outcome && key(own) == key(debt));
+
+        let mut holds = Vec::new();
+        for entry in self.before(candidate).rev() {
+            let changed = changes.get(&entry.commit).map_or(&[][..], Vec::as_slice);
+            for debt in self.unpaid(entry) {
+                let is_selected = debt.outcome == CheckOutcome::Absent || glob.matches(&debt.name);
+                if is_selected && !is_tolerated(debt) && !self.is_removed(debt, (entry.sequence, candidate), changed) {
+                    holds.push(entry.hold_for(debt, grace_ends_at, policy));
+                }
+            }
+            if self.is_unread(entry) {
+                let commit = entry.commit.clone();
+                holds.push(Hold { reason: HoldReason::Unread, commit, deadline: Some(grace_ends_at) });
+            }
+        }
+
+        // An alert must not wait for a debt that is less urgent, or that another alert covers.
+        let deadline = holds.iter().filter_map(|hold| hold.deadline).min();
+        let first = holds.into_iter().min_by_key(|hold| (hold.deadline.is_none(), hold.may_end_unaided()))?;
+        Some(Hold { deadline, ..first })
+    }
+
+    fn before(&self, sequence: i64) -> impl DoubleEndedIterator<Item = &Entry> {
+        self.pushes.iter().filter(move |entry| entry.sequence < sequence)
+    }
+
+    /// The number of entries before the latest ones.
+    fn older_count(&self) -> usize {
+        self.pushes.len().saturating_sub(PUSHES_READ_MAX)
+    }
+
+    /// Whether its build may have started between the last read of its forge and the newest push's result.
+    fn is_unread(&self, entry: &Entry) -> bool {
+        let newest = self.pushes.iter().rev().find_map(|entry| entry.reported_at);
+        entry.unbuilt_as_of.is_some_and(|read_at| Some(read_at) < newest)
+    }
+
+    fn note_results(&mut self, sequence: i64, results: &[CheckResult]) {
+        let mut note = |key: String, has_succeeded: bool| {
+            let seen = self.checks.entry(key).or_default();
+            seen.reported = seen.reported.max(sequence);
+            if has_succeeded {
+                seen.succeeded = seen.succeeded.max(Some(sequence));
+            }
+        };
+
+        let owing = results.iter().filter(|result| result.outcome.is_owed());
+        let owing_workflows: HashSet<&String> = owing.map(|result| &result.workflow).collect();
+        for result in results.iter().filter(|result| result.outcome != CheckOutcome::Absent) {
+            let has_succeeded = result.outcome == CheckOutcome::Succeeded;
+            if result.job.is_some() {
+                note(key(result), has_succeeded);
+            }
+            if has_succeeded && !owing_workflows.contains(&result.workflow) {
+                for id in result.path.iter().chain([&result.workflow]) {
+                    note(id.clone(), true);
+                }
+            }
+        }
+
+        if self.checks.len() > CHECKS_MAX {
+            let mut by_age = Vec::from_iter(std::mem::take(&mut self.checks));
+            by_age.sort_by_key(|(_, seen)| seen.reported);
+            self.checks = by_age.into_iter().rev().take(CHECKS_MAX).collect();
+        }
+    }
+
+    /// Keeps, of the older pushes, only the newest unpaid debt of each check.
+    fn condense(&mut self) {
+        let older_count = self.older_count();
+        let mut newer_debts = HashSet::new();
+        let mut kept = Vec::new();
+        for entry in self.pushes[..older_count].iter().rev() {
+            let debts = Vec::from_iter(self.unpaid(entry).filter(|debt| newer_debts.insert(key(debt))).cloned());
+            if !debts.is_empty() || entry.unbuilt_as_of.is_some() {
+                kept.push(Entry { debts, ..entry.clone() });
+            }
+        }
+        kept.truncate(PUSHES_MAX);
+        self.pushes.splice(..older_count, kept.into_iter().rev());
+    }
+
+    fn unpaid<'a>(&'a self, entry: &'a Entry) -> impl Iterator<Item = &'a CheckResult> {
+        entry.debts.iter().filter(move |debt| {
+            self.last_success(debt) <= Some(entry.sequence)
+                && !self.is_side_effect(debt, entry)
+                && !self.has_expanded(debt, entry.sequence)
+        })
+    }
+
+    fn last_success(&self, check: &CheckResult) -> Option<i64> {
+        self.checks.get(&key(check))?.succeeded
+    }
+
+    /// Whether it is a job that may never run in a good build, beside another job of its run that does.
+    fn is_side_effect(&self, debt: &CheckResult, entry: &Entry) -> bool {
+        let is_doubtful = |job: &CheckResult| job.may_be_side_effect && self.last_success(job).is_none();
+        let is_cause = |other: &CheckResult| other.workflow == debt.workflow && !other.is_run && !is_doubtful(other);
+        is_doubtful(debt) && entry.debts.iter().any(is_cause)
+    }
+
+    /// A matrix that is cancelled before it has its jobs reports as `test`, or as `test (${{ matrix.os }})`. Its
+    /// jobs are later named like `test (linux)`.
+    fn has_expanded(&self, debt: &CheckResult, sequence: i64) -> bool {
+        if debt.outcome != CheckOutcome::Cancelled || debt.is_run || self.last_success(debt).is_some() {
+            return false;
+        }
+        let own = key(debt);
+        let start = own.split_once("${{").map_or_else(|| format!("{own} ("), |(start, _)| start.to_owned());
+        let mut jobs = self.checks.range(start.clone()..).take_while(|(key, _)| key.starts_with(&start));
+        jobs.any(|(_, seen)| seen.succeeded > Some(sequence))
+    }
+
+    /// Whether the check of the push `owing` has ceased to exist by the push `candidate`.
+    fn is_removed(&self, debt: &CheckResult, (owing, candidate): (i64, i64), changed: &[ChangedCiFile]) -> bool {
+        let seen = |key: &str| self.checks.get(key).copied().unwrap_or_default();
+        let reported = seen(&key(debt)).reported;
+        let may_be_edited = changed.iter().any(|file| file.may_define(debt));
+        if !debt.is_of_actions {
+            return may_be_edited && reported < candidate;
+        }
+
+        // A filter can keep a whole workflow from starting, so only a run shows which jobs it has.
+        let has_passed_without = seen(&debt.workflow).succeeded > Some(owing.max(reported));
+        (may_be_edited && has_passed_without) || changed.iter().any(|file| file.removes_workflow_of(debt))
+    }
+}
+
+impl Entry {
+    fn new(push: &BuildTarget) -> Self {
+        let BuildTarget { event_id, sequence, pushed_at, .. } = *push;
+        Self { event_id, sequence, pushed_at, commit: push.commit_sha.clone(), ..Self::default() }
+    }
+
+    fn update(&mut self, reading: PushReading, policy: &BuildPolicy) {
+        let UpdateResults { checks, first_status_id, reported_at } = reading.results;
+        self.reported_at = reported_at.or(self.reported_at);
+        self.is_missing = reading.is_missing;
+        if self.is_dismissed {
+            return;
+        }
+
+        // Once its statuses expire, the lack of one proves nothing, and only those that remain count.
+        if self.first_status_id.is_some() && first_status_id != self.first_status_id {
+            for check in checks.into_iter().filter(|check| check.outcome != CheckOutcome::Absent) {
+                if check.outcome != CheckOutcome::Skipped {
+                    self.debts.retain(|debt| key(debt) != key(&check));
+                }
+                if check.outcome.is_owed() {
+                    self.debts.push(check);
+                }
+            }
+            return;
+        }
+
+        let is_unbuilt = checks.iter().all(|check| check.outcome == CheckOutcome::Absent);
+        let starts_by = seconds_after(self.pushed_at, policy.within_s());
+        let read_at = reading.known_until.map(|time| time.max(self.unbuilt_as_of.unwrap_or_default()));
+        self.unbuilt_as_of = read_at.filter(|&read_at| is_unbuilt && read_at < starts_by);
+
+        self.first_status_id = first_status_id;
+        self.debts = checks.into_iter().filter(|check| check.outcome.is_owed()).collect();
+    }
+
+    fn last_news_at(&self) -> Timestamp {
+        self.pushed_at.max(self.reported_at.unwrap_or_default())
+    }
+
+    fn hold_for(&self, debt: &CheckResult, grace_ends_at: Timestamp, policy: &BuildPolicy) -> Hold {
+        let deadline = match debt.outcome {
+            CheckOutcome::Running | CheckOutcome::Absent if self.is_missing => None,
+            CheckOutcome::Running => Some(result_deadline(debt.since, policy)),
+            _ => Some(grace_ends_at),
+        };
+        let reason = HoldReason::Owed { check: debt.name.clone(), outcome: debt.outcome, event_id: self.event_id };
+        Hold { reason, commit: self.commit.clone(), deadline }
+    }
+}
+
+/// The id of a whole workflow, or that id and a job. No context has a line break.
+fn key(check: &CheckResult) -> String {
+    match &check.job {
+        Some(job) => format!("{}\n{job}", check.workflow),
+        None => check.workflow.clone(),
+    }
+}

@@ -1,0 +1,19 @@
+//! Decides what a deployment needs beyond a build that has passed. Pure.
+//!
+//! The rules about builds were made for paging, where a doubt should stay quiet. A deployment needs proof:
+//!
+//! | Module | Requirement |
+//! |---|---|
+//! | `ledger` | Every check that was due on a push since the last one sent has succeeded there, or on a later push |
+//!
+//! Each yields a [`Hold`], which `hold` turns into a state and words. `ci_change` says when a check no longer exists.
+
+mod ci_change;
+mod hold;
+mod ledger;
+#[cfg(test)]
+mod tests;
+
+pub use self::ci_change::{ChangedCiFile, CiChanges};
+pub use self::hold::{Hold, HoldReason};
+pub use self::ledger::{Ledger, PUSHES_READ_MAX, PushReading};

@@ -1,0 +1,313 @@
+//! Owed checks. The pushes of a branch are named `a`, `b` and so on, and are 100 seconds apart.
+
+use super::{at, policy, push, statuses, workflow_path};
+use crate::model::builds::{
+    BuildFacts, BuildPolicy, CiFile, Due, Report, SkipRequest, Update, UsualBuilds, status::Trigger,
+};
+use crate::model::deployments::DeploymentState::{Held, Stuck, Waiting};
+use crate::model::proof::{ChangedCiFile, CiChanges, Hold, HoldReason, Ledger, PUSHES_READ_MAX, PushReading};
+
+const API_FAILS: &str = "API>api=failed; API>=failed";
+const API_PASSES: &str = "API>api=ok; API>=ok";
+const WEB_PASSES: &str = "Web>web=ok; Web>=ok";
+const SENT: &str = "sent";
+
+struct Pushed {
+    update: Update,
+    reports: Vec<Report>,
+    due: Due,
+    read_at_s: Option<i64>,
+    is_missing: bool,
+}
+
+/// Decides as the server does: each decision reads only the new pushes and those that the ledger watches.
+struct Branch {
+    policy: BuildPolicy,
+    ledger: Ledger,
+    pushes: Vec<Pushed>,
+    changed_files: Vec<ChangedCiFile>,
+}
+
+impl Branch {
+    fn new(builds: &[&str]) -> Self {
+        let (ledger, pushes, changed_files) = Default::default();
+        let mut branch = Self { policy: policy("*"), ledger, pushes, changed_files };
+        for build in builds {
+            branch.push(build);
+        }
+        branch
+    }
+
+    fn push(&mut self, build: &str) -> &mut Pushed {
+        let index = self.pushes.len() as i64;
+        let commit = u8::try_from(index).ok().filter(|index| *index < 26).map(|index| char::from(b'a' + index));
+        let commit = commit.map_or(index.to_string(), String::from);
+        let (update, reports) = (push(index + 1, &commit, 100 * index), statuses(build, &commit, 100 * index));
+        self.pushes.push(Pushed { update, reports, due: Due::default(), read_at_s: None, is_missing: false });
+        self.pushes.last_mut().unwrap()
+    }
+
+    fn rerun(&mut self, index: usize, build: &str) {
+        let commit = self.pushes[index].update.target.commit_sha.clone();
+        self.pushes[index].reports.extend(statuses(build, &commit, 100_000));
+    }
+
+    fn hold(&mut self) -> Option<Hold> {
+        let watched = self.ledger.watched();
+        let mut readings = Vec::new();
+        for Pushed { update, reports, due, read_at_s, is_missing } in &self.pushes {
+            let push = update.target.clone();
+            if push.sequence > self.ledger.sequence() || watched.iter().any(|(id, _)| *id == push.event_id) {
+                let facts = BuildFacts::of_update(update.clone(), reports.clone());
+                let results =
+                    facts.label(self.policy.clone(), &UsualBuilds::default()).results_of(update, due.clone(), None);
+                readings.push(PushReading { push, results, known_until: read_at_s.map(at), is_missing: *is_missing });
+            }
+        }
+        let head = self.pushes.len() as i64;
+        self.ledger.enter(readings, &self.policy);
+        self.ledger.advance_to(head);
+        self.ledger = serde_json::from_value(serde_json::json!(self.ledger)).unwrap();
+
+        let owing = self.ledger.owing_before(head).into_iter();
+        let changes: CiChanges = owing.map(|commit| (commit, self.changed_files.clone())).collect();
+        self.ledger.hold(head, &changes, &self.policy)
+    }
+
+    fn verdict(&mut self) -> String {
+        match self.hold() {
+            None => SENT.into(),
+            Some(Hold { reason: HoldReason::Owed { check, outcome, .. }, commit, .. }) => {
+                format!("{check} {outcome:?} on {commit}")
+            }
+            Some(Hold { reason, commit, .. }) => format!("{reason:?} {commit}"),
+        }
+    }
+}
+
+#[test]
+fn a_check_is_owed_until_it_succeeds() {
+    let rows: &[(&[&str], &str)] = &[
+        (&[API_FAILS, WEB_PASSES], "api Failed on a"),
+        (&[API_FAILS, WEB_PASSES, WEB_PASSES], "api Failed on a"),
+        (&[API_FAILS, API_FAILS, WEB_PASSES], "api Failed on b"),
+        (&[API_PASSES, API_FAILS, WEB_PASSES], "api Failed on b"),
+        (&["API>api=running; API>=running", WEB_PASSES], "api Running on a"),
+        (&["API>api=cancelled; API>=cancelled", WEB_PASSES], "api Cancelled on a"),
+        (&["API>=cancelled", WEB_PASSES], "API Cancelled on a"),
+        (&["API>api=running; Docs>docs=failed", WEB_PASSES], "docs Failed on a"),
+        (&["ci/api=failed", "ci/web=ok"], "ci/api Failed on a"),
+        (&["ci/web=ok; tests=failed", "ci/web=ok"], "tests Failed on a"),
+        // These are paid, or were never owed.
+        (&[API_FAILS, API_PASSES], SENT),
+        (&[API_FAILS, API_PASSES, WEB_PASSES], SENT),
+        (&[API_FAILS, "API>api=ok; API>=ok; Web>web=failed", WEB_PASSES], SENT),
+        (&["API>api=running", API_PASSES], SENT),
+        (&["ci/api=failed", "CI/API=ok"], SENT),
+        (&[API_PASSES, WEB_PASSES], SENT),
+        (&["", WEB_PASSES], SENT),
+        (&["CI>api=skipped; CI>web=failed; CI>=failed", "CI>api=skipped; CI>web=ok; CI>=ok"], SENT),
+        // Not running pays nothing, and neither does another workflow's job with the same name.
+        (&["CI>api=failed; CI>=failed", "CI>api=skipped; CI>web=ok; CI>=ok"], "api Failed on a"),
+        (&["CI>test (api)=failed; CI>=failed", "CI>test (web)=ok; CI>=ok"], "test (api) Failed on a"),
+        (&["API>test=failed", "Web>test=ok"], "test Failed on a"),
+        (&["API>=cancelled", "API>api=skipped; API>=skipped; Web>web=ok"], "API Cancelled on a"),
+        // Bots, previews and allowed failures.
+        (&["ci/web=ok; codecov/patch=failed; Vercel=failed; renovate/stability-days=running", "ci/web=ok"], SENT),
+        (&["CI>canary=failed; CI>test=ok; CI>=ok", WEB_PASSES], SENT),
+    ];
+    for (builds, expected) in rows {
+        assert_eq!(Branch::new(builds).verdict(), *expected, "{builds:?}");
+
+        // The result does not depend on when the decisions are made.
+        let mut branch = Branch::new(&[]);
+        for build in *builds {
+            branch.hold();
+            branch.push(build);
+        }
+        assert_eq!(branch.verdict(), *expected, "one at a time: {builds:?}");
+    }
+}
+
+#[test]
+fn a_job_that_has_never_succeeded_owes_only_if_no_other_job_explains_it() {
+    let fixed = "CI>test=ok; CI>notify=skipped; CI>=ok";
+    let matrix = "CI>test (linux)=ok; CI>=ok";
+    let rows: &[(&[&str], &str)] = &[
+        (&["CI>test=failed; CI>+notify=failed; CI>=failed", fixed], SENT),
+        (&["CI>test=cancelled; CI>notify=cancelled; CI>=cancelled", fixed], SENT),
+        (&["CI>test=failed; CI>+notify=failed; CI>=failed", WEB_PASSES], "test Failed on a"),
+        (&["CI>test=ok; CI>+notify=failed; CI>=failed", fixed], "notify Failed on a"),
+        (&["CI>notify=ok", "CI>test=failed; CI>+notify=failed; CI>=failed", fixed], "notify Failed on b"),
+        // It ran beside the other job, so it has failed by itself.
+        (&["CI>test=failed; CI>notify=failed; CI>=failed", fixed], "notify Failed on a"),
+        (&["ci/circleci: a=cancelled; ci/circleci: b=cancelled", "ci/circleci: a=ok"], "ci/circleci: b Cancelled on a"),
+        (&["CI>test=cancelled; CI>notify=cancelled", WEB_PASSES], "test Cancelled on a"),
+        (&["CI>setup=ok; CI>test (${{ matrix.os }})=cancelled; CI>=cancelled", matrix], SENT),
+        (&["CI>setup=ok; CI>test=cancelled; CI>=cancelled", matrix], SENT),
+        (&["CI>setup=ok; CI>test (api)=cancelled; CI>=cancelled", matrix], "test (api) Cancelled on a"),
+    ];
+    for (builds, expected) in rows {
+        assert_eq!(Branch::new(builds).verdict(), *expected, "{builds:?}");
+    }
+}
+
+#[test]
+fn only_the_latest_attempt_of_the_push_itself_counts() {
+    for (first, rerun, expected) in [
+        (API_FAILS, API_PASSES, SENT),
+        (API_FAILS, "API>api=running; API>=running", "api Running on a"),
+        (API_PASSES, API_FAILS, "api Failed on a"),
+        ("API>old=failed; API>=failed", API_PASSES, SENT),
+    ] {
+        let mut branch = Branch::new(&[first, WEB_PASSES]);
+        branch.hold();
+        branch.rerun(0, rerun);
+        assert_eq!(branch.verdict(), expected, "{first}, then {rerun}");
+    }
+
+    for (trigger, name) in [(Trigger::PullRequest, "topic"), (Trigger::Push, "topic"), (Trigger::Unrelated, "main")] {
+        let mut branch = Branch::new(&[API_FAILS, WEB_PASSES]);
+        for report in &mut branch.pushes[0].reports {
+            report.origin.trigger = Some(trigger);
+            report.origin.branch = Some(name.into());
+        }
+        assert_eq!(branch.verdict(), SENT, "{trigger:?} of {name}");
+    }
+}
+
+#[test]
+fn the_glob_selects_the_debts() {
+    let mut branch = Branch::new(&[API_FAILS, WEB_PASSES]);
+    assert_eq!(branch.verdict(), "api Failed on a");
+    branch.policy = policy("web*");
+    assert_eq!(branch.verdict(), SENT);
+    branch.policy = policy("{api,web}");
+    assert_eq!(branch.verdict(), "api Failed on a");
+}
+
+#[test]
+fn a_workflow_that_was_due_and_never_started_is_owed() {
+    let lost = |change: fn(&mut Update)| {
+        let mut branch = Branch::new(&["", WEB_PASSES]);
+        branch.pushes[0].due.add_workflow("workflow API", "API", at(-100));
+        change(&mut branch.pushes[0].update);
+        branch
+    };
+    assert_eq!(lost(|update| update.skip = SkipRequest::Whole).verdict(), SENT);
+    assert_eq!(lost(|update| update.is_ordinary_push = false).verdict(), SENT);
+
+    let mut branch = lost(|_| {});
+    assert_eq!(branch.verdict(), "API Absent on a");
+    branch.push(API_PASSES);
+    assert_eq!(branch.verdict(), SENT);
+}
+
+#[test]
+fn an_absence_pays_only_if_a_change_of_the_configuration_can_explain_it() {
+    let named = |name: &str| CiFile::Workflow(vec![name.into()]);
+    let file = |name: &str, after| ChangedCiFile { path: workflow_path(name), before: named(name), after };
+    let edited = |name: &str| file(name, Some(named(name)));
+    let other =
+        || ChangedCiFile { path: ".drone.yml".into(), before: CiFile::OtherServer, after: Some(CiFile::OtherServer) };
+    let renamed = "API>unit=ok; API>=ok";
+    let (gitea_fails, gitea_web) = ("API / api (push)=failed", "Web / web (push)=ok");
+
+    for (builds, changed, is_sent) in [
+        ([API_FAILS, renamed], vec![], false),
+        ([API_FAILS, renamed], vec![edited("API")], true),
+        ([API_FAILS, renamed], vec![edited("Web")], false),
+        ([API_FAILS, "API>api=skipped; API>unit=ok; API>=ok"], vec![edited("API")], false),
+        ([API_FAILS, WEB_PASSES], vec![edited("API")], false),
+        ([API_FAILS, WEB_PASSES], vec![file("API", None)], true),
+        ([API_FAILS, WEB_PASSES], vec![file("Docs", None), other()], false),
+        ([gitea_fails, gitea_web], vec![edited("API")], false),
+        ([gitea_fails, gitea_web], vec![file("API", Some(named("Backend")))], true),
+        ([gitea_fails, gitea_web], vec![file("Docs", None)], false),
+        (["ci/api=failed", "ci/unit=ok"], vec![other()], true),
+        (["ci/api=failed", "ci/unit=ok"], vec![edited("API")], false),
+    ] {
+        let mut branch = Branch::new(&builds);
+        branch.changed_files.clone_from(&changed);
+        assert_eq!(branch.verdict() == SENT, is_sent, "{builds:?} with {changed:?}");
+    }
+}
+
+#[test]
+fn a_dismissal_releases_one_push_and_a_request_also_those_before_it() {
+    let builds = [API_FAILS, "Docs>docs=failed", "Lint>lint=failed", WEB_PASSES];
+    let after_release = |sent_sequence, dismissed: &[usize]| {
+        let mut branch = Branch::new(&builds);
+        branch.hold();
+        let event_ids = Vec::from_iter(dismissed.iter().map(|&index| branch.pushes[index].update.target.event_id));
+        branch.ledger.release(sent_sequence, &event_ids);
+        branch.hold();
+        branch.verdict()
+    };
+    assert_eq!(after_release(0, &[2]), "docs Failed on b");
+    assert_eq!(after_release(0, &[1, 2]), "api Failed on a");
+    assert_eq!(after_release(2, &[]), "lint Failed on c");
+    assert_eq!(after_release(2, &[2]), SENT);
+}
+
+#[test]
+fn a_discarded_push_neither_owes_nor_pays() {
+    for (builds, expected) in [
+        ([API_PASSES, API_FAILS, "Docs>docs=failed"], SENT),
+        ([API_FAILS, API_PASSES, "Docs>docs=failed"], "api Failed on a"),
+    ] {
+        let mut branch = Branch::new(&builds);
+        branch.hold();
+        branch.push(WEB_PASSES);
+        branch.ledger.move_to(&branch.pushes[3].update.target, &["b".into(), "c".into()]);
+        assert_eq!(branch.verdict(), expected, "{builds:?}");
+    }
+}
+
+#[test]
+fn a_debt_outlives_its_statuses_and_any_number_of_pushes() {
+    let mut branch = Branch::new(&[API_FAILS]);
+    branch.hold();
+    branch.pushes[0].reports.clear();
+
+    let mut sizes = Vec::new();
+    for _ in 0..10 * PUSHES_READ_MAX {
+        branch.push("Lint>lint=failed");
+        branch.hold();
+        sizes.push(serde_json::json!(branch.ledger)["pushes"].as_array().unwrap().len());
+    }
+    assert_eq!(sizes.iter().max(), Some(&(PUSHES_READ_MAX + 2)));
+
+    branch.push("Lint>lint=ok");
+    assert_eq!(branch.verdict(), "api Failed on a");
+    branch.rerun(0, API_PASSES);
+    assert_eq!(branch.verdict(), SENT);
+}
+
+#[test]
+fn an_earlier_push_without_a_status_is_read_after_the_candidate_has_passed() {
+    for (build, read_at_s, expected) in [("", 119, "Unread a"), ("", 120, SENT), (API_PASSES, 30, SENT)] {
+        let mut branch = Branch::new(&[build, WEB_PASSES]);
+        branch.pushes[0].read_at_s = Some(read_at_s);
+        assert_eq!(branch.verdict(), expected, "{build} at {read_at_s}");
+    }
+}
+
+#[test]
+fn a_hold_alerts_after_its_deadline_unless_the_missing_build_does() {
+    // The candidate's last status is at 120, and the earlier job has started at 1.
+    for (build, is_missing, states) in [
+        (API_FAILS, false, [Held, Stuck, Stuck]),
+        ("API>api=running", false, [Waiting, Waiting, Stuck]),
+        ("API>api=running", true, [Held, Held, Held]),
+    ] {
+        let mut branch = Branch::new(&[build, WEB_PASSES]);
+        branch.pushes[0].is_missing = is_missing;
+        let hold = branch.hold().unwrap();
+        assert_eq!(
+            [419, 420, 3601].map(|seconds| hold.readiness(&branch.policy, at(seconds)).state),
+            states,
+            "{build}"
+        );
+    }
+}

@@ -1,0 +1,93 @@
+//! The rules of `docs/reference/deployments.md` about what a passed commit still needs.
+
+mod debts;
+
+use jiff::{SignedDuration, Timestamp};
+use surehook_outbox::model::send_mode::SendMode;
+use uuid::Uuid;
+
+use crate::model::builds::status::{CommitStatus, StatusOrigin, StatusState, Trigger};
+use crate::model::builds::{BuildPolicy, BuildTarget, ExpectedBuilds, Report, Update, UpdateClass, UpdateKind};
+
+fn at(seconds: i64) -> Timestamp {
+    Timestamp::UNIX_EPOCH + SignedDuration::from_hours(24) + SignedDuration::from_secs(seconds)
+}
+
+/// The defaults of `--send if-passed`, with this glob.
+fn policy(glob: &str) -> BuildPolicy {
+    BuildPolicy {
+        endpoint_id: Uuid::from_u128(1),
+        endpoint_name: "prod".into(),
+        send: SendMode::IfPassed,
+        expect_status: Some(glob.into()),
+        expect_builds: ExpectedBuilds::Usual,
+        ..BuildPolicy::default()
+    }
+}
+
+fn main() -> UpdateClass {
+    UpdateClass::DefaultBranch("main".into())
+}
+
+/// A person's fast-forward of `main`.
+fn push(sequence: i64, commit: &str, seconds: i64) -> Update {
+    let target = BuildTarget {
+        event_id: Uuid::from_u64_pair(0, sequence.unsigned_abs()),
+        repository_id: Uuid::nil(),
+        ref_name: "refs/heads/main".into(),
+        after_sha: commit.into(),
+        commit_sha: commit.into(),
+        sequence,
+        pushed_at: at(seconds),
+    };
+    Update { kind: UpdateKind::Advance, class: main(), is_ordinary_push: true, ..Update::of_target(target) }
+}
+
+/// Reads statuses such as `ci/test=ok; CI>test=failed; CI>=failed`, which are ten seconds apart.
+///
+/// `CI>test` is a job of GitHub's workflow `CI`, and `CI>` is its run. The jobs of a run start together, but one that
+/// is written `CI>+test` starts when the status before it has ended.
+fn statuses(text: &str, commit: &str, from_s: i64) -> Vec<Report> {
+    let mut reports = Vec::new();
+    for (index, item) in (1..).zip(text.split("; ").filter(|item| !item.is_empty())) {
+        let (name, word) = item.rsplit_once('=').unwrap();
+        let seconds = from_s + 10 * index;
+        let state = match word {
+            "ok" | "skipped" => StatusState::Success,
+            "running" => StatusState::Pending,
+            "failed" => StatusState::Failure,
+            "cancelled" => StatusState::Error,
+            _ => panic!("unknown state {word}"),
+        };
+
+        let mut context = name;
+        let mut origin = StatusOrigin { is_skipped: word == "skipped", ..StatusOrigin::default() };
+        if let Some((workflow, job)) = name.split_once('>') {
+            context = if job.is_empty() { workflow } else { job.trim_start_matches('+') };
+            let kind = if job.is_empty() { "run of workflow" } else { "workflow" };
+            origin.source = format!("{kind} {workflow} for a ref");
+            origin.path = Some(workflow_path(workflow));
+            origin.trigger = Some(Trigger::Push);
+            origin.event = Some("push".into());
+            origin.branch = Some("main".into());
+            origin.started_at = Some(at(if job.starts_with('+') { seconds - 5 } else { from_s + 1 }));
+        }
+
+        let status = CommitStatus {
+            status_id: seconds,
+            sha: commit.into(),
+            state,
+            context: context.into(),
+            description: Some(word.into()),
+            target_url: Some(format!("https://ci.example.com/{seconds}")),
+            creator: "ci".into(),
+            created_at: at(seconds),
+        };
+        reports.push(Report { status, origin });
+    }
+    reports
+}
+
+fn workflow_path(name: &str) -> String {
+    format!(".github/workflows/{name}.yml")
+}
