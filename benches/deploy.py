@@ -73,7 +73,8 @@ class Pipeline:
 
 def add_endpoint(server: Servers, name: str, repository: str, receiver: str) -> None:
     target = [f"--repo={repository}", "--branch=main", f"--url={receiver}/{name}", "--allow-private"]
-    server.surehook("endpoint", "add", name, *target, "--send=if-passed", "--expect-status=ci/*")
+    gate = ["--send=if-passed", "--expect-status=ci/*", "--require-status=ci/test"]
+    server.surehook("endpoint", "add", name, *target, *gate)
 
 
 def hosted(server: Servers, receiver: str, commits: int) -> Pipeline:

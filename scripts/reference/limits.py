@@ -233,6 +233,7 @@ def names_and_settings() -> Rows:
         ("Patterns per filter", count("app/endpoints/patch.rs:PATTERNS_MAX")),
         ("Filter pattern", size("core/model/endpoints/filter/pattern.rs:PATTERN_BYTES_MAX")),
         ("Expected status glob", count(literal(policy, "glob.chars().count() > "), "characters")),
+        ("Required statuses", count(f"{policy}:REQUIRED_STATUSES_MAX")),
         ("Build deadline", f"{seconds(deadline)} ({deadline // 86_400} days)"),
         ("Remote token", size("app/forges/remotes/requests.rs:TOKEN_BYTES_MAX")),
         ("Remote key, known hosts or CA certificates", size("app/forges/remotes/requests.rs:FILE_BYTES_MAX")),

@@ -33,7 +33,12 @@ from harness.work import (
 
 pytestmark = pytest.mark.deployments
 
-IF_PASSED = ["--send=if-passed", "--expect-status=buildbot/*", f"--expect-within={teams.DEADLINE_S}s"]
+IF_PASSED = [
+    "--send=if-passed",
+    "--expect-status=buildbot/*",
+    f"--require-status={PUSH}",
+    f"--expect-within={teams.DEADLINE_S}s",
+]
 # A workflow is due if it ran for this many updates.
 REGULAR_RUNS = 20
 

@@ -88,6 +88,24 @@ REVOKE EXECUTE ON FUNCTION surehook_restart_deployments FROM PUBLIC;
 COMMENT ON FUNCTION surehook_restart_deployments IS
     'Internal. Ends the deployments of an endpoint whose send has changed, so that nothing old is released.';
 
+-- A worker sends whatever is cleared, so a decision that has ignored the required statuses must not say so.
+CREATE OR REPLACE FUNCTION surehook_refuse_unproven_decision()
+RETURNS trigger
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    IF EXISTS (SELECT FROM endpoints
+                WHERE endpoint_id = NEW.endpoint_id AND send = 'if-passed' AND require_status <> '{}') THEN
+        NEW.state := CASE WHEN NEW.event_id = NEW.sent_event_id THEN 'held' ELSE 'stuck' END;
+        NEW.detail := 'the repository''s server cannot check --require-status until it is upgraded to 0.13.0';
+        NEW.forced_delivery_ids := OLD.forced_delivery_ids;
+    END IF;
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION surehook_refuse_unproven_decision IS
+    'Internal. Holds a commit that a server of release 0.12.0 would clear for an endpoint with required statuses.';
+
 -- A deploy hook knows nothing of the CI server's queue, so an endpoint that sends to that server pages instead. Of
 -- several deploy hooks, the one with the lowest id does.
 CREATE OR REPLACE FUNCTION surehook_leaves_page_to_others(endpoint uuid, event uuid)

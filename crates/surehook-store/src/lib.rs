@@ -143,6 +143,7 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "m0310_run_verdicts",
     "m0311_blocked_jobs",
     "m0320_deployment_ledgers",
+    "m0322_required_status_guard",
 ];
 
 /// The tables of a server or worker. `surehook_server` must stay last: the migrations of the other sets read it to find

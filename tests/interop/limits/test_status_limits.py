@@ -83,9 +83,13 @@ def test_pages(statuses, limit):
     assert [len(statuses(f"?per_page={limit + 1}&page={page}")[1]) for page in (1, 2)] == [limit, 1]
 
 
+DEPLOY_HOOK = {"send": "if-passed", "branches": ["main"]}
+
+
 @covers_each(
     "name,settings",
     ("Expected status glob", "glob", lambda n: {"expect_status": "c" * n}),
+    ("Required statuses", "required", lambda n: DEPLOY_HOOK | {"require_status": [f"c{i}" for i in range(n)]}),
     ("Build deadline", "deadline", lambda n: {"expect_status": "*", "expect_within_s": n}),
 )
 def test_endpoint_options(api, routes, limit, name, settings):

@@ -193,7 +193,10 @@ impl<'a> Survey<'a> {
         let mut seeds = self.seeds(recorder, &update.class, &former(LATEST_COMMITS_MAX)).await?;
 
         // One of several workflows can then be seen to stop at once. That is worth further reads only for one branch.
-        let has_several = !seeds.is_empty() && seeds.iter().all(RecordedUpdate::has_several_reporters);
+        let deploys = self.policy.send == SendMode::IfPassed;
+        let can_lose_one =
+            |seed: &RecordedUpdate| seed.has_several_reporters() || (deploys && seed.has_several_stages());
+        let has_several = !seeds.is_empty() && seeds.iter().all(can_lose_one);
         if has_several && matches!(update.class, UpdateClass::DefaultBranch(_)) {
             let heads = former(REGULAR_RUNS);
             if self.read_statuses(&heads.iter().map(|head| head.commit.as_str()).collect()).await? {

@@ -1,17 +1,20 @@
 //! Gathers the facts for core's `model/proof`, which can hold a candidate although its own build has passed.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
-use surehook_capture::repository::comparison;
-use surehook_core::model::builds::{BuildPolicy, Update};
+use surehook_capture::repository::{comparison, workflows};
+use surehook_core::model::builds::{BuildPolicy, Report, Update};
 use surehook_core::model::deployments::{DeploymentState, Readiness};
-use surehook_core::model::proof::{CiChanges, Hold, HoldReason, Ledger, PUSHES_READ_MAX, PushReading};
+use surehook_core::model::proof::{
+    ActionsRuns, CandidateHistory, CiChanges, Hold, HoldReason, Ledger, PUSHES_READ_MAX, PushReading, required_hold,
+};
 use surehook_runtime::{Database, DatabaseError};
 use surehook_store::endpoints::build_policies;
 use uuid::Uuid;
 
 use super::sql::{DeployedRef, Deployment, Push};
-use crate::builds::sql::status_reads;
+use crate::builds::sql::{facts, records, status_reads};
 use crate::builds::{read_history, read_pushes, read_repository};
 
 /// One examination of a ref's candidate.
@@ -36,29 +39,39 @@ pub(super) async fn require(
 ) -> Result<Vec<String>, DatabaseError> {
     let candidate = Update::of_push(push.event_id, push.pushed_at, push.event.clone());
     let Some(candidate) = candidate.filter(|_| row.needs_build) else { return Ok(Vec::new()) };
-    // A request has ended all debts up to its push.
-    if candidate.target.sequence <= row.requested_sequence {
-        return Ok(Vec::new());
-    }
-
-    let policy = build_policies::load(&database.session().await?, deployed.endpoint_id).await?;
     let has_passed = readiness.state == DeploymentState::Cleared;
+    let policy = build_policies::load(&database.session().await?, deployed.endpoint_id).await?;
     let examination = Examination { database, deployed, row, policy, candidate, has_passed };
-    let ledger = Box::pin(examination.update_ledger()).await?;
-    if !has_passed {
-        return Ok(Vec::new());
+
+    let mut holds = Vec::new();
+    let mut watched = Vec::new();
+    // A request has ended all debts up to its push, and the wait for unknown checks.
+    if push.event.sequence > row.requested_sequence {
+        let (ledger, own) = Box::pin(examination.update_ledger()).await?;
+        if has_passed {
+            holds.extend(examination.find_debt(&ledger).await?);
+            holds.extend(Box::pin(examination.doubt_history(&ledger, own, &push.event.repository.name)).await?);
+            watched.extend(ledger.watched().into_iter().map(|(_, commit)| commit));
+        }
+    }
+    if has_passed && !examination.policy.require_status.is_empty() {
+        holds.extend(required_hold(&examination.policy, &examination.candidate, &examination.reports().await?));
     }
 
-    if let Some(hold) = examination.find_debt(&ledger).await? {
-        examination.request_reads(&ledger, &hold).await?;
+    if let Some(hold) = Hold::most_urgent(holds) {
         *readiness = hold.readiness(&examination.policy, row.as_of);
+        // Nobody needs an alert about a commit that the hook has.
+        if readiness.state == DeploymentState::Stuck && row.sent_event_id == Some(push.event_id) {
+            readiness.state = DeploymentState::Held;
+        }
     }
-    Ok(ledger.watched().into_iter().map(|(_, commit)| commit).collect())
+    Ok(watched)
 }
 
 impl Examination<'_> {
-    /// Enters the pushes up to the candidate, reads the watched ones again, and stores the result.
-    async fn update_ledger(&self) -> Result<Ledger, DatabaseError> {
+    /// Enters the pushes up to the candidate, reads the watched ones again, and stores the result. Also returns what it
+    /// has read about the candidate.
+    async fn update_ledger(&self) -> Result<(Ledger, Option<PushReading>), DatabaseError> {
         let Self { database, deployed, policy, .. } = self;
         let head = &self.candidate.target;
         let stored = deployed.ledger(database).await?;
@@ -88,8 +101,13 @@ impl Examination<'_> {
         }
 
         let watched = ledger.watched().into_iter().map(|(event_id, _)| event_id);
-        let event_ids = Vec::from_iter(watched.chain(latest.iter().map(|push| push.event_id)));
-        ledger.enter(self.read(&event_ids, ledger.sequence()).await?, policy);
+        let mut event_ids = Vec::from_iter(watched.chain(latest.iter().map(|push| push.event_id)));
+        if !event_ids.contains(&head.event_id) {
+            event_ids.push(head.event_id);
+        }
+        let readings = self.read(&event_ids, ledger.sequence()).await?;
+        let own = readings.iter().find(|reading| reading.push.event_id == head.event_id).cloned();
+        ledger.enter(readings, policy);
         ledger.advance_to(head.sequence);
         if ledger.needs_history() {
             ledger.note_history(&read_history(database, &self.candidate).await?);
@@ -98,7 +116,7 @@ impl Examination<'_> {
         if stored.as_ref().is_none_or(|stored| stored.ledger != ledger) || !dismissed.is_empty() {
             deployed.save_ledger(database, &ledger, dismissed).await?;
         }
-        Ok(ledger)
+        Ok((ledger, own))
     }
 
     /// Of the pushes after the number `entered`, it leaves out those that the candidate does not contain.
@@ -133,7 +151,61 @@ impl Examination<'_> {
             let read = move |git_dir: &Path, id| Some(comparison::ci_changes(git_dir, id, &head, owing));
             changes = read_repository(self.database, self.deployed.repository_id, read).await?.unwrap_or_default();
         }
-        Ok(ledger.hold(sequence, &changes, &self.policy))
+
+        let Some(hold) = ledger.hold(sequence, &changes, &self.policy) else { return Ok(None) };
+        self.request_reads(ledger, &hold).await?;
+        Ok(Some(hold))
+    }
+
+    /// `own` is `None` only if the candidate's event has just expired, and then nothing can be sent.
+    async fn doubt_history(
+        &self,
+        ledger: &Ledger,
+        own: Option<PushReading>,
+        repository: &str,
+    ) -> Result<Option<Hold>, DatabaseError> {
+        let Self { database, policy, candidate, .. } = self;
+        let Some(reading) = &own else { return Ok(None) };
+        let push = &candidate.target;
+        let record = records::find(&database.session().await?, policy.endpoint_id, push.repository_id).await?;
+        let record = &record.for_glob(policy.context());
+
+        let unsent = ledger.unsent_before(push.sequence);
+        let history = CandidateHistory { policy, candidate, reading, record, unsent };
+        if let Some(hold) = history.lost_stage(repository) {
+            return Ok(Some(hold));
+        }
+
+        let Some(wait) = history.wait(self.row.as_of) else { return Ok(None) };
+        if self.has_every_workflow_run().await? {
+            return Ok(None);
+        }
+        if matches!(wait.reason, HoldReason::NoHistory { until } if until <= self.row.as_of) {
+            status_reads::request_unless_open(&database.session().await?, push.repository_id, &push.commit_sha).await?;
+        }
+        Ok(Some(wait))
+    }
+
+    /// Whether Actions are the candidate's only CI, and their triggers show that no further workflow starts.
+    async fn has_every_workflow_run(&self) -> Result<bool, DatabaseError> {
+        let Some(runs) = ActionsRuns::of(&self.candidate, &self.reports().await?) else { return Ok(false) };
+        let Some(input) = self.candidate.trigger_input(None) else { return Ok(false) };
+        let read = move |git_dir: &Path, id| {
+            let judged = workflows::judge(git_dir, id, runs.dialect(), &input, &BTreeSet::new())?;
+            Some(runs.are_all(&judged.files) && !comparison::configures_other_ci(git_dir, id, &input.head)?)
+        };
+        Ok(read_repository(self.database, self.deployed.repository_id, read).await?.unwrap_or(false))
+    }
+
+    /// All statuses of the candidate's commit and tag object, in the order of their ids.
+    async fn reports(&self) -> Result<Vec<Report>, DatabaseError> {
+        let push = &self.candidate.target;
+        let mut objects = vec![push.commit_sha.as_str(), push.after_sha.as_str()];
+        objects.dedup();
+        let by_object = facts::statuses_of(self.database, push.repository_id, &objects).await?;
+        let mut reports = Vec::from_iter(by_object.into_values().flatten());
+        reports.sort_by_key(|report| report.status.status_id);
+        Ok(reports)
     }
 
     /// The regular reads of a build end once a later one covers it, and a forge may send no webhook for a rerun.

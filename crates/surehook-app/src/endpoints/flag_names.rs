@@ -251,6 +251,7 @@ mod tests {
             (json!(7), json!(7)),
             (json!("text"), json!("text")),
             (json!([404]), json!([404])),
+            (json!(["text"]), json!(["text"])),
             (json!("2m"), json!(120)),
             (json!("2m"), json!(120_000)),
         ];

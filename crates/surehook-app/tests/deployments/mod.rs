@@ -2,6 +2,7 @@
 
 mod database_faults;
 mod debts;
+mod first_builds;
 mod forges;
 mod resending;
 mod runs;
@@ -26,11 +27,28 @@ use uuid::Uuid;
 const IS_SETTLED: &str = "NOT EXISTS (SELECT FROM outbox_lanes WHERE ready_at IS NOT NULL)
     AND NOT EXISTS (SELECT FROM deployments WHERE due_at IS NOT NULL AND decided_at IS NULL)";
 
+/// Ends the wait of a first build, by recording three earlier ones about which nothing else is known.
+const ASSUME_HISTORY: &str = r#"
+    WITH waiting AS (
+        UPDATE deployments SET revision = revision + 1, due_at = now(), decided_at = NULL
+         WHERE state = 'waiting' AND detail LIKE 'fewer than 3 builds%' AND decided_at IS NOT NULL
+        RETURNING 1
+    ), assumed AS (
+        SELECT jsonb_agg('{"has_passed": true, "others": {}}'::jsonb || jsonb_build_object('commit', n::text)) AS builds
+          FROM generate_series(1, 3) AS n
+    )
+    UPDATE build_records
+       SET record = record || jsonb_build_object('classes', (SELECT jsonb_object_agg(key, builds || value)
+                                                               FROM jsonb_each(record -> 'classes'), assumed))
+     WHERE EXISTS (SELECT FROM waiting)"#;
+
 /// The endpoint `prod`, its hook, and the parts of a server that a test runs step by step.
 struct Stage<'a> {
     test: &'a TestApp,
     hook: Receiver,
     check: DeadlineCheck<'a>,
+    /// A first build need not wait for unknown checks.
+    assumes_history: bool,
 }
 
 /// Hosts the repository `app`, whose `main` has one commit that predates the endpoint.
@@ -51,7 +69,7 @@ impl<'a> Stage<'a> {
             options["refs"] = json!(["refs/heads/**", "refs/tags/**"]);
         }
         test.add_endpoint("prod", &hook.url("/"), options).await;
-        Self { test, hook, check: test.start_deadline_check().await }
+        Self { test, hook, check: test.start_deadline_check().await, assumes_history: true }
     }
 
     /// Decides about deployments until an SQL condition holds.
@@ -59,6 +77,9 @@ impl<'a> Stage<'a> {
         let decide = async {
             loop {
                 decide_due(&self.test.database, self.test.storage.storage_id).await.unwrap();
+                if self.assumes_history {
+                    self.test.execute(ASSUME_HISTORY).await;
+                }
                 if self.test.count(&format!("SELECT count(*) WHERE {condition}")).await == 1 {
                     return;
                 }

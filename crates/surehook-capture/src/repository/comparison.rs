@@ -1,10 +1,11 @@
-//! Compares the former heads of a ref with its present one. Blocking.
+//! Compares the former heads of a ref with its present one, and finds their CI's files. Blocking.
 
 use std::path::Path;
 
 use gix::ObjectId;
 use surehook_core::model::builds::CiFile;
 use surehook_core::model::proof::{ChangedCiFile, CiChanges};
+use surehook_core::text::text;
 use uuid::Uuid;
 
 use super::heads;
@@ -52,4 +53,18 @@ pub fn ci_changes(git_dir: &Path, repository_id: Uuid, head: &str, commits: Vec<
         changes.insert(commit, files);
     }
     changes
+}
+
+/// Whether the commit has the configuration of another CI server than Actions. `None` if it cannot be read.
+pub fn configures_other_ci(git_dir: &Path, repository_id: Uuid, commit: &str) -> Option<bool> {
+    let repository = directory::open(git_dir, repository_id).ok()?;
+    let objects = Objects::new(&repository);
+    let commit = ObjectId::from_hex(commit.as_bytes()).ok().filter(|id| id.kind() == repository.object_hash())?;
+
+    let entries = objects.tree(objects.tree_of(commit).ok()?).ok()?;
+    Some(entries.into_iter().any(|entry| {
+        let name = text(&entry.name);
+        let path = if entry.is_tree() { format!("{name}/config.yml") } else { name };
+        CiFile::of(&path, None) == Some(CiFile::OtherServer)
+    }))
 }

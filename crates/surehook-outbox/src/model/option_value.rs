@@ -97,6 +97,7 @@ impl_plain_value!(bool => bool, std::convert::identity);
 impl_plain_value!(i32 => i32, std::convert::identity);
 impl_plain_value!(i32 => Option<i32>, Some);
 impl_plain_value!(String => Option<String>, Some);
+impl_plain_value!(Vec<String> => Vec<String>, std::convert::identity);
 impl_plain_value!(Vec<u16> => Vec<i32>, |numbers: Vec<u16>| numbers.into_iter().map(i32::from).collect());
 
 /// Converts a value if it was given, and names the setting in the error.

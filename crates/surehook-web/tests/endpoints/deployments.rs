@@ -37,7 +37,8 @@ async fn a_held_deployment_is_reported_until_its_build_passes() {
     let test = test_app().await;
     let hook = Receiver::accepting().await;
     test.create_repository("app").await;
-    let options = json!({ "repository": "app", "branches": ["main"], "send": "if-passed" });
+    let options =
+        json!({ "repository": "app", "branches": ["main"], "send": "if-passed", "require_status": ["ci/test"] });
     test.add_endpoint("prod", &hook.url("/"), options).await;
     let _services = (test.start_worker(), test.start_deployments());
     let mut check = test.start_deadline_check().await;

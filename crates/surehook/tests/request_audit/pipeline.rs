@@ -11,7 +11,7 @@ use crate::workers::fleet::hold_fault;
 
 /// The glob of an endpoint that sends only what has passed. It selects [`JOBS`].
 pub(super) const JOB_GLOB: &str = "ci/*";
-const JOBS: [&str; 2] = ["ci/lint", "ci/test"];
+pub(super) const JOBS: [&str; 2] = ["ci/lint", "ci/test"];
 const BOT: &str = "bot/review";
 
 const STEPS_PER_ROUND: usize = 8;

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::pipeline::JOB_GLOB;
+use super::pipeline::{JOB_GLOB, JOBS};
 
 pub(super) const REPOSITORIES: [&str; 5] = ["team/app", "team/lib", "dune/site", "ops/staging", "ops/prod"];
 pub(super) const ORDER_TYPE: &str = "order.placed";
@@ -143,7 +143,10 @@ impl Profile {
                 json!({ "repository": repository, "branches": ["*"], "send": "latest" })
             }
             Source::Deployments { repository, gate: Gate::IfPassed } => {
-                json!({ "repository": repository, "branches": ["*"], "send": "if-passed", "expect_status": JOB_GLOB })
+                json!({
+                    "repository": repository, "branches": ["*"], "send": "if-passed",
+                    "expect_status": JOB_GLOB, "require_status": JOBS,
+                })
             }
         };
         settings["owner"] = json!(self.owner);

@@ -13,6 +13,8 @@
 UPDATE deployments
    SET revision = revision + 1, ref_seq = $5, decided_at = $6, state = $7, detail = $8, event_id = $9, sequence = $10,
        commit_sha = $11, head_sequence = $12, commits = $13, compared_with = $16,
+       -- Without this, the trigger deployments_unproven_decision takes the server for one of release 0.12.0.
+       proven_revision = revision + 1,
        forced_delivery_ids = CASE WHEN $15 THEN ARRAY[]::uuid[] ELSE forced_delivery_ids END,
        changed_at = CASE WHEN (state, sequence) = ($7, $10) THEN changed_at ELSE clock_timestamp() END,
        -- Triggers report most changes at once, so the regular decisions can become rare.

@@ -16,6 +16,7 @@ use crate::model::builds::facts::deployed::DeployedCommit;
 pub const DEFAULT_WITHIN_S: i32 = 300;
 
 const DEADLINE_MAX_S: i32 = 604_800;
+const REQUIRED_STATUSES_MAX: usize = 100;
 
 /// Calls the macro `$generate` with any further arguments, and then with the options about builds in brackets. The rows
 /// have the form of the outbox's `delivery_options`.
@@ -43,6 +44,9 @@ macro_rules! __build_options {
             }
             /// Whether refs that are pushed to one commit together need a build for each `ref`, or one for the `commit`.
             expect_build_per(String) -> $crate::model::builds::BuildPer as String { default: BuildPer::Ref, check: Ok }
+            /// With `send` set to `if-passed`, the contexts that must have succeeded on a commit, whether or not
+            /// `expect_status` selects them.
+            require_status(Vec<String>) -> Vec<String> { default: Vec::new(), check: context_names }
             /// When webhooks are sent: `always`, `if-missing` (for a build that has not started by its deadline), `never`,
             /// `latest` (only the newest update of each ref) or `if-passed` (that update, once its build has passed).
             /// `if-missing` and `never` need `expect_status`. A new endpoint without a URL gets `never`.
@@ -242,6 +246,10 @@ impl BuildPolicy {
 
     fn check(&self) -> Result<(), InvalidSetting> {
         self.unknown_options.check()?;
+        if !self.require_status.is_empty() && self.send != SendMode::IfPassed {
+            let problem = "only an endpoint that sends if-passed can require a status; none removes the requirement";
+            return Err(invalid("require_status", problem));
+        }
         if self.expect_status.is_some() {
             return Ok(());
         }
@@ -274,4 +282,28 @@ fn context_glob(glob: Option<String>) -> Result<Option<String>, String> {
         }
         glob => Ok(Some(glob.into())),
     }
+}
+
+/// An empty name is refused, because an unset variable in a script would otherwise remove the requirement.
+fn context_names(given: Vec<String>) -> Result<Vec<String>, String> {
+    if given == ["none"] {
+        return Ok(Vec::new());
+    }
+    if given.len() > REQUIRED_STATUSES_MAX {
+        return Err(format!("at most {REQUIRED_STATUSES_MAX} statuses can be required"));
+    }
+
+    let mut names: Vec<String> = Vec::new();
+    for name in given {
+        let Some(name) = context_glob(Some(name))? else {
+            return Err("each must be the name of a status; none alone removes them all".into());
+        };
+        if name.contains('*') {
+            return Err(format!("{name:?} is a glob; give the whole name of each status"));
+        }
+        if !names.iter().any(|known| known.to_lowercase() == name.to_lowercase()) {
+            names.push(name);
+        }
+    }
+    Ok(names)
 }

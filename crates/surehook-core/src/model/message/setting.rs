@@ -83,6 +83,7 @@ settings! {
     ExpectPullRequests: "--expect-pull-requests", Some("Pull requests that need a build");
     ExpectBuilds: "--expect-builds", Some("Updates that need a build");
     ExpectBuildPer: "--expect-build-per", Some("Refs pushed together need");
+    RequireStatus: "--require-status", Some("Required statuses");
 
     // Remotes and forge connections.
     Token: "--token-file", Some("Access token");

@@ -43,7 +43,7 @@ impl ChangedCiFile {
 }
 
 /// Whether the check is a workflow with one of these names, or on Gitea one of its jobs.
-fn has_name_of(names: &[String], check: &CheckResult) -> bool {
+pub(super) fn has_name_of(names: &[String], check: &CheckResult) -> bool {
     let own = check.name.to_lowercase();
     names.iter().any(|name| {
         let rest = own.strip_prefix(&name.to_lowercase());

@@ -3,8 +3,13 @@
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
+use super::history::KNOWN_BUILDS_MIN;
+use crate::model::builds::stops::REGULAR_RUNS;
 use crate::model::builds::{BuildPolicy, CheckOutcome, default_result_within_s};
 use crate::model::deployments::{DeploymentState, Readiness};
+
+/// The end of a read that finds no new status wakes nothing.
+const READ_POLL_S: i32 = 2;
 
 /// One thing that the gate still needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,9 +28,22 @@ pub enum HoldReason {
     Owed { check: String, outcome: CheckOutcome, event_id: Uuid },
     /// The statuses of an earlier push have not been read from the forge.
     Unread,
+    /// A context of `--require-status` has not succeeded.
+    Required { check: String, outcome: CheckOutcome },
+    /// A regular stage of the repository with this name has not reported.
+    LostStage { stage: String, repository: String },
+    /// Too few builds are known, so any check that starts by this time counts.
+    NoHistory { until: Timestamp },
 }
 
 impl Hold {
+    /// The first of these that needs a person, or else the first. It alerts as soon as any of them would.
+    pub fn most_urgent(holds: Vec<Self>) -> Option<Self> {
+        let deadline = holds.iter().filter_map(|hold| hold.deadline).min();
+        let first = holds.into_iter().min_by_key(|hold| (hold.deadline.is_none(), hold.may_end_unaided()))?;
+        Some(Self { deadline, ..first })
+    }
+
     /// The decision about the candidate at the endpoint of `policy`.
     pub fn readiness(&self, policy: &BuildPolicy, now: Timestamp) -> Readiness {
         let state = match self.deadline {
@@ -34,20 +52,28 @@ impl Hold {
             Some(_) if self.may_end_unaided() => DeploymentState::Waiting,
             Some(_) => DeploymentState::Held,
         };
-        let mut readiness = Readiness::new(state, self.describe(&policy.endpoint_name));
+        let mut readiness = Readiness::new(state, self.describe(policy, now));
         readiness.changes_at = self.deadline.filter(|&deadline| deadline > now);
+        if let HoldReason::NoHistory { until } = self.reason
+            && state == DeploymentState::Waiting
+        {
+            readiness.changes_at = Some(until.max(seconds_after(now, READ_POLL_S)));
+        }
         readiness
     }
 
     /// Whether it can end although nobody acts.
-    pub(super) fn may_end_unaided(&self) -> bool {
+    fn may_end_unaided(&self) -> bool {
         match self.reason {
-            HoldReason::Owed { outcome, .. } => matches!(outcome, CheckOutcome::Running | CheckOutcome::Absent),
-            HoldReason::Unread => true,
+            HoldReason::Owed { outcome, .. } | HoldReason::Required { outcome, .. } => {
+                matches!(outcome, CheckOutcome::Running | CheckOutcome::Absent)
+            }
+            HoldReason::Unread | HoldReason::LostStage { .. } | HoldReason::NoHistory { .. } => true,
         }
     }
 
-    fn describe(&self, endpoint: &str) -> String {
+    fn describe(&self, policy: &BuildPolicy, now: Timestamp) -> String {
+        let endpoint = &policy.endpoint_name;
         let commit = &self.commit;
         match &self.reason {
             HoldReason::Owed { check, outcome, event_id } => format!(
@@ -57,6 +83,25 @@ impl Hold {
             ),
             HoldReason::Unread => {
                 format!("waits until the checks of the earlier commit {commit:.7} are read from the forge")
+            }
+            HoldReason::Required { check, outcome } => format!(
+                "the required status \"{check}\" {} on {commit:.7}. The commit is sent once that succeeds",
+                describe_outcome(*outcome)
+            ),
+            HoldReason::LostStage { stage, repository } => format!(
+                "\"{stage}\" ran in {REGULAR_RUNS} builds in a row, and has not reported on {commit:.7}. \
+                 If it was removed, run: surehook build dismiss --endpoint {endpoint} --stopped --repo {repository}"
+            ),
+            HoldReason::NoHistory { until } => {
+                let wait = if now < *until {
+                    format!("until {} s after its latest status", policy.within_s())
+                } else {
+                    "until the forge is read again".to_owned()
+                };
+                format!(
+                    "fewer than {KNOWN_BUILDS_MIN} builds are known, so {commit:.7} waits for further checks {wait}. \
+                     To name the checks instead, run: surehook endpoint set {endpoint} --require-status NAME"
+                )
             }
         }
     }

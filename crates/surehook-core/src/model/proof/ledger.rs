@@ -49,6 +49,7 @@ pub struct Ledger {
 }
 
 /// What is known about one push now.
+#[derive(Clone)]
 pub struct PushReading {
     pub push: BuildTarget,
     pub results: UpdateResults,
@@ -207,11 +208,12 @@ impl Ledger {
                 holds.push(Hold { reason: HoldReason::Unread, commit, deadline: Some(grace_ends_at) });
             }
         }
+        Hold::most_urgent(holds)
+    }
 
-        // An alert must not wait for a debt that is less urgent, or that another alert covers.
-        let deadline = holds.iter().filter_map(|hold| hold.deadline).min();
-        let first = holds.into_iter().min_by_key(|hold| (hold.deadline.is_none(), hold.may_end_unaided()))?;
-        Some(Hold { deadline, ..first })
+    /// By commit, the time of the latest status of each push before the candidate with this number.
+    pub fn unsent_before(&self, candidate: i64) -> BTreeMap<String, Option<Timestamp>> {
+        self.before(candidate).map(|entry| (entry.commit.clone(), entry.reported_at)).collect()
     }
 
     fn before(&self, sequence: i64) -> impl DoubleEndedIterator<Item = &Entry> {

@@ -105,4 +105,5 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0272_pending_notices",
     "m0280_rotation_deadlines",
     "m0290_unused_objects",
+    "m0321_required_statuses",
 ];

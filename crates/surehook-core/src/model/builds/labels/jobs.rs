@@ -100,6 +100,13 @@ impl LabeledFacts {
             return Due::default();
         }
 
+        // Until the CI server is known, a bot can be recorded as one of its stages. It is no job of later builds.
+        if !self.policy.is_glob_chosen() && build.jobs.iter().all(|job| job.report.is_recognized()) {
+            for other in self.counted(&build.progress.status.sha).filter(|report| !report.is_recognized()) {
+                due.stages.remove(&stage_of(other));
+            }
+        }
+
         let present = Vec::from_iter(build.reported.iter().map(|dated| dated.report.workflow()));
         let paths = BTreeSet::from_iter(build.reported.iter().filter_map(|dated| RunSource::of(dated.report).path));
         due.workflows.retain(|id, workflow| {

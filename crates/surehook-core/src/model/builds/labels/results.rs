@@ -3,7 +3,7 @@
 //! Bots and the runs that accompany a pull request are no checks. An unknown service is one, because it may be the
 //! team's real CI server.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ use super::roles::LabeledFacts;
 use crate::model::builds::facts::checks::{self, Dated};
 use crate::model::builds::facts::ending::Ending;
 use crate::model::builds::facts::reporter::{CiKind, Reporter};
-use crate::model::builds::facts::status::{CommitStatus, Report, StatusState};
+use crate::model::builds::facts::status::{CommitStatus, Report, StatusState, Trigger};
 use crate::model::builds::facts::update::{SkipRequest, Update};
 use crate::model::builds::usual::due::Due;
 use crate::model::builds::usual::recorded_update::recorded_name;
@@ -63,6 +63,8 @@ pub struct UpdateResults {
     pub(crate) first_status_id: Option<i64>,
     /// The time of its latest status that counts.
     pub(crate) reported_at: Option<Timestamp>,
+    /// Its build was made for another update, whose checks can differ.
+    pub(crate) is_accepted: bool,
 }
 
 impl CheckOutcome {
@@ -85,7 +87,38 @@ impl CheckOutcome {
 impl CheckResult {
     /// One for each of these statuses that a build of the update's ref can have reported.
     pub fn of_similar(update: &Update, reports: &[Report]) -> Vec<Self> {
-        reports.iter().filter(|report| report.fits(&update.class) && !report.excludes(update)).map(Self::of).collect()
+        reports.iter().filter(|report| may_be_for(update, report)).map(Self::of).collect()
+    }
+
+    /// The update's checks among all statuses of its commit, whatever an endpoint's glob selects.
+    pub(crate) fn of_any_context(update: &Update, reports: &[Report]) -> Vec<Self> {
+        let own = checks::dated(reports.iter().filter(|report| is_check(report) && may_be_for(update, report)));
+        current(&own).iter().map(|dated| Self::of(dated.report)).collect()
+    }
+
+    /// The worst result with this context among all statuses of the update's commit. The build of another branch or tag
+    /// counts unless the update has its own. That of a pull request never does, because it can be a fork's.
+    pub(crate) fn of_context(update: &Update, reports: &[Report], context: &str) -> Option<Self> {
+        let context = context.to_lowercase();
+        let mut named = Vec::from_iter(reports.iter().filter(|report| report.status.context.to_lowercase() == context));
+        named.retain(|report| report.trigger() != Some(Trigger::PullRequest));
+        if named.iter().any(|report| may_be_for(update, report)) {
+            named.retain(|report| may_be_for(update, report));
+        }
+
+        let results = current(&checks::dated(named)).into_iter();
+        let results = results.map(|dated| Self { since: dated.started_at, ..Self::of(dated.report) });
+        results.max_by_key(|result| match result.outcome {
+            CheckOutcome::Absent | CheckOutcome::Skipped => 0,
+            CheckOutcome::Succeeded => 1,
+            CheckOutcome::Running => 2,
+            CheckOutcome::Cancelled | CheckOutcome::Failed => 3,
+        })
+    }
+
+    /// Whether it has reported for this [stage](crate::model::builds::RecordedUpdate::stages).
+    pub(crate) fn is_stage(&self, stage: &str) -> bool {
+        self.outcome != CheckOutcome::Absent && recorded_name(&self.name.to_lowercase()) == stage
     }
 
     /// One status, without regard to the others of its run.
@@ -109,9 +142,7 @@ impl LabeledFacts {
     /// `due` is as for [`judge`](crate::model::builds::judge). `ending` says why the update's build was dismissed.
     pub fn results_of(&self, update: &Update, due: Due, ending: Option<Ending>) -> UpdateResults {
         let statuses = self.statuses_of_checks(update);
-        let by_id: HashMap<i64, Dated<'_>> = statuses.iter().map(|one| (one.report.status.status_id, *one)).collect();
-        let mut current = Vec::from_iter(checks::current(&statuses).iter().map(|status| by_id[&status.status_id]));
-        current.sort_by_key(|dated| dated.report.status.status_id);
+        let current = current(&statuses);
 
         let all = self.facts.statuses.get(&update.target.commit_sha).map_or(&[][..], Vec::as_slice);
         let mut checks = Vec::new();
@@ -135,6 +166,7 @@ impl LabeledFacts {
             checks,
             first_status_id: all.first().map(|report| report.status.status_id),
             reported_at: counted.map(|dated| dated.report.status.created_at).max(),
+            is_accepted: self.build_of(update).is_some_and(|build| build.is_accepted),
         }
     }
 
@@ -142,9 +174,7 @@ impl LabeledFacts {
     fn statuses_of_checks(&self, update: &Update) -> Vec<Dated<'_>> {
         let mut statuses = self.build_of(update).map(|build| build.jobs).unwrap_or_default();
         for label in self.labels(update) {
-            let report = label.dated.report;
-            let is_check = Reporter::of(report) == Reporter::CiServer && !report.is_incidental();
-            if label.is_own && label.role.counts() && is_check {
+            if label.is_own && label.role.counts() && is_check(label.dated.report) {
                 statuses.push(label.dated);
             }
         }
@@ -183,6 +213,20 @@ fn starts_workflows(update: &Update, ending: Option<Ending>) -> bool {
     let is_by_workflow = !update.is_ordinary_push && !update.is_pusher_unknown && !update.may_be_combined;
     let is_excused = ending.is_some_and(|ending| ending == Ending::UsuallyUnbuilt || !ending.is_unconfirmed());
     !is_marked && !is_by_workflow && !is_excused
+}
+
+/// The statuses that no newer one has replaced, in the order of their ids.
+fn current<'a>(statuses: &[Dated<'a>]) -> Vec<Dated<'a>> {
+    let ids: HashSet<i64> = checks::current(statuses).iter().map(|status| status.status_id).collect();
+    statuses.iter().filter(|dated| ids.contains(&dated.report.status.status_id)).copied().collect()
+}
+
+fn is_check(report: &Report) -> bool {
+    Reporter::of(report) == Reporter::CiServer && !report.is_incidental()
+}
+
+fn may_be_for(update: &Update, report: &Report) -> bool {
+    report.fits(&update.class) && !report.excludes(update)
 }
 
 fn is_run(report: &Report) -> bool {

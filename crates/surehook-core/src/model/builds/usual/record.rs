@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::due::{Due, usual_followers, usual_jobs, usual_stages};
 use super::recorded_update::{RecordedUpdate, recorded_name};
+use super::regular_stages::RegularStages;
 use super::retirements::Retirements;
 use super::stops::{self, StoppedWorkflow};
 use super::usual_ci::UsualCi;
@@ -25,10 +26,11 @@ use crate::model::builds::facts::ci_files::CiFile;
 use crate::model::builds::facts::class::UpdateClass;
 use crate::model::builds::facts::reporter::{is_auxiliary, is_github_workflow};
 use crate::model::builds::facts::status::Report;
+use crate::model::builds::facts::update::Update;
 
 const UPDATES_PER_CLASS_MAX: usize = 50;
 /// Only this many of them keep their stages.
-const UPDATES_WITH_STAGES_MAX: usize = 15;
+const UPDATES_WITH_STAGES_MAX: usize = 30;
 const DISABLED_FILES_MAX: usize = 100;
 const CLASSES_MAX: usize = 10;
 /// Whoever can report statuses chooses the contexts, so the record limits them.
@@ -46,6 +48,8 @@ pub struct BuildRecord {
     pub(crate) retirements: Retirements,
     pub(crate) usual_ci: UsualCi,
     stopped: Vec<StoppedWorkflow>,
+    #[serde(skip_serializing_if = "RegularStages::is_empty")]
+    regular_stages: RegularStages,
     /// The paths of the workflows that the forge had disabled when it was last asked.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     disabled_files: Vec<String>,
@@ -128,6 +132,19 @@ impl BuildRecord {
         }
     }
 
+    /// The stages that a deployment of this class needs. See [`RecordedUpdate::stages`].
+    pub(crate) fn regular_stages(&self, class: &UpdateClass) -> Vec<String> {
+        self.regular_stages.of(&class.to_key(), &self.retirements)
+    }
+
+    /// The commits of the update's class that passed before it.
+    pub(crate) fn passed_before(&self, update: &Update) -> Vec<&str> {
+        let push = &update.target;
+        let known = self.classes.get(&update.class.to_key()).into_iter().flatten();
+        let earlier = known.filter(|other| other.commit != push.commit_sha && other.pushed_at <= push.pushed_at);
+        earlier.filter(|other| other.has_passed).map(|other| other.commit.as_str()).collect()
+    }
+
     /// Whether the existing heads of the class have been added.
     pub fn is_seeded(&self, class: &UpdateClass) -> bool {
         self.classes.contains_key(&class.to_key())
@@ -183,6 +200,7 @@ impl BuildRecord {
         }
         self.usual_ci.learn(&key, known);
         self.limit_classes(&key);
+        self.regular_stages.learn(&self.classes, &self.retirements);
     }
 
     /// Whether [`Self::follow_rename`] would change it.
@@ -275,7 +293,7 @@ impl BuildRecord {
     pub fn limit_times(&mut self, now: Timestamp) {
         let updates = self.classes.values_mut().flatten().map(|update| &mut update.pushed_at);
         let stops = self.stopped.iter_mut().map(|stopped| &mut stopped.last_run_at);
-        for time in updates.chain(stops).chain(self.retirements.times_mut()) {
+        for time in updates.chain(stops).chain(self.retirements.times_mut()).chain(self.regular_stages.times_mut()) {
             *time = now.min(*time);
         }
     }

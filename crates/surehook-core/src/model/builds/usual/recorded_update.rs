@@ -123,6 +123,11 @@ impl RecordedUpdate {
         self.workflows.len() + self.others.as_ref().map_or(0, BTreeMap::len) > 1
     }
 
+    /// Whether one of them can be lost while another still reports.
+    pub fn has_several_stages(&self) -> bool {
+        self.stages.len() > 1
+    }
+
     pub(super) fn has_reporter(&self, id: &str) -> bool {
         self.workflows.contains_key(id) || self.others.as_ref().is_some_and(|others| others.contains_key(id))
     }

@@ -1,6 +1,7 @@
 //! The rules of `docs/reference/deployments.md` about what a passed commit still needs.
 
 mod debts;
+mod first_builds;
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_outbox::model::send_mode::SendMode;

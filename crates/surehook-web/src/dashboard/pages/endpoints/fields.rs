@@ -158,6 +158,7 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
         expect_pull_requests: text("expect_pull_requests"),
         expect_builds: text("expect_builds"),
         expect_build_per: text("expect_build_per"),
+        require_status: lines("require_status"),
         accept_statuses: lines("accept_statuses")
             .map(|lines| statuses(&lines))
             .transpose()
@@ -266,9 +267,13 @@ pub(super) fn filters(values: &Params) -> Html {
 pub(super) fn builds(values: &Params) -> Html {
     let send = Field::new("send", "Send webhooks")
         .hint("To send only missing builds or none, the CI server keeps the forge's webhook. The last two are for deploy hooks. A new endpoint without a URL only alerts.");
+    let required = Field::new("require_status", "Required statuses").hint(
+        "For a deploy hook that gets only what has passed: the statuses that must succeed first, one name per line.",
+    );
     let fields = html! {
         (expected_status(values.text("expect_status")))
         (send.select(values.text("send"), SEND))
+        (required.textarea(values.text("require_status")))
         (build_rules(values))
     };
     if values.has("expect_status") { ui::card("Builds", fields) } else { ui::collapsed("Builds", fields) }

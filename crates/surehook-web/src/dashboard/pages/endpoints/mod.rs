@@ -291,6 +291,7 @@ fn settings(endpoint: &EndpointView) -> Html {
             html! { @if record.options.expect_status.is_some() || record.options.send.is_gated() { (record.options.send) } },
         ),
         ("Expected status", chips(record.options.expect_status.as_slice())),
+        ("Required statuses", chips(&record.options.require_status)),
         (
             "Updates that need a build",
             html! { @if record.options.expect_status.is_some() { (record.options.expect_builds) } },

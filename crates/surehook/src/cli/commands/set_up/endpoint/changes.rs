@@ -101,7 +101,7 @@ fn removed_rows(before: &EndpointView, after: &EndpointView) -> Rows {
 }
 
 /// Headers are not among these, because the loss of one causes a warning.
-fn lists(endpoint: &EndpointView) -> [(&'static str, Vec<String>); 6] {
+fn lists(endpoint: &EndpointView) -> [(&'static str, Vec<String>); 7] {
     let options = &endpoint.record.options;
     [
         ("removed scopes", endpoint.scopes()),
@@ -109,6 +109,7 @@ fn lists(endpoint: &EndpointView) -> [(&'static str, Vec<String>); 6] {
         ("removed event types", endpoint.record.event_types.clone().unwrap_or_default()),
         ("removed ranges", options.allowed_ranges.clone()),
         ("removed statuses", options.accept_statuses.iter().map(i32::to_string).collect()),
+        ("no longer required", options.require_status.clone()),
         ("removed certificates", options.ca_subjects.clone()),
     ]
 }

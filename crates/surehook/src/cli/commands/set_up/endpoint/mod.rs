@@ -43,7 +43,7 @@ pub(crate) enum EndpointCommand {
         surehook endpoint add job --repo team/app --url 'https://ci.example.com/build?commit={{ after }}'\n  \
         surehook endpoint add audit --repo '*' --event-type push --url https://audit.example.com/ --secret-file secret.txt\n  \
         surehook endpoint add services --repo 'team/svc-*' --repo tools/ci --url https://ci.example.com/hook\n  \
-        surehook endpoint add prod --repo team/app --branch main --url https://example.com/deploy --send if-passed\n  \
+        surehook endpoint add prod --repo team/app --branch main --url https://example.com/deploy --send if-passed --require-status ci/test\n  \
         surehook endpoint add ci2 --repo team/app --url https://ci2.example.com/hook --backfill 7d\n\n\
         The secret comes from --secret-file, --secret or SUREHOOK_SECRET, in that order. Without them, one is \
         generated and printed once. With --owner, SUREHOOK_SECRET is refused. The format cannot be changed later.")]

@@ -118,6 +118,11 @@ pub(crate) struct OptionArgs {
     /// latest and if-passed are for deploy hooks, and need --branch, --tag or --ref. latest sends only the newest update of each ref, and if-passed only once its commit has passed
     #[arg(long, value_name = "WHEN", value_parser = SendMode::OFFERED.to_vec(), help_heading = "Builds")]
     send: Option<String>,
+    /// With --send if-passed, a status that must have succeeded on the commit, or none. May be repeated
+    ///
+    /// It is a whole context, which --expect-status need not select. Without it, a repository's first three builds wait --expect-within for checks that have not reported yet
+    #[arg(long, value_name = "NAME", help_heading = "Builds")]
+    require_status: Vec<String>,
     #[arg(long, value_name = "TIME", value_parser = parse_deadline, help_heading = "Builds")]
     #[arg(help = format!(
         "The time allowed for the first status, from the delivery; a queue that moves postpones it [default: {}m]",
@@ -183,6 +188,7 @@ impl OptionArgs {
             expect_pull_requests: self.expect_pull_requests,
             expect_builds: self.expect_builds,
             expect_build_per: self.expect_build_per,
+            require_status: non_empty(self.require_status),
             branches: globs(refs.branches),
             tags: globs(refs.tags),
             refs: globs(refs.refs),
@@ -238,6 +244,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         expect_pull_requests,
         expect_builds,
         expect_build_per,
+        require_status,
         send,
         ca_subjects,
         client_certificate,
@@ -277,6 +284,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         ("signature prefix", signature_prefix.unwrap_or_default()),
         ("send", send.unwrap_or_default()),
         ("expect status", expect_status.unwrap_or_default()),
+        ("require status", require_status.join(", ")),
         ("expect builds", expect_builds.unwrap_or_default()),
         ("expect within", expect_within.unwrap_or_default()),
         ("expect result within", expect_result_within.unwrap_or_default()),
