@@ -7,6 +7,7 @@ mod forges;
 mod resending;
 mod runs;
 mod selection;
+mod simulation;
 mod table;
 mod tags;
 mod traps;
