@@ -192,7 +192,10 @@ impl Examination<'_> {
         let Some(input) = self.candidate.trigger_input(None) else { return Ok(false) };
         let read = move |git_dir: &Path, id| {
             let judged = workflows::judge(git_dir, id, runs.dialect(), &input, &BTreeSet::new())?;
-            Some(runs.are_all(&judged.files) && !comparison::configures_other_ci(git_dir, id, &input.head)?)
+            Some(
+                runs.are_all(&judged.files)
+                    && !comparison::may_get_other_checks(git_dir, id, &input.head, &judged.files)?,
+            )
         };
         Ok(read_repository(self.database, self.deployed.repository_id, read).await?.unwrap_or(false))
     }

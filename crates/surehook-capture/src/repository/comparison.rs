@@ -4,6 +4,7 @@ use std::path::Path;
 
 use gix::ObjectId;
 use surehook_core::model::builds::CiFile;
+use surehook_core::model::builds::triggers::JudgedWorkflow;
 use surehook_core::model::proof::{ChangedCiFile, CiChanges};
 use surehook_core::text::text;
 use uuid::Uuid;
@@ -55,8 +56,20 @@ pub fn ci_changes(git_dir: &Path, repository_id: Uuid, head: &str, commits: Vec<
     changes
 }
 
-/// Whether the commit has the configuration of another CI server than Actions. `None` if it cannot be read.
-pub fn configures_other_ci(git_dir: &Path, repository_id: Uuid, commit: &str) -> Option<bool> {
+/// Whether the commit can get checks that the triggers for its push do not show: one of its `workflows` may follow
+/// another, or it configures another CI server than Actions. `None` if it cannot be read.
+pub fn may_get_other_checks(
+    git_dir: &Path,
+    repository_id: Uuid,
+    commit: &str,
+    workflows: &[JudgedWorkflow],
+) -> Option<bool> {
+    for workflow in workflows {
+        if heads::file(git_dir, repository_id, commit, &workflow.path)?.contains("workflow_run") {
+            return Some(true);
+        }
+    }
+
     let repository = directory::open(git_dir, repository_id).ok()?;
     let objects = Objects::new(&repository);
     let commit = ObjectId::from_hex(commit.as_bytes()).ok().filter(|id| id.kind() == repository.object_hash())?;

@@ -122,9 +122,9 @@ pub(super) fn result_deadline(started_at: Timestamp, policy: &BuildPolicy) -> Ti
 fn describe_outcome(outcome: CheckOutcome) -> &'static str {
     match outcome {
         CheckOutcome::Succeeded => "has succeeded",
-        CheckOutcome::Skipped => "was skipped",
+        CheckOutcome::Skipped => "did not run",
         CheckOutcome::Running => "is still running",
-        CheckOutcome::Failed => "has failed",
+        CheckOutcome::Failed | CheckOutcome::Allowed => "has failed",
         CheckOutcome::Cancelled => "was cancelled",
         CheckOutcome::Absent => "has not reported",
     }

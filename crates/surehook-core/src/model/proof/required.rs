@@ -17,7 +17,9 @@ pub fn required_hold(policy: &BuildPolicy, candidate: &Update, reports: &[Report
             // The CI server reports that to the commit's author.
             CheckOutcome::Failed | CheckOutcome::Cancelled => None,
             CheckOutcome::Running => result.map(|result| result_deadline(result.since, policy)),
-            CheckOutcome::Skipped | CheckOutcome::Absent => Some(seconds_after(last_news_at, policy.within_s())),
+            CheckOutcome::Allowed | CheckOutcome::Skipped | CheckOutcome::Absent => {
+                Some(seconds_after(last_news_at, policy.within_s()))
+            }
         };
         let reason = HoldReason::Required { check: name.clone(), outcome };
         let hold = Hold { reason, commit: candidate.target.commit_sha.clone(), deadline };

@@ -5,27 +5,28 @@
 
 use std::collections::HashSet;
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::roles::LabeledFacts;
-use crate::model::builds::facts::checks::{self, Dated};
+use crate::model::builds::facts::checks::{self, Dated, TIME_ROUNDING};
 use crate::model::builds::facts::ending::Ending;
 use crate::model::builds::facts::reporter::{CiKind, Reporter};
-use crate::model::builds::facts::status::{CommitStatus, Report, StatusState, Trigger};
+use crate::model::builds::facts::runs::latest_attempts;
+use crate::model::builds::facts::status::{Report, StatusState, Trigger};
 use crate::model::builds::facts::update::{SkipRequest, Update};
 use crate::model::builds::usual::due::Due;
 use crate::model::builds::usual::recorded_update::recorded_name;
-
-/// Forges round their times to seconds.
-const TIME_ROUNDING: SignedDuration = SignedDuration::from_secs(1);
 
 /// What became of one check on one commit. It is stored, so names must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CheckOutcome {
     Succeeded,
+    /// It did not run, or ended without a verdict.
     Skipped,
+    /// It did not succeed, which its run allows.
+    Allowed,
     Running,
     Failed,
     Cancelled,
@@ -70,13 +71,14 @@ pub struct UpdateResults {
 impl CheckOutcome {
     /// Whether the check ran or was due, and has not succeeded.
     pub(crate) fn is_owed(self) -> bool {
-        !matches!(self, Self::Succeeded | Self::Skipped)
+        !matches!(self, Self::Succeeded | Self::Skipped | Self::Allowed)
     }
 
     pub(crate) fn of(report: &Report) -> Self {
         match report.status.state {
-            StatusState::Success if report.origin.is_skipped => Self::Skipped,
-            StatusState::Success => Self::Succeeded,
+            StatusState::Success if report.has_succeeded() => Self::Succeeded,
+            StatusState::Success if report.is_allowed_failure() => Self::Allowed,
+            StatusState::Success => Self::Skipped,
             StatusState::Pending => Self::Running,
             _ if report.status.is_cancelled() => Self::Cancelled,
             StatusState::Failure | StatusState::Error => Self::Failed,
@@ -112,7 +114,7 @@ impl CheckResult {
             CheckOutcome::Absent | CheckOutcome::Skipped => 0,
             CheckOutcome::Succeeded => 1,
             CheckOutcome::Running => 2,
-            CheckOutcome::Cancelled | CheckOutcome::Failed => 3,
+            CheckOutcome::Allowed | CheckOutcome::Cancelled | CheckOutcome::Failed => 3,
         })
     }
 
@@ -129,7 +131,7 @@ impl CheckResult {
             workflow: recorded_name(&report.workflow().id),
             path: report.origin.path.as_deref().map(recorded_name),
             job: (!is_workflow_run).then(|| report.status.context.to_lowercase()),
-            is_run: is_run(report),
+            is_run: report.origin.is_whole_run(),
             is_of_actions: report.ci_kind() == CiKind::Actions,
             outcome: CheckOutcome::of(report),
             since: report.status.created_at,
@@ -145,15 +147,26 @@ impl LabeledFacts {
         let current = current(&statuses);
 
         let all = self.facts.statuses.get(&update.target.commit_sha).map_or(&[][..], Vec::as_slice);
+        let runs = latest_attempts(all);
         let mut checks = Vec::new();
         for dated in &current {
             let follows_failure = current.iter().any(|other| may_follow_failure(dated, other.report));
             let may_be_side_effect =
                 is_job_of_run(dated.report) && (follows_failure || dated.report.status.is_cancelled());
-            let check = CheckResult { since: dated.started_at, may_be_side_effect, ..CheckResult::of(dated.report) };
-            if !check.outcome.is_owed() || !is_accepted_by_run(dated.report, all) {
-                checks.push(check);
+            let mut check =
+                CheckResult { since: dated.started_at, may_be_side_effect, ..CheckResult::of(dated.report) };
+
+            if check.outcome == CheckOutcome::Allowed {
+                let run = dated.report.origin.parent_run_id.and_then(|id| runs.get(&id));
+                if let Some(rerun) = run.filter(|run| run.is_pending()) {
+                    // The debt of the run would not be enough, because a later run can pass without this job.
+                    check.outcome = CheckOutcome::Running;
+                    check.since = rerun.origin.started_at.unwrap_or(check.since);
+                } else if self.glob.names(&check.name) {
+                    check.outcome = CheckOutcome::Failed;
+                }
             }
+            checks.push(check);
         }
 
         let ending = ending.or(self.facts.exemption(update.target.event_id, self.policy.endpoint_id));
@@ -186,7 +199,7 @@ impl LabeledFacts {
     fn absent_checks(&self, update: &Update, due: Due) -> Vec<CheckResult> {
         let mut absent = Vec::new();
         for (id, workflow) in self.absent(update, due).workflows {
-            if Some(workflow.last_run_at) <= self.retirements.of(&id, &workflow.name) {
+            if self.is_retired(&id, &workflow) {
                 continue;
             }
             // The path of its file stands for the id of a workflow that has never run.
@@ -229,14 +242,10 @@ fn may_be_for(update: &Update, report: &Report) -> bool {
     report.fits(&update.class) && !report.excludes(update)
 }
 
-fn is_run(report: &Report) -> bool {
-    matches!(report.origin.workflow_id(), Some((_, true))) || report.origin.is_pipeline()
-}
-
 /// Of another CI server's plain statuses, it is unknown which belong to one run.
 fn is_job_of_run(report: &Report) -> bool {
     let is_grouped = report.ci_kind() == CiKind::Actions || report.origin.suite_id.is_some();
-    is_grouped && !is_run(report)
+    is_grouped && !report.origin.is_whole_run()
 }
 
 /// GitLab dates a job from the creation of its pipeline, so there only the ends can be compared.
@@ -245,27 +254,9 @@ fn may_follow_failure(job: &Dated<'_>, other: &Report) -> bool {
     let has_own_start = own.ci_kind() == CiKind::Actions || own.origin.started_at.is_none();
     let started_at = if has_own_start { job.started_at } else { own.status.created_at };
 
-    let is_peer = !is_run(other) && other.status.status_id != own.status.status_id;
+    let is_peer = !other.origin.is_whole_run() && other.status.status_id != own.status.status_id;
     is_peer
         && other.status.has_failed()
         && other.workflow().id == own.workflow().id
         && other.status.created_at.duration_since(started_at) < TIME_ROUNDING
-}
-
-/// Whether the job's run has succeeded although the job has not: it may fail, or a rerun has replaced it. The glob
-/// need not select the run, so `all` are the statuses of the commit.
-fn is_accepted_by_run(job: &Report, all: &[Report]) -> bool {
-    let is_own_run = |run: &&Report| match (run.origin.workflow_id(), job.origin.workflow_id()) {
-        (Some((run_workflow, true)), Some((job_workflow, false))) => {
-            run_workflow == job_workflow
-                && run.origin.event == job.origin.event
-                && run.origin.branch == job.origin.branch
-        }
-        _ => run.origin.is_pipeline() && job.origin.suite_id.is_some() && run.origin.suite_id == job.origin.suite_id,
-    };
-    let runs = checks::current(&checks::dated(all.iter().filter(is_own_run)));
-    let has_succeeded_since = |run: &&CommitStatus| {
-        run.state == StatusState::Success && job.status.created_at.duration_since(run.created_at) <= TIME_ROUNDING
-    };
-    !is_run(job) && !runs.is_empty() && runs.iter().all(has_succeeded_since)
 }

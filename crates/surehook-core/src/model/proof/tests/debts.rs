@@ -110,6 +110,8 @@ fn a_check_is_owed_until_it_succeeds() {
         // Not running pays nothing, and neither does another workflow's job with the same name.
         (&["CI>api=failed; CI>=failed", "CI>api=skipped; CI>web=ok; CI>=ok"], "api Failed on a"),
         (&["CI>test (api)=failed; CI>=failed", "CI>test (web)=ok; CI>=ok"], "test (api) Failed on a"),
+        (&["CI>api=failed; CI>=failed", "CI>api=neutral; CI>web=ok; CI>=ok"], "api Failed on a"),
+        (&["CI>api=failed; CI>=failed", "CI>api=failed; CI>web=ok; CI>=ok"], "api Failed on a"),
         (&["API>test=failed", "Web>test=ok"], "test Failed on a"),
         (&["API>=cancelled", "API>api=skipped; API>=skipped; Web>web=ok"], "API Cancelled on a"),
         // Bots, previews and allowed failures.
@@ -157,6 +159,7 @@ fn only_the_latest_attempt_of_the_push_itself_counts() {
     for (first, rerun, expected) in [
         (API_FAILS, API_PASSES, SENT),
         (API_FAILS, "API>api=running; API>=running", "api Running on a"),
+        (API_FAILS, "API>=running", "api Running on a"),
         (API_PASSES, API_FAILS, "api Failed on a"),
         ("API>old=failed; API>=failed", API_PASSES, SENT),
     ] {

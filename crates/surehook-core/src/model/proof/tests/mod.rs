@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_outbox::model::send_mode::SendMode;
 use uuid::Uuid;
 
-use crate::model::builds::status::{CommitStatus, StatusOrigin, StatusState, Trigger};
+use crate::model::builds::status::{Caveat, CommitStatus, StatusOrigin, StatusState, Trigger};
 use crate::model::builds::{BuildPolicy, BuildTarget, ExpectedBuilds, Report, Update, UpdateClass, UpdateKind};
 
 fn at(seconds: i64) -> Timestamp {
@@ -54,7 +54,7 @@ fn statuses(text: &str, commit: &str, from_s: i64) -> Vec<Report> {
         let (name, word) = item.rsplit_once('=').unwrap();
         let seconds = from_s + 10 * index;
         let state = match word {
-            "ok" | "skipped" => StatusState::Success,
+            "ok" | "skipped" | "neutral" => StatusState::Success,
             "running" => StatusState::Pending,
             "failed" => StatusState::Failure,
             "cancelled" => StatusState::Error,
@@ -63,10 +63,17 @@ fn statuses(text: &str, commit: &str, from_s: i64) -> Vec<Report> {
 
         let mut context = name;
         let mut origin = StatusOrigin { is_skipped: word == "skipped", ..StatusOrigin::default() };
+        origin.caveat = (word == "neutral").then_some(Caveat::Neutral);
         if let Some((workflow, job)) = name.split_once('>') {
             context = if job.is_empty() { workflow } else { job.trim_start_matches('+') };
             let kind = if job.is_empty() { "run of workflow" } else { "workflow" };
             origin.source = format!("{kind} {workflow} for a ref");
+            let run_id = Some(workflow.bytes().map(i64::from).sum());
+            if job.is_empty() {
+                origin.run_id = run_id;
+            } else {
+                origin.parent_run_id = run_id;
+            }
             origin.path = Some(workflow_path(workflow));
             origin.trigger = Some(Trigger::Push);
             origin.event = Some("push".into());
