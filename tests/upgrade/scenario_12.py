@@ -44,9 +44,25 @@ def deployed_commits(site: Installation, hook: str) -> list[str]:
     return [json.loads(request["body"])["after"] for request in site.receiver.received(hook)]
 
 
+def end_wait_of_first_build(site: Installation, commit: str) -> None:
+    """Since 0.13.0, a ref's first three builds wait one deadline for further checks. This lets that hour pass."""
+    waiting = f"""commit_sha = '{commit}' AND detail LIKE 'fewer than 3 builds%' AND decided_at IS NOT NULL
+        AND NOT EXISTS (SELECT FROM expected_builds WHERE commit_sha = '{commit}' AND state <> 'finished')"""
+    site.sql(f"""
+        WITH due AS (UPDATE deployments SET revision = revision + 1, due_at = now(), decided_at = NULL
+                      WHERE {waiting} RETURNING 1)
+        UPDATE commit_statuses SET created_at = created_at - interval '1 hour'
+         WHERE sha = '{commit}' AND EXISTS (SELECT FROM due)""")
+
+
 def wait_for_deployment(site: Installation, hook: str, commit: str) -> None:
     """Returns when the hook's last request has this commit, and its result is recorded."""
-    wait_for(f"{commit} at {hook}", lambda: deployed_commits(site, hook)[-1:] == [commit])
+
+    def has_arrived() -> bool:
+        end_wait_of_first_build(site, commit)
+        return deployed_commits(site, hook)[-1:] == [commit]
+
+    wait_for(f"{commit} at {hook}", has_arrived)
     webhook_id = site.receiver.received(hook)[-1]["headers"]["x-webhook-id"]
     site.wait_for_rows(1, f"outbox_status WHERE delivery_id = '{webhook_id}' AND status = 'published'")
 

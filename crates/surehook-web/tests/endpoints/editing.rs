@@ -93,6 +93,20 @@ async fn a_scope_is_replaced_only_when_its_field_is_emptied() {
 }
 
 #[tokio::test]
+async fn required_statuses_are_edited_one_per_line_and_need_a_gate() {
+    let test = test_app().await;
+    let action = add(&test, "prod", URL, json!({ "repository": "*", "branches": ["main"], "send": "if-passed" })).await;
+    let browser = Browser::sign_in(&test).await;
+    let required = async || endpoints::show(&test.app, "prod").await.unwrap().endpoint.record.options.require_status;
+
+    save(&browser, &action, &[("require_status", "test (a, b)\r\ndeploy/staging")]).await;
+    assert_eq!(required().await, ["test (a, b)", "deploy/staging"]);
+    assert!(refusal(&browser, &action, &[("send", "latest")]).await.contains("can require a status"));
+    save(&browser, &action, &[("send", "latest"), ("require_status", "")]).await;
+    assert!(required().await.is_empty());
+}
+
+#[tokio::test]
 async fn removal_states_its_losses_and_ends_all_editing() {
     let test = test_app().await;
     let receiver = Receiver::start(|_| MockResponse::status(400)).await;

@@ -57,3 +57,19 @@ async fn an_endpoint_retry_prints_its_result() {
     world.sql.execute("UPDATE outbox_lanes SET ready_at = now() + interval '1 hour'", &[]).await.unwrap();
     assert_eq!(world.json(&["endpoint", "retry", "ci"])["retried"], 1);
 }
+
+#[tokio::test]
+async fn required_statuses_are_repeated_flags_and_a_list_in_a_manifest() {
+    let world = World::new().await;
+    let required = ["--require-status=test (a, b)", "--require-status=deploy/staging"];
+    let hook =
+        ["endpoint", "add", "prod", "--repo=*", "--branch=main", "--url", URL, "--allow-private", "--send=if-passed"];
+    world.run(&[&hook[..], &required].concat());
+    assert_eq!(world.json(&["endpoint", "show", "prod"])["require_status"], json!(["test (a, b)", "deploy/staging"]));
+
+    let manifest: toml::Table = world.run(&["export"]).parse().unwrap();
+    assert_eq!(manifest["endpoints"]["prod"]["require_status"], vec!["test (a, b)", "deploy/staging"].into());
+
+    assert!(failure(&world, &["endpoint", "set", "prod", "--require-status="]).contains("--require-status"));
+    assert_eq!(world.json(&["endpoint", "set", "prod", "--require-status=none"])["require_status"], json!([]));
+}
