@@ -88,7 +88,7 @@ async fn a_debt_outlives_its_push_and_alerts_until_the_command_that_it_names_is_
 
     let shown = stage.shown(&b).await;
     assert!(shown.contains("ci/api") && shown.contains(&a[..7]), "{shown}");
-    let event_id: Uuid = shown.split_once("build dismiss --endpoint prod --event ").unwrap().1.parse().unwrap();
+    let event_id: Uuid = shown.split_once("build dismiss --endpoint prod --event ").unwrap().1[..36].parse().unwrap();
     let dismiss = async |options| builds::dismiss(&test.app, request(options)).await.unwrap().released;
     assert_eq!(dismiss(json!({ "endpoint": "prod" })).await, None);
     assert_eq!(stage.sent().await, NOTHING);

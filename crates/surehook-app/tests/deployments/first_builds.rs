@@ -100,7 +100,7 @@ async fn a_stage_of_the_history_holds_until_an_operator_accepts_its_absence() {
     stage.decide_until("EXISTS (SELECT FROM deployments WHERE state IN ('stuck', 'cleared'))").await;
     assert_eq!(stage.alerts().await, ["deployment_held prod"]);
     let shown = stage.shown(&commit).await;
-    assert!(shown.contains("ci/circleci: test") && shown.ends_with("--endpoint prod --stopped --repo app"), "{shown}");
+    assert!(shown.contains("ci/circleci: test") && shown.contains("--endpoint prod --stopped --repo app"), "{shown}");
 
     let accept = json!({ "endpoint": "prod", "stopped": true, "repository": "app" });
     builds::dismiss(&test.app, request(accept)).await.unwrap();

@@ -72,13 +72,14 @@ impl Hold {
         }
     }
 
+    /// Other text can follow it in a line, so it does not end with a command.
     fn describe(&self, policy: &BuildPolicy, now: Timestamp) -> String {
         let endpoint = &policy.endpoint_name;
         let commit = &self.commit;
         match &self.reason {
             HoldReason::Owed { check, outcome, event_id } => format!(
                 "\"{check}\" {} on the earlier commit {commit:.7}, and must succeed there or on a later push. \
-                 To deploy without it, run: surehook build dismiss --endpoint {endpoint} --event {event_id}",
+                 Run `surehook build dismiss --endpoint {endpoint} --event {event_id}` to deploy without it",
                 describe_outcome(*outcome)
             ),
             HoldReason::Unread => {
@@ -90,7 +91,7 @@ impl Hold {
             ),
             HoldReason::LostStage { stage, repository } => format!(
                 "\"{stage}\" ran in {REGULAR_RUNS} builds in a row, and has not reported on {commit:.7}. \
-                 If it was removed, run: surehook build dismiss --endpoint {endpoint} --stopped --repo {repository}"
+                 Run `surehook build dismiss --endpoint {endpoint} --stopped --repo {repository}` if it was removed"
             ),
             HoldReason::NoHistory { until } => {
                 let wait = if now < *until {
@@ -100,7 +101,7 @@ impl Hold {
                 };
                 format!(
                     "fewer than {KNOWN_BUILDS_MIN} builds are known, so {commit:.7} waits for further checks {wait}. \
-                     To name the checks instead, run: surehook endpoint set {endpoint} --require-status NAME"
+                     Run `surehook endpoint set {endpoint} --require-status NAME` to name the checks instead"
                 )
             }
         }
