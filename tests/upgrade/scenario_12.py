@@ -166,11 +166,12 @@ def add_unbuilt_deployment(site: Installation, address: str) -> None:
 
 
 def add_tag_deployments(site: Installation, address: str) -> None:
-    """Both hooks get two versions, and not the lower one that follows. One then has a pending rollback."""
+    """Both hooks get two versions, and not the backport that follows. One then has a pending rollback."""
     for tag in ("v1.0.0", "v2.0.0"):
         commit = site.credentials[f"{tag} commit"] = push_passing_tag(site, address, tag)
         for hook in ("publishing", "packaging"):
             wait_for_deployment(site, hook, commit)
+    site.run("git", "reset", "--hard", site.credentials["v1.0.0 commit"], cwd=site.root / f"work-{RELEASED}")
     lower = push_passing_tag(site, address, "v1.1.0")
     for hook in ("publishing", "packaging"):
         wait_for_decision(site, hook, lower, "superseded")

@@ -532,6 +532,8 @@ class SinceFormat12(SinceFormat11):
         site = self.site
         lower = scenario_12.push_passing_tag(site, address, "v1.2.0")
         scenario_12.wait_for_decision(site, "publishing", lower, "superseded")
+        # This hook was rolled back to v1.0.0, so v2.0.0 holds nothing back there.
+        scenario_12.wait_for_deployment(site, "packaging", lower)
         higher = scenario_12.push_passing_tag(site, address, "v2.1.0")
         for hook in ("publishing", "packaging"):
             scenario_12.wait_for_deployment(site, hook, higher)
