@@ -217,7 +217,7 @@ def set_up(site, address):
     add_endpoint(site, "template", "--repo ci/app --template-file template --expect-status ci/*")
     site.cli("endpoint add watching --repo ci/app --expect-status *")
     for name, send in DEPLOY_HOOKS.items():
-        add_endpoint(site, name, f"--repo ci/app --send {send}")
+        add_endpoint(site, name, f"--repo ci/app --branch main --send {send}")
     add_endpoint(site, "relay", "--repo acme/* --format github --event-type pull_request")
     add_endpoint(site, "counter", "--aggregate counter")
     wait_for_deadline(site, "production")
