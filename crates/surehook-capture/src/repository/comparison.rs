@@ -11,10 +11,8 @@ use uuid::Uuid;
 
 use super::heads;
 use crate::capture::directory;
-use crate::payload::objects::{Objects, Unreadable};
-use crate::payload::range::range;
+use crate::payload::objects::Objects;
 
-const VISITS_MAX: usize = 100_000;
 /// The most files of the CI that are read for one comparison.
 const CI_FILES_MAX: usize = 50;
 
@@ -26,14 +24,8 @@ pub fn discarded(git_dir: &Path, repository_id: Uuid, head: &str, mut commits: V
     let head = parse(head)?;
     objects.link(head).ok()?;
 
-    commits.retain(|commit| {
-        let Some(commit) = parse(commit) else { return false };
-        if matches!(objects.link(commit), Err(Unreadable::Missing)) {
-            return true;
-        }
-        let walk = range(&mut objects, head, &[commit], Some(commit), 0, VISITS_MAX);
-        !walk.ancestor_reached && !walk.cut && walk.unreadable.is_empty()
-    });
+    commits
+        .retain(|commit| parse(commit).and_then(|commit| heads::contains(&mut objects, head, commit)) == Some(false));
     Some(commits)
 }
 

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use crate::capture::directory;
 use crate::payload::object;
-use crate::payload::objects::Objects;
+use crate::payload::objects::{Objects, Unreadable};
 use crate::payload::range::range;
 
 /// The most branches that are read, and the most tags.
@@ -88,9 +88,18 @@ pub fn changed_paths(git_dir: &Path, repository_id: Uuid, old: &str, new: &str) 
 pub fn descends_from(git_dir: &Path, repository_id: Uuid, commit: &str, ancestor: &str) -> Option<bool> {
     let repository = directory::open(git_dir, repository_id).ok()?;
     let parse = |id: &str| ObjectId::from_hex(id.as_bytes()).ok().filter(|id| id.kind() == repository.object_hash());
-    let ancestor = parse(ancestor)?;
-    let mut objects = Objects::new(&repository);
-    Some(range(&mut objects, parse(commit)?, &[ancestor], Some(ancestor), 0, ANCESTRY_VISITS_MAX).ancestor_reached)
+    Some(contains(&mut Objects::new(&repository), parse(commit)?, parse(ancestor)?).unwrap_or(false))
+}
+
+/// Whether a commit is `ancestor` or descends from it. `None` if its history is too long, or partly unreadable.
+pub(super) fn contains(objects: &mut Objects<'_>, commit: ObjectId, ancestor: ObjectId) -> Option<bool> {
+    // Every ancestor of a commit is in its repository.
+    if matches!(objects.link(ancestor), Err(Unreadable::Missing)) {
+        return Some(false);
+    }
+    let walk = range(objects, commit, &[ancestor], Some(ancestor), 0, ANCESTRY_VISITS_MAX);
+    let is_complete = !walk.cut && walk.unreadable.is_empty();
+    if walk.ancestor_reached || is_complete { Some(walk.ancestor_reached) } else { None }
 }
 
 /// Up to `count` commits: this one, and its first parents. `None` if the repository cannot be read.

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | Any | The check succeeds on that push or a later one. A check that is skipped or absent pays nothing |
 //! | Any | Its push is sent, forced, dismissed, or no ancestor of the ref any more |
+//! | Of a job with `continue-on-error` | A later run succeeds although the job fails |
 //! | Of a job that has never succeeded, as with `if: failure()` | Another job of its run explains it |
 //! | Of a matrix that was cancelled before it had its jobs | One of those jobs succeeds |
 //! | Of a job or workflow that no longer reports | The CI's configuration has changed in a way that can remove it |
@@ -245,7 +246,8 @@ impl Ledger {
         for result in results.iter().filter(|result| result.outcome != CheckOutcome::Absent) {
             let has_succeeded = result.outcome == CheckOutcome::Succeeded;
             if result.job.is_some() {
-                note(key(result), has_succeeded);
+                // In a run that fails, the forge does not say which other jobs may fail. A later run shows it.
+                note(key(result), has_succeeded || result.outcome == CheckOutcome::Allowed);
             }
             if has_succeeded && !owing_workflows.contains(&result.workflow) {
                 for id in result.path.iter().chain([&result.workflow]) {

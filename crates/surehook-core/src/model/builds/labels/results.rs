@@ -23,7 +23,7 @@ use crate::model::builds::usual::recorded_update::recorded_name;
 #[serde(rename_all = "snake_case")]
 pub enum CheckOutcome {
     Succeeded,
-    /// It did not run, or ended without a verdict.
+    /// It did not run, ended without a verdict, or is a pipeline that a manual job blocks.
     Skipped,
     /// It did not succeed, which its run allows.
     Allowed,
@@ -43,7 +43,8 @@ pub struct CheckResult {
     pub(crate) workflow: String,
     /// The file of that workflow, if the forge names it.
     pub(crate) path: Option<String>,
-    /// Its context in lowercase. `None` for a whole workflow of Actions, whose name can differ in each run.
+    /// Its context in lowercase. `None` for a whole workflow of Actions, whose name can differ in each run, and for
+    /// a pipeline that could not start.
     pub(crate) job: Option<String>,
     /// It stands for several jobs.
     pub(crate) is_run: bool,
@@ -76,7 +77,7 @@ impl CheckOutcome {
 
     pub(crate) fn of(report: &Report) -> Self {
         match report.status.state {
-            StatusState::Success if report.has_succeeded() => Self::Succeeded,
+            StatusState::Success if report.has_succeeded() && !report.is_blocked_run() => Self::Succeeded,
             StatusState::Success if report.is_allowed_failure() => Self::Allowed,
             StatusState::Success => Self::Skipped,
             StatusState::Pending => Self::Running,
@@ -125,12 +126,13 @@ impl CheckResult {
 
     /// One status, without regard to the others of its run.
     fn of(report: &Report) -> Self {
-        let is_workflow_run = matches!(report.origin.workflow_id(), Some((_, true)));
+        let is_whole_workflow = report.origin.is_whole_run()
+            && (report.origin.workflow_id().is_some() || report.origin.start_failure.is_some());
         Self {
             name: report.status.context.clone(),
             workflow: recorded_name(&report.workflow().id),
             path: report.origin.path.as_deref().map(recorded_name),
-            job: (!is_workflow_run).then(|| report.status.context.to_lowercase()),
+            job: (!is_whole_workflow).then(|| report.status.context.to_lowercase()),
             is_run: report.origin.is_whole_run(),
             is_of_actions: report.ci_kind() == CiKind::Actions,
             outcome: CheckOutcome::of(report),
@@ -150,6 +152,11 @@ impl LabeledFacts {
         let runs = latest_attempts(all);
         let mut checks = Vec::new();
         for dated in &current {
+            // Its jobs carry the debt. Pipelines that always end at a manual job could never pay for it.
+            if dated.report.origin.is_pipeline() && has_failed_job(dated.report, &current) {
+                continue;
+            }
+
             let follows_failure = current.iter().any(|other| may_follow_failure(dated, other.report));
             let may_be_side_effect =
                 is_job_of_run(dated.report) && (follows_failure || dated.report.status.is_cancelled());
@@ -232,6 +239,12 @@ fn starts_workflows(update: &Update, ending: Option<Ending>) -> bool {
 fn current<'a>(statuses: &[Dated<'a>]) -> Vec<Dated<'a>> {
     let ids: HashSet<i64> = checks::current(statuses).iter().map(|status| status.status_id).collect();
     statuses.iter().filter(|dated| ids.contains(&dated.report.status.status_id)).copied().collect()
+}
+
+/// Whether a run has failed, and so has one of its jobs among `statuses`.
+fn has_failed_job(run: &Report, statuses: &[Dated<'_>]) -> bool {
+    let mut jobs = statuses.iter().filter(|job| job.report.origin.parent_run_id == run.origin.run_id);
+    run.status.has_failed() && run.origin.run_id.is_some() && jobs.any(|job| job.report.status.has_failed())
 }
 
 fn is_check(report: &Report) -> bool {

@@ -104,6 +104,7 @@ fn a_check_is_owed_until_it_succeeds() {
         (&[API_FAILS, "API>api=ok; API>=ok; Web>web=failed", WEB_PASSES], SENT),
         (&["API>api=running", API_PASSES], SENT),
         (&["ci/api=failed", "CI/API=ok"], SENT),
+        (&["pipeline:api=failed; pipeline=failed", "pipeline:api=ok; pipeline=blocked"], SENT),
         (&[API_PASSES, WEB_PASSES], SENT),
         (&["", WEB_PASSES], SENT),
         (&["CI>api=skipped; CI>web=failed; CI>=failed", "CI>api=skipped; CI>web=ok; CI>=ok"], SENT),
@@ -111,12 +112,15 @@ fn a_check_is_owed_until_it_succeeds() {
         (&["CI>api=failed; CI>=failed", "CI>api=skipped; CI>web=ok; CI>=ok"], "api Failed on a"),
         (&["CI>test (api)=failed; CI>=failed", "CI>test (web)=ok; CI>=ok"], "test (api) Failed on a"),
         (&["CI>api=failed; CI>=failed", "CI>api=neutral; CI>web=ok; CI>=ok"], "api Failed on a"),
-        (&["CI>api=failed; CI>=failed", "CI>api=failed; CI>web=ok; CI>=ok"], "api Failed on a"),
+        (&["pipeline=failed", "pipeline:web=ok; pipeline=blocked"], "pipeline Failed on a"),
+        (&["pipeline:api=failed; pipeline=failed", "pipeline:web=ok; pipeline=ok"], "api Failed on a"),
         (&["API>test=failed", "Web>test=ok"], "test Failed on a"),
         (&["API>=cancelled", "API>api=skipped; API>=skipped; Web>web=ok"], "API Cancelled on a"),
         // Bots, previews and allowed failures.
         (&["ci/web=ok; codecov/patch=failed; Vercel=failed; renovate/stability-days=running", "ci/web=ok"], SENT),
         (&["CI>canary=failed; CI>test=ok; CI>=ok", WEB_PASSES], SENT),
+        (&["CI>canary=failed; CI>test=failed; CI>=failed", "CI>canary=failed; CI>test=ok; CI>=ok"], SENT),
+        (&["pipeline:canary=allowed; pipeline:api=ok; pipeline=ok", "pipeline:web=ok; pipeline=ok"], SENT),
     ];
     for (builds, expected) in rows {
         assert_eq!(Branch::new(builds).verdict(), *expected, "{builds:?}");

@@ -174,6 +174,8 @@ fn each_required_context_must_have_succeeded_on_the_commit() {
         ("test=running", [Waiting, Waiting, Stuck]),
         ("test=ok; test=running; deploy/staging=ok", [Waiting, Waiting, Stuck]),
         ("CI>test=skipped; deploy/staging=ok", [Held, Stuck, Stuck]),
+        ("CI>test=neutral; deploy/staging=ok", [Held, Stuck, Stuck]),
+        ("pipeline:test=allowed; deploy/staging=ok", [Held, Stuck, Stuck]),
         ("deploy/staging=failed", [Held; 3]),
         ("CI>test=failed; CI>=ok; deploy/staging=ok", [Held; 3]),
         ("API>test=failed; Web>test=ok; deploy/staging=ok", [Held; 3]),

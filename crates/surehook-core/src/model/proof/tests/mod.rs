@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_outbox::model::send_mode::SendMode;
 use uuid::Uuid;
 
-use crate::model::builds::status::{Caveat, CommitStatus, StatusOrigin, StatusState, Trigger};
+use crate::model::builds::status::{AWAITS_APPROVAL, Caveat, CommitStatus, StatusOrigin, StatusState, Trigger};
 use crate::model::builds::{BuildPolicy, BuildTarget, ExpectedBuilds, Report, Update, UpdateClass, UpdateKind};
 
 fn at(seconds: i64) -> Timestamp {
@@ -47,14 +47,14 @@ fn push(sequence: i64, commit: &str, seconds: i64) -> Update {
 /// Reads statuses such as `ci/test=ok; CI>test=failed; CI>=failed`, which are ten seconds apart.
 ///
 /// `CI>test` is a job of GitHub's workflow `CI`, and `CI>` is its run. The jobs of a run start together, but one that
-/// is written `CI>+test` starts when the status before it has ended.
+/// is written `CI>+test` starts when the status before it has ended. `pipeline:test` is a job of GitLab's `pipeline`.
 fn statuses(text: &str, commit: &str, from_s: i64) -> Vec<Report> {
     let mut reports = Vec::new();
     for (index, item) in (1..).zip(text.split("; ").filter(|item| !item.is_empty())) {
         let (name, word) = item.rsplit_once('=').unwrap();
         let seconds = from_s + 10 * index;
         let state = match word {
-            "ok" | "skipped" | "neutral" => StatusState::Success,
+            "ok" | "skipped" | "neutral" | "allowed" | "blocked" => StatusState::Success,
             "running" => StatusState::Pending,
             "failed" => StatusState::Failure,
             "cancelled" => StatusState::Error,
@@ -63,7 +63,20 @@ fn statuses(text: &str, commit: &str, from_s: i64) -> Vec<Report> {
 
         let mut context = name;
         let mut origin = StatusOrigin { is_skipped: word == "skipped", ..StatusOrigin::default() };
-        origin.caveat = (word == "neutral").then_some(Caveat::Neutral);
+        origin.caveat = match word {
+            "neutral" => Some(Caveat::Neutral),
+            "allowed" => Some(Caveat::AllowedFailure),
+            _ => None,
+        };
+        if let Some(job) = name.strip_prefix("pipeline:") {
+            context = job;
+            origin.parent_run_id = Some(1);
+            origin.trigger = Some(Trigger::Push);
+        } else if name == "pipeline" {
+            origin.source = "pipeline for a ref".into();
+            origin.run_id = Some(1);
+            origin.trigger = Some(Trigger::Push);
+        }
         if let Some((workflow, job)) = name.split_once('>') {
             context = if job.is_empty() { workflow } else { job.trim_start_matches('+') };
             let kind = if job.is_empty() { "run of workflow" } else { "workflow" };
@@ -86,7 +99,7 @@ fn statuses(text: &str, commit: &str, from_s: i64) -> Vec<Report> {
             sha: commit.into(),
             state,
             context: context.into(),
-            description: Some(word.into()),
+            description: Some(if word == "blocked" { AWAITS_APPROVAL } else { word }.into()),
             target_url: Some(format!("https://ci.example.com/{seconds}")),
             creator: "ci".into(),
             created_at: at(seconds),
