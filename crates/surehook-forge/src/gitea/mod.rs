@@ -106,6 +106,7 @@ impl Dialect for Gitea {
             target_url: line(&fields["target_url"]),
             creator: text(&fields["creator"]["login"]),
             reported_at: time(&fields["created_at"])?,
+            is_only_created: false,
             origin: StatusOrigin { is_skipped: is_skipped(fields), ..StatusOrigin::default() },
         })
     }

@@ -146,6 +146,7 @@ impl Dialect for Github {
             target_url: line(&fields["target_url"]),
             creator: text(&fields["creator"]["login"]),
             reported_at: time(&fields["created_at"])?,
+            is_only_created: false,
             origin: StatusOrigin::default(),
         })
     }

@@ -105,7 +105,6 @@ impl<'a> ChildReader<'a> {
             job.origin.trigger = parent.origin.trigger;
             job.origin.start_failure = None;
             match job.state {
-                _ if pipelines::is_created(job) => {}
                 StatusState::Pending if child.pipeline.is_idle() => job.description = Some(AWAITS_START.into()),
                 StatusState::Failure | StatusState::Error if child.may_fail => {
                     job.state = StatusState::Success;

@@ -113,7 +113,6 @@ impl Dialect for Gitlab {
         let description = match status {
             _ if is_tolerated => Some(format!("{status}, which is allowed")),
             "canceled" => text(&fields["description"]).or_else(|| Some(status.to_owned())),
-            "created" => Some(pipelines::UNSTARTED.to_owned()),
             _ => text(&fields["description"]),
         };
         // `pipelines::combine` keeps this only if it holds for the whole pipeline.
@@ -127,6 +126,7 @@ impl Dialect for Gitlab {
             target_url: line(&fields["target_url"]),
             creator: text(&fields["author"]["username"]),
             reported_at: ["finished_at", "started_at", "created_at"].iter().find_map(|name| time(&fields[*name]))?,
+            is_only_created: status == "created",
             origin: StatusOrigin { start_failure, caveat, ..origin(fields) },
         })
     }

@@ -15,8 +15,6 @@ use crate::api::{Newest, if_visible};
 use crate::{Client, CommitResults, EXAMINED_RUNS_MAX, line, time};
 
 pub(super) const CONTEXT: &str = "pipeline";
-/// Marks a job that is only created, and may never run. [`combine`] removes it, and no description has this character.
-pub(super) const UNSTARTED: &str = "\0";
 /// The most jobs that a blocked pipeline names.
 const BLOCKED_JOBS_MAX: usize = 200;
 
@@ -115,11 +113,7 @@ pub(super) async fn combine(
 }
 
 fn take_created(statuses: &mut Vec<ForgeStatus>) -> Vec<ForgeStatus> {
-    statuses.extract_if(.., |job| is_created(job)).collect()
-}
-
-pub(super) fn is_created(job: &ForgeStatus) -> bool {
-    job.description.as_deref() == Some(UNSTARTED)
+    statuses.extract_if(.., |job| job.is_only_created).collect()
 }
 
 /// The source of a pipeline whose jobs have this one.
@@ -181,6 +175,7 @@ pub(super) fn parse(fields: &Value) -> Option<Pipeline> {
         target_url: line(&fields["web_url"]),
         creator: None,
         reported_at: time(&fields["updated_at"])?,
+        is_only_created: false,
         origin: StatusOrigin { source: source(&origin.source), suite_id: Some(id), trigger, ..origin },
     };
     Some(Pipeline { status, is_blocked, is_external: fields["source"] == "external" })

@@ -254,6 +254,8 @@ pub struct ForgeStatus {
     pub reported_at: Timestamp,
     /// Its time is also by the forge's clock.
     pub origin: StatusOrigin,
+    /// Its job is only created, and may never run. The results of a commit leave such a job out.
+    pub is_only_created: bool,
 }
 
 /// A webhook of a GitHub organization or app.
