@@ -16,7 +16,7 @@ use super::pull_request_changes;
 
 /// Whether a row of `surehook_push_events` is a push to the ref `$3` of the repository `$1`, from the time `$2` on.
 /// It is a range of the index `outbox_events_by_repository_ref`.
-pub(super) const IS_PUSH_TO_REF: &str = "event_type = 'RepositoryPushed' AND created_at >= $2
+pub(crate) const IS_PUSH_TO_REF: &str = "event_type = 'RepositoryPushed' AND created_at >= $2
     AND repository_ref = $1::uuid::text || ' ' || left(convert_from($3::bytea, getdatabaseencoding()), 500)";
 /// Several refs, each from a time on: the arrays `$1` to `$3` of [`fetch_for_refs`].
 pub(crate) const ASKED: &str =

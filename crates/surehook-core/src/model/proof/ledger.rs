@@ -331,7 +331,7 @@ impl Entry {
     }
 
     fn update(&mut self, reading: PushReading, policy: &BuildPolicy) {
-        let UpdateResults { checks, first_status_id, reported_at } = reading.results;
+        let UpdateResults { checks, first_status_id, reported_at, .. } = reading.results;
         self.reported_at = reported_at.or(self.reported_at);
         self.is_missing = reading.is_missing;
         if self.is_dismissed {
