@@ -145,6 +145,7 @@ fn describe(lack: &Lack) -> String {
     match lack {
         Lack::Job => "no job of the CI has reported".to_owned(),
         Lack::Execution => "the CI has skipped every job".to_owned(),
+        Lack::Follower(name) => format!("\"{name}\" has failed, in a run that may follow this build"),
         Lack::Workflows(names) | Lack::Stages(names) | Lack::LaterJobs(names) => match names.as_slice() {
             [first, _, ..] => format!("no status from \"{first}\" and {} more", names.len() - 1),
             _ => format!("no status from \"{}\"", names.concat()),

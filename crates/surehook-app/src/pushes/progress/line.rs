@@ -441,6 +441,7 @@ fn build_reason(build: &BuildView, is_withheld: bool) -> String {
         return match lack {
             Lack::Job => format!("no job of the CI has reported{place}"),
             Lack::Execution => format!("the CI has skipped every job{place}"),
+            Lack::Follower(name) => format!("\"{name}\" has failed{place}"),
             Lack::Workflows(names) | Lack::Stages(names) | Lack::LaterJobs(names) => {
                 format!("no status from {}{place}", quoted(names))
             }

@@ -3,7 +3,7 @@
 //! | The build has passed, but | It waits | Afterwards |
 //! |---|---|---|
 //! | A job that ran every time follows a manual job of GitLab | Until the deadline for a result | Unconfirmed |
-//! | A selected [follower](crate::model::builds::labels::followers) has failed | | Failed |
+//! | A selected [follower](crate::model::builds::labels::followers) has failed | | Failed. Unconfirmed if it is unusual or early, because a pull request may have caused it |
 //! | A usual follower is pending | Until the deadline for a result | Unconfirmed |
 //! | A usual follower has no run | One start deadline | Unconfirmed |
 //! | Its only run started before the build had ended, and may follow another commit | One start deadline | Passed |
@@ -34,7 +34,11 @@ pub fn judge_for_deployment<'a>(labeled: &'a LabeledFacts, update: &Update, due:
     };
 
     let followers = labeled.followers(update);
-    if let Some(failed) = followers.values().filter_map(|follower| follower.status).find(|status| status.has_failed()) {
+    for (id, follower) in &followers {
+        let Some(failed) = follower.status.filter(|status| status.has_failed()) else { continue };
+        if follower.is_early || !due.followers.contains_key(id) {
+            return Judgment::Unconfirmed(Lack::Follower(failed.context.clone()));
+        }
         return Judgment::Failed(failed);
     }
     if let Some(blocked) = labeled.blocked_jobs(&build, &labeled.absent_from(&build, due.clone())) {
@@ -42,7 +46,9 @@ pub fn judge_for_deployment<'a>(labeled: &'a LabeledFacts, update: &Update, due:
     }
 
     let built_at = build.progress.status.created_at;
-    for (id, workflow) in due.followers.iter().filter(|(id, workflow)| !labeled.is_retired(id, workflow)) {
+    for (id, workflow) in
+        due.followers.iter().filter(|(id, workflow)| !labeled.is_retired(id, &workflow.name, workflow.last_run_at))
+    {
         let names = vec![workflow.name.clone()];
         match followers.get(id) {
             None => return wait(names, built_at, start_s),

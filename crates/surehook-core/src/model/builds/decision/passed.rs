@@ -48,8 +48,10 @@ pub enum Lack {
     Workflows(Vec<String>),
     /// The contexts of the usual stages that have not reported.
     Stages(Vec<String>),
-    /// The names of the usual jobs that an unfinished run has not started, or of the workflows that must follow it.
+    /// The names of the usual jobs that a run has not started, or of the workflows that must follow it.
     LaterJobs(Vec<String>),
+    /// The context of a failed run that may follow the build. Only a deployment can lack this.
+    Follower(String),
 }
 
 /// Decides whether the commit of one update has passed at one endpoint. The builds of later updates do not count.
@@ -74,10 +76,13 @@ pub fn judge<'a>(labeled: &'a LabeledFacts, update: &Update, due: &Due, now: Tim
         return Judgment::Failed(failed);
     }
 
+    let prevented = labeled.jobs_skipped_by_failure(&build);
     let lack = if build.jobs.is_empty() {
         Lack::Job
     } else if !absent.workflows.is_empty() {
         Lack::Workflows(absent.workflows.into_values().map(|workflow| workflow.name).collect())
+    } else if !prevented.is_empty() {
+        Lack::LaterJobs(prevented)
     } else if !build.has_successful_job() {
         Lack::Execution
     } else if !absent.stages.is_empty() {
@@ -95,7 +100,9 @@ pub fn judge<'a>(labeled: &'a LabeledFacts, update: &Update, due: &Due, now: Tim
     match lack {
         _ if now < until => Judgment::Awaited(lack, until),
         Lack::Stages(_) => Judgment::Passed,
-        Lack::Job | Lack::Execution | Lack::Workflows(_) | Lack::LaterJobs(_) => Judgment::Unconfirmed(lack),
+        Lack::Job | Lack::Execution | Lack::Workflows(_) | Lack::LaterJobs(_) | Lack::Follower(_) => {
+            Judgment::Unconfirmed(lack)
+        }
     }
 }
 

@@ -18,7 +18,6 @@ use crate::model::builds::facts::class::UpdateClass;
 use crate::model::builds::facts::runs::latest_attempts;
 use crate::model::builds::facts::status::{CommitStatus, Report, Trigger, decisive};
 use crate::model::builds::facts::update::Update;
-use crate::model::builds::usual::due::DueWorkflow;
 use crate::model::builds::usual::recorded_update::recorded_name;
 
 /// The run of one workflow that is taken to follow a build.
@@ -26,11 +25,16 @@ pub(crate) struct Follower<'a> {
     pub(crate) run: &'a Report,
     /// The status that decides among those of the run and its jobs that the glob selects.
     pub(crate) status: Option<&'a CommitStatus>,
-    /// It was created before the last of the commit's own runs ended, which may still start another.
+    /// The build may still start another: it was skipped, or created before the last of the commit's own runs ended.
     pub(crate) is_early: bool,
 }
 
 impl Follower<'_> {
+    /// Whether a later run of its workflow says more about the build. Only a rerun replaces a failure.
+    fn gives_way_to(&self, later: &Report) -> bool {
+        self.is_early && !later.origin.is_skipped && !self.status.is_some_and(CommitStatus::has_failed)
+    }
+
     /// The run may have yet to start a selected job.
     pub(crate) fn is_pending(&self) -> bool {
         self.status.map_or(self.run.is_pending(), CommitStatus::is_pending)
@@ -57,7 +61,7 @@ impl LabeledFacts {
             // Both times are rounded.
             let precedes = |end: Timestamp| end.duration_since(started_at) > 2 * TIME_ROUNDING;
             let id = recorded_name(&run.workflow().id);
-            if precedes(first_end) || followers.get(&id).is_some_and(|known: &Follower<'_>| !known.is_early) {
+            if precedes(first_end) || followers.get(&id).is_some_and(|known: &Follower<'_>| !known.gives_way_to(run)) {
                 continue;
             }
 
@@ -67,7 +71,13 @@ impl LabeledFacts {
                 run_id == run.origin.run_id && self.glob.matches(&report.status.context)
             };
             let status = decisive(checks::current(&dated(reports.iter().filter(is_part))));
-            followers.insert(id, Follower { run, status, is_early: precedes(last_end) });
+            // An operator has accepted it.
+            if status.is_some_and(|status| {
+                status.has_failed() && self.is_retired(&id, &run.status.context, status.created_at)
+            }) {
+                continue;
+            }
+            followers.insert(id, Follower { run, status, is_early: precedes(last_end) || run.origin.is_skipped });
         }
         followers
     }
@@ -78,13 +88,13 @@ impl LabeledFacts {
         let has_ended_first = |status: &CommitStatus| !status.is_pending() && status.status_id <= last_status_id;
 
         let mut followers = self.followers(update);
-        followers.retain(|_, follower| follower.status.is_some_and(has_ended_first));
+        followers.retain(|_, follower| !follower.run.origin.is_skipped && follower.status.is_some_and(has_ended_first));
         let names = followers.into_iter().map(|(id, follower)| (id, recorded_name(&follower.run.status.context)));
         names.take(NAMES_PER_UPDATE_MAX).collect()
     }
 
-    /// Whether an operator or the deletion of its file has retired a workflow since this run.
-    pub(crate) fn is_retired(&self, id: &str, workflow: &DueWorkflow) -> bool {
-        Some(workflow.last_run_at) <= self.retirements.of(id, &workflow.name)
+    /// Whether an operator or the deletion of its file has retired a workflow since this time.
+    pub(crate) fn is_retired(&self, id: &str, name: &str, since: Timestamp) -> bool {
+        Some(since) <= self.retirements.of(id, name)
     }
 }

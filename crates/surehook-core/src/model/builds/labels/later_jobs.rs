@@ -17,17 +17,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use super::jobs::CommitBuild;
 use super::roles::LabeledFacts;
 use super::workflows::NAMES_PER_UPDATE_MAX;
 use crate::model::builds::facts::checks::{self, dated};
 use crate::model::builds::facts::context_glob::ContextGlob;
+use crate::model::builds::facts::reporter::CiKind;
 use crate::model::builds::facts::runs::latest_attempts;
 use crate::model::builds::facts::status::{CommitStatus, Report, decisive};
 use crate::model::builds::usual::due::{Due, UsualJobs};
 use crate::model::builds::usual::recorded_update::{RecordedRun, recorded_name};
+
+/// Gitea skips the jobs that need a failed one within this time.
+const SKIP_DELAY_MAX: SignedDuration = SignedDuration::from_secs(5);
 
 /// The usual jobs that one run lacks.
 pub(crate) struct LaterJobs<'a> {
@@ -66,6 +70,31 @@ impl LabeledFacts {
             let status = &run.status;
             (!names.is_empty()).then_some(LaterJobs { names, obstacle: Some(status), progressed_at: status.created_at })
         })
+    }
+
+    /// The jobs of Gitea that were skipped directly after a failure in their workflow, and have not reported since. Older
+    /// releases rerun a job without those that need it, and Gitea gives no verdict on the whole run.
+    pub(crate) fn jobs_skipped_by_failure(&self, build: &CommitBuild<'_>) -> Vec<String> {
+        let is_of_gitea = |job: &&Report| job.origin.source.is_empty() && job.ci_kind() == CiKind::Actions;
+        let jobs = || build.jobs.iter().map(|job| job.report).filter(is_of_gitea);
+        let failures = Vec::from_iter(jobs().filter(|job| job.status.has_failed()));
+        if failures.is_empty() {
+            return Vec::new();
+        }
+
+        let newest = BTreeMap::from_iter(jobs().map(|job| (&job.status.context, job)));
+        let mut names = Vec::new();
+        for job in newest.into_values().filter(|job| job.origin.is_skipped) {
+            let workflow = job.workflow();
+            let is_cause = |failed: &&Report| {
+                let delay = job.status.created_at.duration_since(failed.status.created_at);
+                (-checks::TIME_ROUNDING..=SKIP_DELAY_MAX).contains(&delay) && failed.workflow().id == workflow.id
+            };
+            if failures.iter().any(is_cause) && !self.is_retired(&workflow.id, &workflow.name, job.status.created_at) {
+                names.push(job.status.context.clone());
+            }
+        }
+        names
     }
 
     /// Removes the jobs that have run or were retired, and those of the runs that have succeeded without them.

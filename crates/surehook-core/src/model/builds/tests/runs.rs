@@ -306,13 +306,21 @@ fn a_deployment_waits_for_the_workflow_that_usually_follows_the_build() {
     on_other_branch.update.class = UpdateClass::OrdinaryBranch;
     let mut retired = usual();
     retired.usual.record.retire(at(30));
+    let mut accepted = image(usual(), 21, Failure);
+    accepted.usual.record.retire(at(30));
 
     let rows = [
         (usual(), "awaited, unconfirmed"),
         (image(usual(), 21, Pending), "awaited, unconfirmed"),
         (image(usual(), 21, Success), "passed"),
         (image(usual(), 21, Failure), "failed Image"),
-        (image(after("*", &[]), 21, Failure), "failed Image"),
+        // Its author may not see a failure that a pull request has caused, so an alert must follow.
+        (image(after("*", &[]), 21, Failure), "unconfirmed"),
+        (image(image(linted(usual()), 6, Failure), 21, Success), "unconfirmed"),
+        (accepted, "passed"),
+        (image(usual(), 21, Success).skipped(), "awaited, passed"),
+        (image(image(usual(), 21, Success).skipped(), 40, Failure), "failed Image"),
+        (image(image(linted(usual()), 6, Pending), 21, Success).skipped(), "awaited, unconfirmed"),
         // Pull requests have caused the other runs.
         (image(usual(), 10, Success), "awaited, unconfirmed"),
         (image(image(usual(), 10, Failure), 21, Success), "passed"),
@@ -325,6 +333,26 @@ fn a_deployment_waits_for_the_workflow_that_usually_follows_the_build() {
         (image(usual(), 21, Failure).with_own_webhook(), "passed"),
         (on_other_branch, "passed"),
         (retired, "passed"),
+    ];
+    for (index, (timeline, expected)) in rows.into_iter().enumerate() {
+        assert_eq!(timeline.judgments(), expected, "row {index}");
+    }
+}
+
+#[test]
+fn a_job_that_a_failure_has_skipped_on_gitea_must_follow_the_rerun() {
+    let test = |timeline: Timeline, seconds| timeline.status(seconds, "a", "CI / test (push)", Success).link("/runs/1");
+    let rerun = |failed: &str, skipped_s| {
+        let first = test(with_glob("*").status(10, "a", failed, Failure), skipped_s).skipped();
+        first.status(60, "a", failed, Success)
+    };
+    let rows = [
+        (rerun("CI / prep (push)", 11), "awaited, unconfirmed"),
+        (test(rerun("CI / prep (push)", 11), 70), "passed"),
+        // Its own condition has skipped it.
+        (test(rerun("CI / prep (push)", 11), 70).skipped(), "passed"),
+        (rerun("CI / prep (push)", 40), "passed"),
+        (rerun("Lint / lint (push)", 11), "passed"),
     ];
     for (index, (timeline, expected)) in rows.into_iter().enumerate() {
         assert_eq!(timeline.judgments(), expected, "row {index}");
