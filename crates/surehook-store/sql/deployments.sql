@@ -88,7 +88,7 @@ REVOKE EXECUTE ON FUNCTION surehook_restart_deployments FROM PUBLIC;
 COMMENT ON FUNCTION surehook_restart_deployments IS
     'Internal. Ends the deployments of an endpoint whose send has changed, so that nothing old is released.';
 
--- A worker sends whatever is cleared, so a decision that has ignored the required statuses must not say so.
+-- A worker sends whatever is cleared, so a decision that has ignored required statuses or owed checks must not say so.
 CREATE OR REPLACE FUNCTION surehook_refuse_unproven_decision()
 RETURNS trigger
 LANGUAGE plpgsql
@@ -96,15 +96,20 @@ SET search_path FROM CURRENT
 AS $$
 BEGIN
     IF EXISTS (SELECT FROM endpoints
-                WHERE endpoint_id = NEW.endpoint_id AND send = 'if-passed' AND require_status <> '{}') THEN
+                WHERE endpoint_id = NEW.endpoint_id AND send = 'if-passed' AND require_status <> '{}')
+       OR EXISTS (SELECT FROM deployment_ledgers AS l, jsonb_array_elements(l.ledger -> 'pushes') AS push
+                   WHERE l.endpoint_id = NEW.endpoint_id AND l.repository_id = NEW.repository_id AND l.ref = NEW.ref
+                     AND (push -> 'sequence')::bigint BETWEEN NEW.requested_sequence + 1 AND NEW.sequence - 1
+                     AND (push -> 'debts' <> '[]' OR push -> 'open_runs' <> '[]')) THEN
+        NEW.lacks_proof := true;
         NEW.state := CASE WHEN NEW.event_id = NEW.sent_event_id THEN 'held' ELSE 'stuck' END;
-        NEW.detail := 'the repository''s server cannot check --require-status until it is upgraded to 0.13.0';
+        NEW.detail := 'the repository''s server cannot check required statuses and owed checks until it is upgraded to 0.13.0';
         NEW.forced_delivery_ids := OLD.forced_delivery_ids;
     END IF;
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION surehook_refuse_unproven_decision IS
-    'Internal. Holds a commit that a server of release 0.12.0 would clear for an endpoint with required statuses.';
+    'Internal. Holds a commit that a server of release 0.12.0 would clear past required statuses or owed checks.';
 
 -- A deploy hook knows nothing of the CI server's queue, so an endpoint that sends to that server pages instead. Of
 -- several deploy hooks, the one with the lowest id does.

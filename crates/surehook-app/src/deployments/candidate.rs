@@ -44,6 +44,7 @@ pub(super) async fn decide(
         head_sequence: 0,
         commits: Vec::new(),
         ends_rollback: false,
+        lacks_proof: false,
         is_selected: true,
     };
     let mut expected_value = row.ref_value.clone();
@@ -78,7 +79,9 @@ pub(super) async fn decide(
         if decision.readiness.state == Cleared && !search.changes_paths(push).await? {
             decision.readiness = Readiness::new(Unneeded, "no selected path has changed since the last commit sent");
         }
+        let has_passed = decision.readiness.state == Cleared;
         let earlier = Box::pin(proof::require(database, (deployed, row), push, &mut decision.readiness)).await?;
+        decision.lacks_proof = has_passed && decision.readiness.state != Cleared;
         decision.commits.splice(..0, earlier);
         let may_have_been_sent = search.predates_restore(push) && push.event.sequence > row.forced_sequence;
         decision.ends_rollback = decision.readiness.state == Cleared || may_have_been_sent;

@@ -82,6 +82,13 @@ async fn a_debt_outlives_its_push_and_alerts_until_the_command_that_it_names_is_
     let b = build(&mut stage, &work, "web", "success").await;
     assert_eq!(stage.sent().await, NOTHING);
     assert_eq!(stage.alerts().await, NOTHING);
+
+    // This is how release 0.12.0 stores its decision.
+    let clear = "UPDATE deployments SET revision = revision + 1, state = 'cleared' RETURNING state";
+    assert_eq!(test.sql.query_one(clear, &[]).await.unwrap().get::<_, &str>(0), "stuck");
+
+    // A restore silences the alerts about a build, and not those about a debt.
+    test.execute("UPDATE repositories SET recaptured_at = now(); UPDATE deployments SET state = 'held'").await;
     stage.set(json!({ "expect_within_s": 1 })).await;
     stage.decide_until("EXISTS (SELECT FROM deployments WHERE state = 'stuck')").await;
     assert_eq!(stage.alerts().await, ["deployment_held prod"]);
@@ -142,6 +149,7 @@ async fn a_failure_at_the_start_of_a_long_pause_is_owed_until_the_job_is_removed
     let test = TestApp::new().await;
     let (mut stage, work) = hosted(&test, "if-passed", json!({})).await;
     endpoints::pause(&test.app, "prod", "maintenance").await.unwrap();
+    work.commit(".drone.yml", "steps: [api, web]").await;
     let a = stage.push(&work, "api/file").await;
     stage.report(&a, "ci/api", "failure").await;
     let mut head = a;

@@ -39,9 +39,7 @@ pub fn ci_changes(git_dir: &Path, repository_id: Uuid, head: &str, commits: Vec<
         let mut files = Vec::new();
         for path in paths.into_iter().take(CI_FILES_MAX) {
             let read = |commit: &str| heads::file(git_dir, repository_id, commit, &path);
-            let Some(before) = CiFile::of(&path, read(&commit).as_deref()) else { continue };
-            let after = read(head).and_then(|content| CiFile::of(&path, Some(&content)));
-            files.push(ChangedCiFile { path, before, after });
+            files.extend(ChangedCiFile::of(&path, read(&commit).as_deref(), read(head).as_deref()));
         }
         changes.insert(commit, files);
     }

@@ -8,8 +8,9 @@ pub(crate) async fn release(database: &Database, endpoint_id: Uuid, event_id: Uu
     statement!(
         RELEASE_DEBTS = "
         UPDATE deployment_ledgers SET dismissed_event_ids = dismissed_event_ids || $2::uuid
-         WHERE endpoint_id = $1 AND $2 <> ALL (dismissed_event_ids)
-           AND ledger -> 'pushes' @> jsonb_build_array(jsonb_build_object('event_id', $2, 'debts', '[{}]'::jsonb))"
+         WHERE endpoint_id = $1 AND $2::uuid <> ALL (dismissed_event_ids)
+           AND EXISTS (SELECT FROM jsonb_array_elements(ledger -> 'pushes') AS push
+                        WHERE (push ->> 'event_id')::uuid = $2 AND (push -> 'debts' <> '[]' OR push -> 'open_runs' <> '[]'))"
     );
     Ok(database.session().await?.run(&RELEASE_DEBTS, &[&endpoint_id, &event_id]).await? > 0)
 }

@@ -154,6 +154,8 @@ pub(super) struct Decision {
     /// The objects whose statuses can change it.
     pub(super) commits: Vec<String>,
     pub(super) ends_rollback: bool,
+    /// The candidate has passed, and `proof` holds it.
+    pub(super) lacks_proof: bool,
     /// The endpoint still selects the ref.
     pub(super) is_selected: bool,
 }
@@ -290,6 +292,7 @@ impl DeployedRef {
             ends_rollback,
             &read.current_tag_requested_at,
             &read.settings_changed_at,
+            &decision.lacks_proof,
         ];
         Ok(database.session().await?.run(&SAVE_DECISION, params).await? == 1)
     }
@@ -422,7 +425,7 @@ pub(crate) async fn stuck(database: &Database) -> Result<Vec<StuckDeployment>, D
         SELECT endpoint_id, e.name AS endpoint, repository_id, r.name AS repository, d.ref, d.commit_sha, d.detail
           FROM deployments AS d JOIN endpoints AS e USING (endpoint_id) JOIN repositories AS r USING (repository_id)
          WHERE d.due_at IS NOT NULL AND d.state = 'stuck' AND d.commit_sha IS NOT NULL AND r.state = 'active'
-           AND NOT surehook_leaves_page_to_others(d.endpoint_id, d.event_id)
+           AND (d.lacks_proof OR NOT surehook_leaves_page_to_others(d.endpoint_id, d.event_id))
          ORDER BY endpoint_id, r.name, d.ref LIMIT {STUCK_MAX}",
         STUCK_MAX
     );

@@ -9,10 +9,11 @@
 -- $15            Whether it ends a rollback.
 -- $16            When the tag that the hook had was requested.
 -- $17            The endpoint's `updated_at` that was read.
+-- $18            Whether the candidate has passed, and is held for a further proof.
 
 UPDATE deployments
    SET revision = revision + 1, ref_seq = $5, decided_at = $6, state = $7, detail = $8, event_id = $9, sequence = $10,
-       commit_sha = $11, head_sequence = $12, commits = $13, compared_with = $16,
+       commit_sha = $11, head_sequence = $12, commits = $13, compared_with = $16, lacks_proof = $18,
        -- Without this, the trigger deployments_unproven_decision takes the server for one of release 0.12.0.
        proven_revision = revision + 1,
        forced_delivery_ids = CASE WHEN $15 THEN ARRAY[]::uuid[] ELSE forced_delivery_ids END,

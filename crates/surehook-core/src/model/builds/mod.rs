@@ -53,6 +53,7 @@ pub use self::facts::update::{BuildTarget, SkipRequest, Update, UpdateKind, WORK
 pub use self::facts::{demand, keys, pull_request, status, triggers};
 pub use self::labels::coverage::Coverage;
 pub use self::labels::recorded::FormerHead;
+pub(crate) use self::labels::results::OpenRun;
 pub use self::labels::results::{CheckOutcome, CheckResult, UpdateResults};
 pub use self::labels::roles::LabeledFacts;
 pub use self::policy::{

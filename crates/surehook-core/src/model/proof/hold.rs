@@ -127,6 +127,7 @@ fn describe_outcome(outcome: CheckOutcome) -> &'static str {
         CheckOutcome::Running => "is still running",
         CheckOutcome::Failed | CheckOutcome::Allowed => "has failed",
         CheckOutcome::Cancelled => "was cancelled",
+        CheckOutcome::Prevented => "was kept from starting",
         CheckOutcome::Absent => "has not reported",
     }
 }

@@ -13,6 +13,9 @@
 //! | Of a matrix that was cancelled before it had its jobs | One of those jobs succeeds |
 //! | Of a job or workflow that no longer reports | The CI's configuration has changed in a way that can remove it |
 //!
+//! A run that was cut short or is unfinished has not shown which jobs its push needs. It owes each one that has no result
+//! there, has ever succeeded, and is still listed by that run or a later one.
+//!
 //! The ledger outlives events and statuses. It keeps the latest pushes, whose statuses are read for each decision, and of
 //! the older ones only the newest debt of each check. So its size follows the number of checks, and not that of pushes.
 
@@ -24,7 +27,7 @@ use uuid::Uuid;
 
 use super::ci_change::{ChangedCiFile, CiChanges};
 use super::hold::{Hold, HoldReason, result_deadline, seconds_after};
-use crate::model::builds::{BuildPolicy, BuildTarget, CheckOutcome, CheckResult, UpdateResults};
+use crate::model::builds::{BuildPolicy, BuildTarget, CheckOutcome, CheckResult, OpenRun, UpdateResults};
 
 /// The latest pushes that a decision reads again. It also reads this many older ones that can still hold it.
 pub const PUSHES_READ_MAX: usize = 20;
@@ -69,6 +72,7 @@ struct Entry {
     pushed_at: Timestamp,
     /// The checks that did not succeed on this push. A later one may have paid for them.
     debts: Vec<CheckResult>,
+    open_runs: Vec<OpenRun>,
     first_status_id: Option<i64>,
     reported_at: Option<Timestamp>,
     /// It had no check when its forge was read at this time, before its deadline.
@@ -110,6 +114,7 @@ impl Ledger {
         for entry in self.pushes.iter_mut().filter(|entry| dismissed.contains(&entry.event_id)) {
             entry.is_dismissed = true;
             entry.debts.clear();
+            entry.open_runs.clear();
             entry.unbuilt_as_of = None;
         }
     }
@@ -164,6 +169,7 @@ impl Ledger {
     pub fn needs_history(&self) -> bool {
         let mut debts = self.pushes.iter().flat_map(|entry| &entry.debts);
         debts.any(|debt| debt.may_be_side_effect && self.last_success(debt).is_none())
+            || self.pushes.iter().any(|entry| !entry.open_runs.is_empty())
     }
 
     /// Notes which jobs have succeeded on any commit. That pays nothing.
@@ -173,7 +179,7 @@ impl Ledger {
 
     /// The newest commits before the candidate with this number that have a debt. [`Self::hold`] needs their changes.
     pub fn owing_before(&self, candidate: i64) -> Vec<String> {
-        let owing = self.before(candidate).rev().filter(|entry| self.unpaid(entry).next().is_some());
+        let owing = self.before(candidate).rev().filter(|entry| !self.unpaid(entry).is_empty());
         owing.take(COMPARED_MAX).map(|entry| entry.commit.clone()).collect()
     }
 
@@ -198,7 +204,7 @@ impl Ledger {
         let mut holds = Vec::new();
         for entry in self.before(candidate).rev() {
             let changed = changes.get(&entry.commit).map_or(&[][..], Vec::as_slice);
-            for debt in self.unpaid(entry) {
+            for debt in &self.unpaid(entry) {
                 let is_selected = debt.outcome == CheckOutcome::Absent || glob.matches(&debt.name);
                 if is_selected && !is_tolerated(debt) && !self.is_removed(debt, (entry.sequence, candidate), changed) {
                     holds.push(entry.hold_for(debt, grace_ends_at, policy));
@@ -267,23 +273,57 @@ impl Ledger {
     fn condense(&mut self) {
         let older_count = self.older_count();
         let mut newer_debts = HashSet::new();
+        let mut newer_runs = HashSet::new();
         let mut kept = Vec::new();
         for entry in self.pushes[..older_count].iter().rev() {
-            let debts = Vec::from_iter(self.unpaid(entry).filter(|debt| newer_debts.insert(key(debt))).cloned());
-            if !debts.is_empty() || entry.unbuilt_as_of.is_some() {
-                kept.push(Entry { debts, ..entry.clone() });
+            let mut debts = self.unpaid(entry);
+            debts.retain(|debt| newer_debts.insert(key(debt)));
+
+            // Once a later run has listed the workflow's jobs, those that are owed are among the debts.
+            let mut open_runs = entry.open_runs.clone();
+            open_runs.retain(|run| {
+                let workflow = &run.other_job.workflow;
+                let is_listed = self.jobs_of(workflow).any(|(_, seen)| seen.reported > entry.sequence);
+                !is_listed && newer_runs.insert(workflow.clone())
+            });
+
+            if !debts.is_empty() || !open_runs.is_empty() || entry.unbuilt_as_of.is_some() {
+                kept.push(Entry { debts, open_runs, ..entry.clone() });
             }
         }
         kept.truncate(PUSHES_MAX);
         self.pushes.splice(..older_count, kept.into_iter().rev());
     }
 
-    fn unpaid<'a>(&'a self, entry: &'a Entry) -> impl Iterator<Item = &'a CheckResult> {
-        entry.debts.iter().filter(move |debt| {
-            self.last_success(debt) <= Some(entry.sequence)
+    fn unpaid(&self, entry: &Entry) -> Vec<CheckResult> {
+        let mut debts = entry.debts.clone();
+        for run in &entry.open_runs {
+            debts.extend(self.undecided_jobs(run, entry.sequence));
+        }
+        debts.retain(|debt| {
+            self.last_success(debt).or_else(|| self.last_success_of_matrix(debt)) <= Some(entry.sequence)
                 && !self.is_side_effect(debt, entry)
-                && !self.has_expanded(debt, entry.sequence)
-        })
+        });
+        debts
+    }
+
+    /// The jobs that a run for the push with this number may have needed.
+    fn undecided_jobs(&self, run: &OpenRun, sequence: i64) -> Vec<CheckResult> {
+        let mut jobs = Vec::new();
+        for (name, seen) in self.jobs_of(&run.other_job.workflow) {
+            let job = CheckResult { name: name.to_owned(), job: Some(name.to_owned()), ..run.other_job.clone() };
+            let can_succeed = seen.succeeded.or_else(|| self.last_success_of_matrix(&job)).is_some();
+            if can_succeed && seen.reported >= sequence && !run.decided.contains(name) {
+                jobs.push(job);
+            }
+        }
+        jobs
+    }
+
+    /// By their contexts in lowercase.
+    fn jobs_of(&self, workflow: &str) -> impl Iterator<Item = (&str, &LastSeen)> + use<'_> {
+        let start = format!("{workflow}\n");
+        self.checks.range(start.clone()..).map_while(move |(key, seen)| Some((key.strip_prefix(&start)?, seen)))
     }
 
     fn last_success(&self, check: &CheckResult) -> Option<i64> {
@@ -297,16 +337,16 @@ impl Ledger {
         is_doubtful(debt) && entry.debts.iter().any(is_cause)
     }
 
-    /// A matrix that is cancelled before it has its jobs reports as `test`, or as `test (${{ matrix.os }})`. Its
-    /// jobs are later named like `test (linux)`.
-    fn has_expanded(&self, debt: &CheckResult, sequence: i64) -> bool {
-        if debt.outcome != CheckOutcome::Cancelled || debt.is_run || self.last_success(debt).is_some() {
-            return false;
+    /// A matrix that is cancelled or skipped before it has its jobs reports as `test`, or as `test (${{ matrix.os }})`.
+    /// Its jobs are named like `test (linux)`.
+    fn last_success_of_matrix(&self, debt: &CheckResult) -> Option<i64> {
+        let name = debt.job.as_ref()?;
+        if debt.outcome == CheckOutcome::Failed || debt.is_run {
+            return None;
         }
-        let own = key(debt);
-        let start = own.split_once("${{").map_or_else(|| format!("{own} ("), |(start, _)| start.to_owned());
-        let mut jobs = self.checks.range(start.clone()..).take_while(|(key, _)| key.starts_with(&start));
-        jobs.any(|(_, seen)| seen.succeeded > Some(sequence))
+        let start = name.split_once("${{").map_or_else(|| format!("{name} ("), |(start, _)| start.to_owned());
+        let jobs = self.jobs_of(&debt.workflow).filter(|(job, _)| job.starts_with(&start));
+        jobs.filter_map(|(_, seen)| seen.succeeded).max()
     }
 
     /// Whether the check of the push `owing` has ceased to exist by the push `candidate`.
@@ -331,7 +371,7 @@ impl Entry {
     }
 
     fn update(&mut self, reading: PushReading, policy: &BuildPolicy) {
-        let UpdateResults { checks, first_status_id, reported_at, .. } = reading.results;
+        let UpdateResults { checks, open_runs, first_status_id, reported_at, .. } = reading.results;
         self.reported_at = reported_at.or(self.reported_at);
         self.is_missing = reading.is_missing;
         if self.is_dismissed {
@@ -341,6 +381,11 @@ impl Entry {
         // Once its statuses expire, the lack of one proves nothing, and only those that remain count.
         if self.first_status_id.is_some() && first_status_id != self.first_status_id {
             for check in checks.into_iter().filter(|check| check.outcome != CheckOutcome::Absent) {
+                for run in self.open_runs.iter_mut().filter(|run| run.other_job.workflow == check.workflow) {
+                    if check.outcome != CheckOutcome::Skipped {
+                        run.decided.extend(check.job.clone());
+                    }
+                }
                 if check.outcome != CheckOutcome::Skipped {
                     self.debts.retain(|debt| key(debt) != key(&check));
                 }
@@ -357,6 +402,7 @@ impl Entry {
         self.unbuilt_as_of = read_at.filter(|&read_at| is_unbuilt && read_at < starts_by);
 
         self.first_status_id = first_status_id;
+        self.open_runs = open_runs;
         self.debts = checks.into_iter().filter(|check| check.outcome.is_owed()).collect();
     }
 

@@ -17,7 +17,7 @@ pub fn required_hold(policy: &BuildPolicy, candidate: &Update, reports: &[Report
             // The CI server reports that to the commit's author.
             CheckOutcome::Failed | CheckOutcome::Cancelled => None,
             CheckOutcome::Running => result.map(|result| result_deadline(result.since, policy)),
-            CheckOutcome::Allowed | CheckOutcome::Skipped | CheckOutcome::Absent => {
+            CheckOutcome::Allowed | CheckOutcome::Prevented | CheckOutcome::Skipped | CheckOutcome::Absent => {
                 Some(seconds_after(last_news_at, policy.within_s()))
             }
         };

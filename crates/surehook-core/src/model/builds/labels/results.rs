@@ -3,7 +3,7 @@
 //! Bots and the runs that accompany a pull request are no checks. An unknown service is one, because it may be the
 //! team's real CI server.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -11,11 +11,14 @@ use serde::{Deserialize, Serialize};
 use super::roles::LabeledFacts;
 use crate::model::builds::facts::checks::{self, Dated, TIME_ROUNDING};
 use crate::model::builds::facts::ending::Ending;
+use crate::model::builds::facts::gathered::BuildFacts;
 use crate::model::builds::facts::reporter::{CiKind, Reporter};
 use crate::model::builds::facts::runs::latest_attempts;
 use crate::model::builds::facts::status::{Report, StatusState, Trigger};
 use crate::model::builds::facts::update::{SkipRequest, Update};
+use crate::model::builds::policy::BuildPolicy;
 use crate::model::builds::usual::due::Due;
+use crate::model::builds::usual::memories::UsualBuilds;
 use crate::model::builds::usual::recorded_update::recorded_name;
 
 /// What became of one check on one commit. It is stored, so names must not change.
@@ -30,6 +33,8 @@ pub enum CheckOutcome {
     Running,
     Failed,
     Cancelled,
+    /// Its run ended before it could start.
+    Prevented,
     /// It was due, and has no status.
     Absent,
 }
@@ -57,10 +62,21 @@ pub struct CheckResult {
     pub(crate) may_be_side_effect: bool,
 }
 
+/// A run that has not shown which of its jobs the update needs: it was cut short, is unfinished, or never started. It is
+/// stored, so names must not change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OpenRun {
+    /// The result of each of its other jobs, apart from the name.
+    pub(crate) other_job: CheckResult,
+    /// The jobs, in lowercase, that have a result of their own. One that was skipped after a failure has none.
+    pub(crate) decided: BTreeSet<String>,
+}
+
 /// The checks of one update.
 #[derive(Clone, Debug, Default)]
 pub struct UpdateResults {
     pub(crate) checks: Vec<CheckResult>,
+    pub(crate) open_runs: Vec<OpenRun>,
     /// The oldest status of its commit, which is the first to expire.
     pub(crate) first_status_id: Option<i64>,
     /// The time of its latest status that counts.
@@ -100,11 +116,23 @@ impl CheckResult {
     }
 
     /// The worst result with this context among all statuses of the update's commit. The build of another branch or tag
-    /// counts unless the update has its own. That of a pull request never does, because it can be a fork's.
+    /// counts unless the update has its own. That of a pull request never does, because it can be a fork's. Of the
+    /// runs that `workflow_run` has started, only the followers of the update's whole build do.
     pub(crate) fn of_context(update: &Update, reports: &[Report], context: &str) -> Option<Self> {
         let context = context.to_lowercase();
         let mut named = Vec::from_iter(reports.iter().filter(|report| report.status.context.to_lowercase() == context));
         named.retain(|report| report.trigger() != Some(Trigger::PullRequest));
+
+        let facts = BuildFacts::of_update(update.clone(), reports.to_vec());
+        let labeled = facts.label(BuildPolicy::default(), &UsualBuilds::default());
+        let followers = labeled.followers(update).into_values().filter(|follower| !follower.is_early);
+        let follower_ids = Vec::from_iter(followers.map(|follower| follower.run.origin.run_id));
+        named.retain(|report| {
+            let origin = &report.origin;
+            origin.event.as_deref() != Some("workflow_run")
+                || follower_ids.contains(&origin.parent_run_id.or(origin.run_id))
+        });
+
         if named.iter().any(|report| may_be_for(update, report)) {
             named.retain(|report| may_be_for(update, report));
         }
@@ -112,7 +140,7 @@ impl CheckResult {
         let results = current(&checks::dated(named)).into_iter();
         let results = results.map(|dated| Self { since: dated.started_at, ..Self::of(dated.report) });
         results.max_by_key(|result| match result.outcome {
-            CheckOutcome::Absent | CheckOutcome::Skipped => 0,
+            CheckOutcome::Absent | CheckOutcome::Prevented | CheckOutcome::Skipped => 0,
             CheckOutcome::Succeeded => 1,
             CheckOutcome::Running => 2,
             CheckOutcome::Allowed | CheckOutcome::Cancelled | CheckOutcome::Failed => 3,
@@ -130,7 +158,7 @@ impl CheckResult {
             && (report.origin.workflow_id().is_some() || report.origin.start_failure.is_some());
         Self {
             name: report.status.context.clone(),
-            workflow: recorded_name(&report.workflow().id),
+            workflow: workflow_of(report),
             path: report.origin.path.as_deref().map(recorded_name),
             job: (!is_whole_workflow).then(|| report.status.context.to_lowercase()),
             is_run: report.origin.is_whole_run(),
@@ -180,10 +208,13 @@ impl LabeledFacts {
         if !statuses.is_empty() || starts_workflows(update, ending) {
             checks.extend(self.absent_checks(update, due));
         }
+        let open_runs = open_runs(update, all, &current, &checks);
+        checks.extend(self.ended_followers(update));
 
         let counted = self.statuses_of_head(update).into_iter().chain(statuses);
         UpdateResults {
             checks,
+            open_runs,
             first_status_id: all.first().map(|report| report.status.status_id),
             reported_at: counted.map(|dated| dated.report.status.created_at).max(),
             is_accepted: self.build_of(update).is_some_and(|build| build.is_accepted),
@@ -200,13 +231,33 @@ impl LabeledFacts {
         }
         statuses.sort_by_key(|dated| dated.report.status.status_id);
         statuses.dedup_by_key(|dated| dated.report.status.status_id);
+
+        // Beside the push's own build, such a run can pay, but owes nothing: no later push would repeat it.
+        if statuses.iter().any(|dated| !is_on_request(dated.report)) {
+            statuses.retain(|dated| !is_on_request(dated.report) || dated.report.has_succeeded());
+        }
         statuses
+    }
+
+    /// A follower that is pending owes nothing, because it may be waiting for the deployment.
+    fn ended_followers(&self, update: &Update) -> Vec<CheckResult> {
+        let mut ended = Vec::new();
+        for follower in self.followers(update).into_values() {
+            let Some(status) = follower.status else { continue };
+            let run = CheckResult { name: status.context.clone(), ..CheckResult::of(follower.run) };
+            if status.has_failed() && !status.is_cancelled() {
+                ended.push(CheckResult { outcome: CheckOutcome::Failed, ..run });
+            } else if run.outcome == CheckOutcome::Succeeded {
+                ended.push(run);
+            }
+        }
+        ended
     }
 
     fn absent_checks(&self, update: &Update, due: Due) -> Vec<CheckResult> {
         let mut absent = Vec::new();
         for (id, workflow) in self.absent(update, due).workflows {
-            if self.is_retired(&id, &workflow) {
+            if self.is_retired(&id, &workflow.name, workflow.last_run_at) {
                 continue;
             }
             // The path of its file stands for the id of a workflow that has never run.
@@ -225,6 +276,60 @@ impl LabeledFacts {
         }
         absent
     }
+}
+
+/// `all` are the statuses of the commit, because the glob need select neither a run nor the job that has ended it.
+/// `selected` are the current ones behind `checks`.
+fn open_runs(update: &Update, all: &[Report], selected: &[Dated<'_>], checks: &[CheckResult]) -> Vec<OpenRun> {
+    let is_own = |report: &&Report| is_check(report) && may_be_for(update, report) && !is_on_request(report);
+    let mut own = Vec::from_iter(current(&checks::dated(all.iter().filter(is_own))).iter().map(|dated| dated.report));
+    own.sort_by_key(|report| (report.is_pending(), report.status.created_at));
+
+    // By workflow: its first failure, or else its pending run, or else its absence.
+    let mut causes = BTreeMap::new();
+    for report in own {
+        let is_run = report.origin.is_whole_run();
+        let outcome = if report.status.has_failed() && (is_run || is_job_of_run(report)) {
+            CheckOutcome::Prevented
+        } else if report.is_pending() && is_run {
+            CheckOutcome::Running
+        } else {
+            continue;
+        };
+        causes.entry(workflow_of(report)).or_insert_with(|| CheckResult { outcome, ..CheckResult::of(report) });
+    }
+    for absent in checks.iter().filter(|check| check.outcome == CheckOutcome::Absent) {
+        causes.entry(absent.workflow.clone()).or_insert_with(|| absent.clone());
+    }
+
+    let mut runs = Vec::new();
+    for (workflow, cause) in causes {
+        let is_prevented = |job: &Report| {
+            let follows_failure = cause.since.duration_since(job.status.created_at) < TIME_ROUNDING;
+            job.origin.is_skipped && cause.outcome == CheckOutcome::Prevented && follows_failure
+        };
+        let jobs = selected.iter().map(|dated| dated.report).filter(|job| workflow_of(job) == workflow);
+        let decided = jobs.filter(|job| !is_prevented(job)).map(|job| job.status.context.to_lowercase()).collect();
+        runs.push(OpenRun { other_job: CheckResult { is_run: false, ..cause }, decided });
+    }
+    runs
+}
+
+/// The same for every run of a workflow or pipeline, whatever has started it. Each child pipeline has its own.
+fn workflow_of(report: &Report) -> String {
+    let origin = &report.origin;
+    let is_job_of_pipeline = origin.parent_run_id.is_some() && !origin.is_of_github_actions();
+    if is_job_of_pipeline {
+        recorded_name(format!("pipeline {}", origin.source).trim_end())
+    } else {
+        recorded_name(&report.workflow().id)
+    }
+}
+
+/// Whether a person or a call of the forge's API has started its run.
+fn is_on_request(report: &Report) -> bool {
+    let is_of_forge = report.origin.is_whole_run() || report.origin.parent_run_id.is_some();
+    report.is_manual() || (is_of_forge && report.origin.trigger.is_none())
 }
 
 /// Whether an update that has no build should have got the workflows that its triggers and the record make due.
@@ -270,6 +375,6 @@ fn may_follow_failure(job: &Dated<'_>, other: &Report) -> bool {
     let is_peer = !other.origin.is_whole_run() && other.status.status_id != own.status.status_id;
     is_peer
         && other.status.has_failed()
-        && other.workflow().id == own.workflow().id
+        && workflow_of(other) == workflow_of(own)
         && other.status.created_at.duration_since(started_at) < TIME_ROUNDING
 }

@@ -1,9 +1,7 @@
 //! Owed checks. The pushes of a branch are named `a`, `b` and so on, and are 100 seconds apart.
 
 use super::{at, policy, push, statuses, workflow_path};
-use crate::model::builds::{
-    BuildFacts, BuildPolicy, CiFile, Due, Report, SkipRequest, Update, UsualBuilds, status::Trigger,
-};
+use crate::model::builds::{BuildFacts, BuildPolicy, Due, Report, SkipRequest, Update, UsualBuilds, status::Trigger};
 use crate::model::deployments::DeploymentState::{Held, Stuck, Waiting};
 use crate::model::proof::{ChangedCiFile, CiChanges, Hold, HoldReason, Ledger, PUSHES_READ_MAX, PushReading};
 
@@ -159,6 +157,52 @@ fn a_job_that_has_never_succeeded_owes_only_if_no_other_job_explains_it() {
 }
 
 #[test]
+fn a_run_that_was_cut_short_owes_the_jobs_that_it_may_have_needed() {
+    let all = "CI>build=ok; CI>api=ok; CI>test (linux)=ok; CI>release=skipped; CI>=ok";
+    let without_api = "CI>build=ok; CI>api=skipped; CI>test (linux)=ok; CI>release=skipped; CI>=ok";
+    let without_matrix = "CI>build=ok; CI>api=ok; CI>test=skipped; CI>=ok";
+    for (open, later, expected) in [
+        ("CI>=cancelled", without_api, "api Prevented on b"),
+        ("CI>=cancelled", without_matrix, "test Prevented on b"),
+        ("CI>build=ok; CI>=running", without_api, "api Running on b"),
+        ("CI>build=failed; CI>api=skipped; CI>=failed", without_api, "api Prevented on b"),
+        ("CI>=cancelled", all, SENT),
+        ("CI>build=failed; CI>test=skipped; CI>=failed", all, SENT),
+        // A filter has skipped it, or it no longer exists.
+        ("CI>api=skipped; CI>build=failed; CI>=failed", without_api, SENT),
+        ("CI>api=skipped; CI>=cancelled", without_api, SENT),
+        ("CI>=cancelled", "CI>build=ok; CI>=ok", SENT),
+    ] {
+        let mut branch = Branch::new(&[all, open, later]);
+        assert_eq!(branch.verdict(), expected, "{open}, then {later}");
+        for _ in 0..=PUSHES_READ_MAX {
+            branch.push(WEB_PASSES);
+        }
+        assert_eq!(branch.verdict(), expected, "long after {open}, then {later}");
+    }
+}
+
+#[test]
+fn a_check_is_the_same_whatever_has_started_it() {
+    let rows: &[(&[&str], &str)] = &[
+        (&["Web>web=ok; Deploy>go@workflow_dispatch=failed; Deploy>@workflow_dispatch=failed", WEB_PASSES], SENT),
+        (&["API>api@workflow_dispatch=failed", WEB_PASSES], "api Failed on a"),
+        (&[API_FAILS, "Web>web=ok; API>api@workflow_dispatch=ok; API>@workflow_dispatch=ok"], SENT),
+        (&["pipeline:test@api=failed; pipeline@api=failed", "pipeline:test=ok; pipeline=ok"], SENT),
+        (&["pipeline:test@api=failed", "pipeline:web=ok"], "test Failed on a"),
+        (&["pipeline:test=ok; pipeline:nightly@api=failed", "pipeline:test=ok"], SENT),
+        (&["pipeline:api:test=failed", "pipeline:web:test=ok"], "test Failed on a"),
+        (&["pipeline:api:test=failed", "pipeline:api:test=ok"], SENT),
+        (&["API>=ok; E2E>@workflow_run=failed", WEB_PASSES], "E2E Failed on a"),
+        (&["API>=ok; E2E>@workflow_run=failed", "API>=ok; E2E>@workflow_run=ok"], SENT),
+        (&["API>=ok; E2E>@workflow_run=running", WEB_PASSES], SENT),
+    ];
+    for (builds, expected) in rows {
+        assert_eq!(Branch::new(builds).verdict(), *expected, "{builds:?}");
+    }
+}
+
+#[test]
 fn only_the_latest_attempt_of_the_push_itself_counts() {
     for (first, rerun, expected) in [
         (API_FAILS, API_PASSES, SENT),
@@ -212,11 +256,14 @@ fn a_workflow_that_was_due_and_never_started_is_owed() {
 
 #[test]
 fn an_absence_pays_only_if_a_change_of_the_configuration_can_explain_it() {
-    let named = |name: &str| CiFile::Workflow(vec![name.into()]);
-    let file = |name: &str, after| ChangedCiFile { path: workflow_path(name), before: named(name), after };
-    let edited = |name: &str| file(name, Some(named(name)));
-    let other =
-        || ChangedCiFile { path: ".drone.yml".into(), before: CiFile::OtherServer, after: Some(CiFile::OtherServer) };
+    let text = |name: &str| format!("name: {name}\non: push\njobs: {{}}\n");
+    let file = |name: &str, after: Option<&str>| {
+        ChangedCiFile::of(&workflow_path(name), Some(&text(name)), after.map(text).as_deref()).unwrap()
+    };
+    let edited = |name: &str| file(name, Some(name));
+    let demo = ChangedCiFile::of(&workflow_path("demo"), Some("run-name: Demo\non: push\n"), None).unwrap();
+    let other = |path, after| ChangedCiFile::of(path, Some("steps: [api, web]"), after).unwrap();
+    let drone = |after| other(".drone.yml", Some(after));
     let renamed = "API>unit=ok; API>=ok";
     let (gitea_fails, gitea_web) = ("API / api (push)=failed", "Web / web (push)=ok");
 
@@ -227,11 +274,16 @@ fn an_absence_pays_only_if_a_change_of_the_configuration_can_explain_it() {
         ([API_FAILS, "API>api=skipped; API>unit=ok; API>=ok"], vec![edited("API")], false),
         ([API_FAILS, WEB_PASSES], vec![edited("API")], false),
         ([API_FAILS, WEB_PASSES], vec![file("API", None)], true),
-        ([API_FAILS, WEB_PASSES], vec![file("Docs", None), other()], false),
+        ([API_FAILS, WEB_PASSES], vec![file("Docs", None), drone("steps: []")], false),
         ([gitea_fails, gitea_web], vec![edited("API")], false),
-        ([gitea_fails, gitea_web], vec![file("API", Some(named("Backend")))], true),
+        ([gitea_fails, gitea_web], vec![file("API", Some("Backend"))], true),
         ([gitea_fails, gitea_web], vec![file("Docs", None)], false),
-        (["ci/api=failed", "ci/unit=ok"], vec![other()], true),
+        ([gitea_fails, gitea_web], vec![demo], false),
+        (["ci/api=failed", "ci/unit=ok"], vec![drone("steps: [unit, web]")], true),
+        (["ci/circleci: api (linux)=failed", "ci/circleci: unit=ok"], vec![drone("steps: [api-unit, web]")], true),
+        (["ci/api=failed", "ci/web=ok"], vec![drone("steps: [api, web, docs]")], false),
+        (["ci/woodpecker/push/e2e=failed", "ci/web=ok"], vec![other(".woodpecker/e2e.yml", None)], true),
+        (["ci/woodpecker/push/e2e=failed", "ci/web=ok"], vec![other(".woodpecker/web.yml", None)], false),
         (["ci/api=failed", "ci/unit=ok"], vec![edited("API")], false),
     ] {
         let mut branch = Branch::new(&builds);

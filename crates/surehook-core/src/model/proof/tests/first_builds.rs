@@ -176,6 +176,8 @@ fn each_required_context_must_have_succeeded_on_the_commit() {
         ("CI>test=skipped; deploy/staging=ok", [Held, Stuck, Stuck]),
         ("CI>test=neutral; deploy/staging=ok", [Held, Stuck, Stuck]),
         ("pipeline:test=allowed; deploy/staging=ok", [Held, Stuck, Stuck]),
+        ("CI>=ok; test>@workflow_run=ok; deploy/staging=ok", [Cleared; 3]),
+        ("test>@workflow_run=ok; CI>=ok; deploy/staging=ok", [Waiting, Stuck, Stuck]),
         ("deploy/staging=failed", [Held; 3]),
         ("CI>test=failed; CI>=ok; deploy/staging=ok", [Held; 3]),
         ("API>test=failed; Web>test=ok; deploy/staging=ok", [Held; 3]),

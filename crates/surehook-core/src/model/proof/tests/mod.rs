@@ -48,6 +48,7 @@ fn push(sequence: i64, commit: &str, seconds: i64) -> Update {
 ///
 /// `CI>test` is a job of GitHub's workflow `CI`, and `CI>` is its run. The jobs of a run start together, but one that
 /// is written `CI>+test` starts when the status before it has ended. `pipeline:test` is a job of GitLab's `pipeline`.
+/// `pipeline:api:test` is one of its child `api`. An event other than a push follows a name, as in `CI>@workflow_run`.
 fn statuses(text: &str, commit: &str, from_s: i64) -> Vec<Report> {
     let mut reports = Vec::new();
     for (index, item) in (1..).zip(text.split("; ").filter(|item| !item.is_empty())) {
@@ -61,6 +62,7 @@ fn statuses(text: &str, commit: &str, from_s: i64) -> Vec<Report> {
             _ => panic!("unknown state {word}"),
         };
 
+        let (name, cause) = name.split_once('@').unwrap_or((name, "push"));
         let mut context = name;
         let mut origin = StatusOrigin { is_skipped: word == "skipped", ..StatusOrigin::default() };
         origin.caveat = match word {
@@ -69,7 +71,9 @@ fn statuses(text: &str, commit: &str, from_s: i64) -> Vec<Report> {
             _ => None,
         };
         if let Some(job) = name.strip_prefix("pipeline:") {
+            let (child, job) = job.rsplit_once(':').unwrap_or(("", job));
             context = job;
+            origin.source = child.into();
             origin.parent_run_id = Some(1);
             origin.trigger = Some(Trigger::Push);
         } else if name == "pipeline" {
@@ -91,7 +95,16 @@ fn statuses(text: &str, commit: &str, from_s: i64) -> Vec<Report> {
             origin.trigger = Some(Trigger::Push);
             origin.event = Some("push".into());
             origin.branch = Some("main".into());
-            origin.started_at = Some(at(if job.starts_with('+') { seconds - 5 } else { from_s + 1 }));
+            origin.started_at =
+                Some(at(if job.starts_with('+') || cause != "push" { seconds - 5 } else { from_s + 1 }));
+        }
+        if cause != "push" {
+            origin.event = Some(cause.into());
+            origin.trigger = match cause {
+                "workflow_dispatch" => Some(Trigger::Manual),
+                "workflow_run" => Some(Trigger::Unrelated),
+                _ => None,
+            };
         }
 
         let status = CommitStatus {
