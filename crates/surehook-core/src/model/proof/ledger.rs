@@ -48,6 +48,10 @@ pub struct Ledger {
     head: String,
     /// Oldest first.
     pushes: Vec<Entry>,
+    /// The number of the last push that was requested.
+    sent_sequence: i64,
+    /// The pushes that this request has released. They count again if a force push discards the last of them.
+    sent: Vec<Entry>,
     /// By [`key`].
     checks: BTreeMap<String, LastSeen>,
 }
@@ -109,7 +113,11 @@ impl Ledger {
     /// Ends the debts of the pushes up to this number, which the hook has got or a person has forced, and those of the
     /// dismissed events.
     pub fn release(&mut self, sent_sequence: i64, dismissed: &[Uuid]) {
-        self.pushes.retain(|entry| entry.sequence > sent_sequence);
+        if sent_sequence != self.sent_sequence {
+            self.sent_sequence = sent_sequence;
+            let count = self.pushes.partition_point(|entry| entry.sequence <= sent_sequence);
+            self.sent = self.pushes.drain(..count).collect();
+        }
         self.advance_to(sent_sequence);
         for entry in self.pushes.iter_mut().filter(|entry| dismissed.contains(&entry.event_id)) {
             entry.is_dismissed = true;
@@ -125,12 +133,15 @@ impl Ledger {
             return Vec::new();
         }
         // A later push that needs no build stays, because it can still get one.
-        self.before(head.sequence).map(|entry| entry.commit.clone()).collect()
+        self.sent.iter().chain(self.before(head.sequence)).map(|entry| entry.commit.clone()).collect()
     }
 
     /// Removes the pushes of the `discarded` commits, which `head` does not contain, and takes back what they paid.
     pub fn move_to(&mut self, head: &BuildTarget, discarded: &[String]) {
         self.head.clone_from(&head.commit_sha);
+        if self.sent.last().is_some_and(|entry| discarded.contains(&entry.commit)) {
+            self.pushes.splice(..0, std::mem::take(&mut self.sent));
+        }
         let Some(first) = self.pushes.iter().position(|entry| discarded.contains(&entry.commit)) else { return };
 
         // The pushes that remain pay again when they are next read.

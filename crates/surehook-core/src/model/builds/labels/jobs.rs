@@ -175,18 +175,22 @@ impl LabeledFacts {
 
     /// If the push has skipped every job, adds those with which the branch's merge queue has passed the same commit.
     pub(super) fn add_merge_queue_jobs<'a>(&'a self, update: &Update, build: &mut CommitBuild<'a>) {
-        if build.jobs.is_empty()
-            || !build.jobs.iter().all(|job| job.report.origin.is_skipped || job.report.is_pending())
-        {
-            return;
+        let queued = self.merge_queue_statuses(update, &build.jobs);
+        if Progress::of(&queued).is_some_and(|progress| progress.has_passed()) {
+            build.jobs.extend(queued);
+        }
+    }
+
+    /// Those of the branch's merge queue for the update's commit. Empty unless the push has skipped all its `jobs`.
+    pub(super) fn merge_queue_statuses<'a>(&'a self, update: &Update, jobs: &[Dated<'_>]) -> Vec<Dated<'a>> {
+        if jobs.is_empty() || !jobs.iter().all(|job| job.report.origin.is_skipped || job.report.is_pending()) {
+            return Vec::new();
         }
 
         let prefix = format!("{MERGE_QUEUE}{}/pr-", update.branch);
         let mut queued = self.statuses_of_head(update);
         queued.retain(|dated| dated.report.origin.branch.as_ref().is_some_and(|branch| branch.starts_with(&prefix)));
-        if Progress::of(&queued).is_some_and(|progress| progress.has_passed()) {
-            build.jobs.extend(queued);
-        }
+        queued
     }
 
     /// A preview is the build only in a repository without a CI server, and a bot only if the glob also names one.

@@ -224,6 +224,8 @@ impl LabeledFacts {
     /// In the order of their ids.
     fn statuses_of_checks(&self, update: &Update) -> Vec<Dated<'_>> {
         let mut statuses = self.build_of(update).map(|build| build.jobs).unwrap_or_default();
+        // The build has these only if they have passed.
+        statuses.extend(self.merge_queue_statuses(update, &statuses));
         for label in self.labels(update) {
             if label.is_own && label.role.counts() && is_check(label.dated.report) {
                 statuses.push(label.dated);

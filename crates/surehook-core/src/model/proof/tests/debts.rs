@@ -324,6 +324,35 @@ fn a_discarded_push_neither_owes_nor_pays() {
 }
 
 #[test]
+fn a_debt_returns_if_a_force_push_discards_the_fix_that_was_sent() {
+    for (discarded, expected) in [(vec!["c".to_owned()], "api Failed on a"), (Vec::new(), SENT)] {
+        let mut branch = Branch::new(&[API_FAILS, WEB_PASSES, API_PASSES]);
+        assert_eq!(branch.verdict(), SENT);
+        branch.push(WEB_PASSES);
+        for _decision in 0..2 {
+            branch.ledger.release(3, &[]);
+            let head = &branch.pushes[3].update.target;
+            let mut located = branch.ledger.commits_to_locate(head);
+            located.retain(|commit| discarded.contains(commit));
+            branch.ledger.move_to(head, &located);
+            assert_eq!(branch.verdict(), expected, "without {discarded:?}");
+        }
+    }
+}
+
+#[test]
+fn the_merge_queue_owes_and_pays_for_a_push_that_skips_every_job() {
+    for (later, expected) in [("CI>web=ok", "api Failed on a"), ("CI>api=ok", SENT)] {
+        let builds = ["CI>api=failed", later].map(|queued| format!("{queued}; CI>api=skipped; CI>web=skipped"));
+        let mut branch = Branch::new(&[&builds[0], &builds[1]]);
+        for pushed in &mut branch.pushes {
+            pushed.reports[0].origin.branch = Some("gh-readonly-queue/main/pr-1-0".into());
+        }
+        assert_eq!(branch.verdict(), expected, "{later}");
+    }
+}
+
+#[test]
 fn a_debt_outlives_its_statuses_and_any_number_of_pushes() {
     let mut branch = Branch::new(&[API_FAILS]);
     branch.hold();
