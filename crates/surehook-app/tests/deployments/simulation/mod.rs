@@ -24,6 +24,12 @@ const TICK_S: u32 = 60;
 /// Longer than the endpoint's start deadline.
 const QUIET_S: u32 = 600;
 
+/// Clears every commit whose own build has passed, as release 0.12.0 does.
+const IGNORE_HOLDS: &str = "
+    CREATE FUNCTION clear() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.state := 'cleared'; RETURN NEW; END $$;
+    CREATE TRIGGER ignore_holds BEFORE UPDATE OF state ON deployments FOR EACH ROW WHEN (NEW.lacks_proof)
+        EXECUTE FUNCTION clear()";
+
 struct Story<'a> {
     world: World,
     stage: Stage<'a>,
@@ -39,20 +45,39 @@ struct Story<'a> {
 async fn no_known_bug_is_sent_and_every_clean_head_is() {
     let mut failed_seeds = Vec::new();
     for seed in selected_seeds(DEFAULT_SEEDS) {
-        let test = TestApp::new().await;
-        let (mut stage, work) = hosted(&test, "if-passed", json!({})).await;
-        stage.assumes_history = false;
-        let _worker = test.start_worker();
-
-        let world = World::new(seed);
-        let log = vec![world.describe()];
-        let mut story = Story { world, stage, work, commits: Vec::new(), sent: Vec::new(), log };
-        if let Err(violation) = Box::pin(story.play()).await {
-            println!("{}\nseed {seed}: {violation}\n", story.log.join("\n"));
+        if let Err(story) = Box::pin(play(&TestApp::new().await, seed)).await {
+            println!("{story}\n");
             failed_seeds.push(seed);
         }
     }
     assert!(failed_seeds.is_empty(), "repeat a seed with SUREHOOK_SEEDS=NUMBER: {failed_seeds:?}");
+}
+
+#[tokio::test]
+async fn the_oracle_objects_to_a_gate_that_needs_only_a_passed_build() {
+    for seed in selected_seeds(DEFAULT_SEEDS) {
+        let test = TestApp::new().await;
+        test.execute(IGNORE_HOLDS).await;
+        if let Err(story) = Box::pin(play(&test, seed)).await {
+            assert!(story.contains("was sent with"), "{story}");
+            println!("{story}");
+            return;
+        }
+    }
+    panic!("these seeds deploy no bug, even without the holds");
+}
+
+/// The error has the story up to its violation.
+async fn play(test: &TestApp, seed: u64) -> Result<(), String> {
+    let (mut stage, work) = hosted(test, "if-passed", json!({})).await;
+    stage.assumes_history = false;
+    let _worker = test.start_worker();
+
+    let world = World::new(seed);
+    let log = vec![world.describe()];
+    let mut story = Story { world, stage, work, commits: Vec::new(), sent: Vec::new(), log };
+    let outcome = story.play().await;
+    outcome.map_err(|violation| format!("{}\nseed {seed}: {violation}", story.log.join("\n")))
 }
 
 impl Story<'_> {
