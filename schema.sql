@@ -112,6 +112,7 @@
 --  97. crates/surehook-outbox/migrations/m0272_pending_notices.sql
 --  98. crates/surehook-outbox/migrations/m0280_rotation_deadlines.sql
 --  99. crates/surehook-outbox/migrations/m0290_unused_objects.sql
+-- 100. crates/surehook-outbox/migrations/m0321_required_statuses.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -319,6 +320,8 @@ CREATE TABLE endpoints (
     -- When the second secret becomes the only one. NULL if only a request finishes the rotation. Ignored without a
     -- second secret.
     rotation_ends_at timestamp with time zone,
+    -- With send if-passed, the contexts that must have succeeded on a commit before it is sent.
+    require_status text[] NOT NULL DEFAULT '{}'::text[],
     CONSTRAINT endpoints_pkey PRIMARY KEY (endpoint_id),
     CONSTRAINT endpoints_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT endpoints_accept_statuses_check CHECK ((200 <= ALL (accept_statuses)) AND (599 >= ALL (accept_statuses))
@@ -358,6 +361,7 @@ CREATE TABLE endpoints (
         AND url ~ '^(subscriber:.*|https?://[^/]*/([*]{3})?)?$'::text AND COALESCE(url_credentials,
         '***'::text) = '***'::text),
     CONSTRAINT endpoints_rate_max_per_s_check CHECK (rate_max_per_s >= 1 AND rate_max_per_s <= 100000),
+    CONSTRAINT endpoints_require_status_check CHECK (array_position(require_status, NULL::text) IS NULL),
     CONSTRAINT endpoints_retained_settings_check CHECK (jsonb_typeof(retained_settings) = 'object'::text),
     CONSTRAINT endpoints_retry_max_delay_ms_check CHECK (retry_max_delay_ms >= 10 AND retry_max_delay_ms <= 86400000),
     CONSTRAINT endpoints_routing_check CHECK (jsonb_typeof(routing) = 'object'::text),
@@ -5720,6 +5724,12 @@ CREATE TABLE status_origins (
     event text,
     -- The file of a workflow's run. NULL: unknown.
     path text,
+    -- For a job of the forge's own CI, the run_id of its workflow run or pipeline. NULL: none, or unknown.
+    parent_run_id bigint,
+    -- Why its success neither fails nor passes a build: neutral or allowed_failure. NULL: it is a plain result.
+    caveat text,
+    -- For a pipeline that waits for a manual job, the names of the jobs that follow it. NULL: none.
+    blocked_jobs text[],
     CONSTRAINT status_origins_pkey PRIMARY KEY (status_id),
     CONSTRAINT status_origins_status_id_fkey FOREIGN KEY (status_id)
         REFERENCES commit_statuses(status_id) ON DELETE CASCADE
@@ -6215,6 +6225,10 @@ END $function$;
 --  16. crates/surehook-store/migrations/m0291_unused_objects.sql
 --  17. crates/surehook-store/migrations/m0300_current_tags.sql
 --  18. crates/surehook-store/migrations/m0301_request_ids.sql
+--  19. crates/surehook-store/migrations/m0310_run_verdicts.sql
+--  20. crates/surehook-store/migrations/m0311_blocked_jobs.sql
+--  21. crates/surehook-store/migrations/m0320_deployment_ledgers.sql
+--  22. crates/surehook-store/migrations/m0322_required_status_guard.sql
 
 -- Internal. The first request for each push that had passed. A context that first reports afterwards is the
 -- deployment's own, and no part of the build.
@@ -6235,6 +6249,25 @@ CREATE TABLE deployed_commits (
     requested_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
     CONSTRAINT deployed_commits_pkey PRIMARY KEY (repository_id, sha, endpoint_id, event_id),
     CONSTRAINT deployed_commits_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id)
+);
+
+-- Internal. For each ref of an endpoint with send if-passed, the checks that have not succeeded since the last push
+-- that was sent. Rows outlive their events and statuses.
+CREATE TABLE deployment_ledgers (
+    -- The endpoint.
+    endpoint_id uuid NOT NULL,
+    -- The repository.
+    repository_id uuid NOT NULL,
+    -- The full name of the ref.
+    ref bytea NOT NULL,
+    -- The unsent pushes with their debts, and the last push on which each check has succeeded.
+    ledger jsonb NOT NULL,
+    -- The pushes whose debts an operator has released, until the next decision enters that in the ledger.
+    dismissed_event_ids uuid[] NOT NULL DEFAULT '{}'::uuid[],
+    CONSTRAINT deployment_ledgers_pkey PRIMARY KEY (endpoint_id, repository_id, ref),
+    CONSTRAINT deployment_ledgers_endpoint_id_repository_id_ref_fkey FOREIGN KEY (endpoint_id, repository_id, ref)
+        REFERENCES deployments(endpoint_id, repository_id, ref) ON DELETE CASCADE,
+    CONSTRAINT deployment_ledgers_ledger_check CHECK (jsonb_typeof(ledger) = 'object'::text)
 );
 
 -- Internal. For each ref, the one update that an endpoint with send latest or if-passed may get, and the last that it
@@ -6305,6 +6338,10 @@ CREATE TABLE deployments (
     compared_with timestamp with time zone,
     -- Identifies the last request until its end is recorded.
     request_id uuid,
+    -- The revision of the last decision by a server that knows of required statuses. Release 0.12.0 does not set it.
+    proven_revision bigint,
+    -- The commit has passed, and is held for something else. No alert about its build covers that.
+    lacks_proof boolean NOT NULL DEFAULT false,
     CONSTRAINT deployments_pkey PRIMARY KEY (endpoint_id, repository_id, ref),
     CONSTRAINT deployments_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
     CONSTRAINT deployments_state_check CHECK (state = ANY (ARRAY['waiting'::text, 'held'::text, 'stuck'::text,
@@ -6323,6 +6360,9 @@ CREATE TRIGGER deployments_force_tag BEFORE UPDATE OF forced_sequence ON deploym
 CREATE TRIGGER deployments_request_tag BEFORE UPDATE OF busy_until ON deployments FOR EACH ROW
     WHEN (new.tag_prefix IS NOT NULL AND new.busy_until IS NOT NULL AND new.commit_sha IS NOT NULL
     AND NOT new.requested_event_id IS DISTINCT FROM new.event_id) EXECUTE FUNCTION surehook_mark_current_tag();
+CREATE TRIGGER deployments_unproven_decision BEFORE UPDATE OF state ON deployments FOR EACH ROW
+    WHEN (new.state = 'cleared'::text AND new.commit_sha IS NOT NULL
+    AND new.proven_revision IS DISTINCT FROM new.revision) EXECUTE FUNCTION surehook_refuse_unproven_decision();
 
 -- Pushes with their indexed fields. An application's own events that name a ref are indexed by commit only. Internal.
 CREATE VIEW surehook_push_events AS
@@ -6511,6 +6551,27 @@ BEGIN
     RETURN NULL;
 END $function$;
 
+-- Internal. Holds a commit that a server of release 0.12.0 would clear past required statuses or owed checks.
+CREATE OR REPLACE FUNCTION surehook_refuse_unproven_decision()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+BEGIN
+    IF EXISTS (SELECT FROM endpoints
+                WHERE endpoint_id = NEW.endpoint_id AND send = 'if-passed' AND require_status <> '{}')
+       OR EXISTS (SELECT FROM deployment_ledgers AS l, jsonb_array_elements(l.ledger -> 'pushes') AS push
+                   WHERE l.endpoint_id = NEW.endpoint_id AND l.repository_id = NEW.repository_id AND l.ref = NEW.ref
+                     AND (push -> 'sequence')::bigint BETWEEN NEW.requested_sequence + 1 AND NEW.sequence - 1
+                     AND (push -> 'debts' <> '[]' OR push -> 'open_runs' <> '[]')) THEN
+        NEW.lacks_proof := true;
+        NEW.state := CASE WHEN NEW.event_id = NEW.sent_event_id THEN 'held' ELSE 'stuck' END;
+        NEW.detail := 'the repository''s server cannot check required statuses and owed checks until it is upgraded to 0.13.0';
+        NEW.forced_delivery_ids := OLD.forced_delivery_ids;
+    END IF;
+    RETURN NEW;
+END $function$;
+
 -- Internal. Ends the deployments of an endpoint whose send has changed, so that nothing old is released.
 CREATE OR REPLACE FUNCTION surehook_restart_deployments()
  RETURNS trigger
@@ -6523,6 +6584,7 @@ BEGIN
         DELETE FROM deployments WHERE endpoint_id = NEW.endpoint_id;
         RETURN NULL;
     END IF;
+    DELETE FROM deployment_ledgers WHERE endpoint_id = NEW.endpoint_id;
     UPDATE deployments
        SET revision = revision + 1, started_at = clock_timestamp(), decided_at = NULL, due_at = NULL,
            state = 'unneeded', detail = 'the endpoint''s --send has changed since', base_sha = NULL
