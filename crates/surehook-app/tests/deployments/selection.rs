@@ -59,7 +59,7 @@ async fn a_rollback_is_neither_retried_nor_accepted_for_a_ref_that_is_no_longer_
     stage.back_off_for_an_hour().await;
     let requests = stage.hook.requests().len();
     stage.hook.respond_to_all(MockResponse::status(200));
-    stage.set(json!({ "branches": ["release"], "url": stage.hook.url("/new") })).await;
+    stage.set(json!({ "refs": ["refs/heads/release"], "url": stage.hook.url("/new") })).await;
     assert_eq!(stage.sent().await.len(), requests);
 
     let refusal = error_text(roll_back().await.unwrap_err());

@@ -113,11 +113,10 @@ async fn a_tag_counts_that_was_sent_before_the_endpoint_became_a_hook() {
 }
 
 #[tokio::test]
-async fn a_decision_reads_no_more_rows_at_ten_times_the_tags() {
-    let few = rows_read_for_a_new_tag(30).await;
-    let many = rows_read_for_a_new_tag(300).await;
-    println!("rows read: {few}, and {many} at ten times the tags");
-    assert!((1..=few).contains(&many), "{few} and {many}");
+async fn a_decision_does_not_read_the_earlier_tags() {
+    // PostgreSQL would scan a much smaller table, whatever its indexes.
+    let read = rows_read_for_a_new_tag(300).await;
+    assert!((1..30).contains(&read), "{read} rows were read");
 }
 
 /// The rows and index entries of deployments and events that one decision reads, if the hook has got this many tags.
