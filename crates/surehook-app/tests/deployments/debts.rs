@@ -59,7 +59,7 @@ async fn a_workflow_that_failed_on_an_earlier_push_holds_a_green_one_until_its_r
     stage.sent_after(3).await;
     assert_eq!(stage.sent_after(3).await, NOTHING);
     let shown = stage.shown(&b).await;
-    assert!(shown.starts_with(&format!("held: \"API job\" has failed on the earlier commit {a:.7}")), "{shown}");
+    assert!(shown.starts_with(&format!("held: \"API\" has failed on the earlier commit {a:.7}")), "{shown}");
     assert_eq!(stage.shown(&a).await, format!("superseded: superseded by {b:.7}"));
 
     // The forge sends no webhook for the rerun.

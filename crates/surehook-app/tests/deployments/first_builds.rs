@@ -11,9 +11,11 @@ use crate::forges::new_site;
 
 const APP: &str = "acme/app";
 
-/// Lets more than one deadline pass since the latest status.
-async fn age_statuses(test: &TestApp) {
+/// Lets more than one deadline pass since the pushes and their latest statuses.
+async fn pass_deadline(test: &TestApp) {
     let age = "UPDATE commit_statuses SET created_at = created_at - interval '6 minutes';
+               UPDATE expected_builds SET counted_from = counted_from - interval '6 minutes',
+                                          survey_due_at = survey_due_at - interval '6 minutes';
                UPDATE deployments SET due_at = now(), decided_at = NULL WHERE due_at IS NOT NULL";
     test.execute(age).await;
 }
@@ -31,7 +33,7 @@ async fn the_first_three_builds_wait_for_checks_that_have_not_reported_and_the_f
     let shown = stage.shown(&broken).await;
     assert!(shown.starts_with("waiting: fewer than 3 builds") && shown.contains("--require-status"), "{shown}");
     stage.report(&broken, "ci/test", "failure").await;
-    age_statuses(&test).await;
+    pass_deadline(&test).await;
     assert_eq!(stage.sent().await, NOTHING);
 
     let mut expected = Vec::new();
@@ -41,7 +43,7 @@ async fn the_first_three_builds_wait_for_checks_that_have_not_reported_and_the_f
         stage.report(&commit, "ci/test", "success").await;
         if count <= 3 {
             assert_eq!(stage.sent().await, expected, "build {count}");
-            age_statuses(&test).await;
+            pass_deadline(&test).await;
         }
         expected.push(commit);
         assert_eq!(stage.sent().await, expected, "build {count}");
