@@ -138,4 +138,11 @@ CONVERSIONS: list[Conversion] = [
         where=lambda old: old["state"] == "running",
         check=is_dismissed_only_for_a_new_deadline,
     ),
+    # A tag that 0.12.0 has superseded is not decided again under the new order of tags.
+    ChangedColumns(
+        "deployments",
+        ["due_at", "decided_at"],
+        where=lambda old: old["tag_prefix"] is not None and old["state"] == "superseded",
+        check=lambda _old, new, _tables: new["due_at"] is None and new["decided_at"] is None,
+    ),
 ]

@@ -44,25 +44,26 @@ def deployed_commits(site: Installation, hook: str) -> list[str]:
     return [json.loads(request["body"])["after"] for request in site.receiver.received(hook)]
 
 
-def end_wait_of_first_build(site: Installation, commit: str) -> None:
-    """Since 0.13.0, a ref's first three builds wait one deadline for further checks. This lets that hour pass."""
-    waiting = f"""commit_sha = '{commit}' AND detail LIKE 'fewer than 3 builds%' AND decided_at IS NOT NULL
-        AND NOT EXISTS (SELECT FROM expected_builds WHERE commit_sha = '{commit}' AND state <> 'finished')"""
-    site.sql(f"""
-        WITH due AS (UPDATE deployments SET revision = revision + 1, due_at = now(), decided_at = NULL
-                      WHERE {waiting} RETURNING 1)
-        UPDATE commit_statuses SET created_at = created_at - interval '1 hour'
-         WHERE sha = '{commit}' AND EXISTS (SELECT FROM due)""")
+def waits_as_first_build(site: Installation, hook: str, commit: str) -> bool:
+    """Since 0.13.0, a ref's first three builds wait one deadline for further checks."""
+    decisions = "deployments JOIN endpoints USING (endpoint_id)"
+    waiting = f"name = '{hook}' AND commit_sha = '{commit}' AND detail LIKE 'fewer than 3 builds%'"
+    return site.sql(f"SELECT EXISTS (SELECT FROM {decisions} WHERE {waiting})") == "t"
 
 
 def wait_for_deployment(site: Installation, hook: str, commit: str) -> None:
     """Returns when the hook's last request has this commit, and its result is recorded."""
 
     def has_arrived() -> bool:
-        end_wait_of_first_build(site, commit)
         return deployed_commits(site, hook)[-1:] == [commit]
 
-    wait_for(f"{commit} at {hook}", has_arrived)
+    wait_for(f"{commit} at {hook}", lambda: has_arrived() or waits_as_first_build(site, hook, commit))
+    if not has_arrived():
+        # An older status would not do, because one from before the push of a tag is not that tag's.
+        within_s = site.sql(f"SELECT expect_within_s FROM endpoints WHERE name = '{hook}'")
+        site.cli(f"endpoint set {hook} --expect-within 1s")
+        wait_for(f"{commit} at {hook}", has_arrived)
+        site.cli(f"endpoint set {hook} --expect-within {within_s}s")
     webhook_id = site.receiver.received(hook)[-1]["headers"]["x-webhook-id"]
     site.wait_for_rows(1, f"outbox_status WHERE delivery_id = '{webhook_id}' AND status = 'published'")
 

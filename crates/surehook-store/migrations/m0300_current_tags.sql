@@ -19,6 +19,10 @@ UPDATE deployments AS d
          WHERE tag_prefix IS NOT NULL AND (requested_sequence > 0 OR forced_sequence > 0)) AS sent
  WHERE (d.endpoint_id, d.repository_id, d.ref) = (sent.endpoint_id, sent.repository_id, sent.ref);
 
+-- The new order must not release a tag that was superseded just before the upgrade, and is still checked regularly.
+UPDATE deployments SET due_at = NULL, decided_at = NULL
+ WHERE tag_prefix IS NOT NULL AND state = 'superseded' AND due_at IS NOT NULL;
+
 CREATE INDEX deployments_busy ON deployments (endpoint_id, repository_id, busy_until) WHERE busy_until IS NOT NULL;
 CREATE INDEX deployments_current_tags ON deployments (endpoint_id, repository_id, tag_prefix, tag_requested_at)
     WHERE tag_requested_at IS NOT NULL;
