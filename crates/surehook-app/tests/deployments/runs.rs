@@ -98,7 +98,7 @@ async fn a_rerun_that_succeeds_is_sent_despite_a_cancelled_matrix_and_an_allowed
     site.mock.rerun(APP, run, RunOutcome::Passed);
     site.mock.set_job(APP, run, "nightly", "failure");
     site.mock.set_run_state(APP, run, "success");
-    assert_eq!(sent_after_read(&mut stage).await, [commit]);
+    assert_eq!(sent_after_read(&mut stage).await, [commit.as_str()], "{}", stage.shown(&commit).await);
 }
 
 #[tokio::test]

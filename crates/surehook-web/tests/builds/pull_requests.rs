@@ -131,6 +131,7 @@ async fn a_merged_results_pipeline_is_the_build_of_its_head() {
         mock.open_pull(APP, head, SignedDuration::from_mins(10));
     }
     test.compare_pull_requests().await;
+    test.drained().await;
 
     build_merge(1, &built, "Abandoned", RunOutcome::Queued);
     assert_status(test, &built, Pending, "ci running").await;

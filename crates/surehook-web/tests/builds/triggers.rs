@@ -50,7 +50,8 @@ async fn watch_after(
     event_type: &str,
     add_history: impl FnOnce(&ForgeSite),
 ) -> ForgeSite {
-    let options = json!({ "send": "never", "expect_builds": "usual", "format": "github", "event_types": [event_type] });
+    let format = dialect.name();
+    let options = json!({ "send": "never", "expect_builds": "usual", "format": format, "event_types": [event_type] });
     let (site, _) = prepare(dialect, receiver, options).await;
     site.test.execute("UPDATE remotes SET last_success_at = now() - interval '2 minutes'").await;
     site.test.execute("UPDATE forges SET created_at = now() - interval '1 hour'").await;

@@ -63,10 +63,6 @@ fn overrules(run: &Report, failed_job: &Report, glob: &ContextGlob) -> bool {
         return is_later_attempt && glob.matches(&run.status.context);
     }
 
-    // The forge's list of runs can lag, and still show the success of an attempt before the job's.
-    let ended_at = run.status.created_at;
-    let had_started = failed_job.origin.started_at.is_none_or(|started_at| started_at <= ended_at);
-    // Both times are rounded.
-    let had_failed = failed_at.duration_since(ended_at) <= 2 * TIME_ROUNDING;
-    run.is_successful_run() && had_started && had_failed
+    // The forge's list of runs can lag, and still show the success of an attempt before the job's. Both times are rounded.
+    run.is_successful_run() && failed_at.duration_since(run.status.created_at) <= 2 * TIME_ROUNDING
 }
