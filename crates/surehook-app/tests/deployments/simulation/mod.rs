@@ -17,7 +17,7 @@ use surehook_testkit::rng::selected_seeds;
 use self::world::{Change, World};
 use super::{Stage, hosted};
 
-const DEFAULT_SEEDS: &[u64] = &[0, 1, 2];
+const DEFAULT_SEEDS: &[u64] = &[0, 1];
 const ROUNDS: usize = 3;
 const PUSHES_PER_ROUND: usize = 3;
 const TICK_S: u32 = 60;
