@@ -14,8 +14,8 @@ use crate::model::builds::status::StatusState::{Failure, Pending, Success};
 use crate::model::builds::status::Trigger;
 use crate::model::builds::triggers::{Exclusion, JudgedWorkflow, TriggerVerdict};
 use crate::model::builds::{
-    BuildState, Due, Judgment, Queue, RecordedUpdate, RequestedFacts, StoredBuild, UpdateClass, UsualFacts, judge,
-    show, step, update_to_judge,
+    BuildState, Due, Judgment, Lack, Queue, RecordedUpdate, RequestedFacts, StoredBuild, UpdateClass, UsualFacts,
+    judge, show, step, update_to_judge,
 };
 use crate::model::pushes::result::{EndpointResult, ProgressResult, PushResult};
 
@@ -360,8 +360,20 @@ proptest! {
 
         let before = results(&[], false);
         prop_assert_eq!(before[0], before[1], "the lists and the command agree");
-        for added in [results(&[bystander], false), results(&[], true), results(&[bystander], true)] {
-            prop_assert!(before[0] || added == [false; 2]);
+        prop_assert!(before[0] || results(&[], true) == [false; 2]);
+
+        // The first three builds take an unknown context for a stage. It may end the wait if it is all that is awaited.
+        let awaits_only_bystander = |&(index, has_delivery): &(usize, bool)| {
+            let (glob, is_usual, record) = &ENDPOINTS[index];
+            let mut timeline = endpoint(glob, *is_usual);
+            timeline.usual.record = record.clone();
+            let timeline = report(timeline, &[]);
+            let labeled = timeline.labeled();
+            let judgment = judge(&labeled, &timeline.update, &due_of(&timeline), at(seconds));
+            has_delivery && matches!(judgment, Judgment::Awaited(Lack::Stages(names), _) if names == [bystander.to_lowercase()])
+        };
+        if !before[0] && !endpoints.iter().any(awaits_only_bystander) {
+            prop_assert_eq!([results(&[bystander], false), results(&[bystander], true)], [[false; 2]; 2]);
         }
     }
 }
