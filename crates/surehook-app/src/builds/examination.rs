@@ -44,15 +44,24 @@ impl<'a> Examination<'a> {
         let Self { database, check, policy, labeled, build } = *self;
         let rescues = Rescues { database, check };
 
+        let mut stored = build.stored(check.alive_at);
         let mut requested = RequestedFacts { queue, ..RequestedFacts::default() };
         loop {
-            match step(labeled, build.stored(check.alive_at), &requested) {
+            match step(labeled, stored, &requested) {
                 // The caller reads the queues of all overdue builds together, and then calls again.
                 Err(NeededFact::Queue) => {
                     self.record_progress(labeled.coverage(&build.push)).await?;
                     return Ok(Examined::NeedsQueue);
                 }
-                Err(NeededFact::Usual) => requested.usual = Some(Box::pin(self.usual_facts()).await?),
+                Err(NeededFact::Usual) => {
+                    requested.usual = Some(Box::pin(self.usual_facts()).await?);
+                    // The conflict may have been read before the survey found the usual CI.
+                    if stored.has_conflict
+                        && Box::pin(triggers::builds_despite_conflict(database, build, labeled)).await?
+                    {
+                        stored.has_conflict = false;
+                    }
+                }
                 Err(NeededFact::Rescue { due_at }) => {
                     requested.rescue = Some(Box::pin(rescues.facts(build, policy, due_at)).await?);
                 }

@@ -280,8 +280,7 @@ impl<'a> Reader<'a> {
         if pull.has_blocking_conflict() || !pull.has_conflict() {
             return Ok(pull.has_blocking_conflict());
         }
-        let history = triggers::read_history(self.database, &read.build, labeled).await?;
-        Ok(!history.is_some_and(|history| history.is_only_ci()))
+        Ok(!triggers::builds_despite_conflict(self.database, &read.build, labeled).await?)
     }
 
     /// Where only Actions are usual, a conflict or a path filter spares the page. So it waits for the forge to find a

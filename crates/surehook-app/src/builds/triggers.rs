@@ -5,7 +5,7 @@ use std::path::Path;
 use surehook_capture::repository::workflows;
 use surehook_core::model::builds::actions::{ActionsHistory, ActionsOutlook, JudgedFiles};
 use surehook_core::model::builds::record::BuildRecord;
-use surehook_core::model::builds::triggers::TriggerInput;
+use surehook_core::model::builds::triggers::{ActionsDialect, TriggerInput};
 use surehook_core::model::builds::{LabeledFacts, Report, Update};
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
@@ -46,6 +46,16 @@ pub(super) async fn read_history(
     }
     let record = records::find(&database.session().await?, build.endpoint_id, build.push.repository_id).await?;
     Ok(history_in(&record.for_glob(labeled.policy.context()), labeled, &labeled.facts.update(&build.push)))
+}
+
+/// Whether the only usual CI is the Actions of Gitea, which build a pull request's head whatever its conflicts.
+pub(super) async fn builds_despite_conflict(
+    database: &Database,
+    build: &ExpectedBuild,
+    labeled: &LabeledFacts,
+) -> Result<bool, DatabaseError> {
+    let history = read_history(database, build, labeled).await?;
+    Ok(history.is_some_and(|history| history.is_only_ci() && history.dialect == ActionsDialect::Gitea))
 }
 
 pub(super) fn history_in(record: &BuildRecord, labeled: &LabeledFacts, update: &Update) -> Option<ActionsHistory> {

@@ -15,7 +15,6 @@ use super::rule::Rule;
 use super::verdict::{BuildStart, OverdueBuild, Precedent, RescueFacts, RescueProof, Verdict, WebhookState};
 use crate::model::builds::facts::ending::Ending;
 use crate::model::builds::facts::keys::{EventKeys, MissedUpdate};
-use crate::model::builds::facts::triggers::ActionsDialect;
 use crate::model::builds::facts::update::{BuildTarget, Update};
 use crate::model::builds::labels::coverage::{Coverage, Question};
 use crate::model::builds::labels::roles::LabeledFacts;
@@ -156,7 +155,7 @@ impl Overdue<'_> {
             skip: self.update.skip,
             precedent: usual.map_or(Precedent::Unneeded, |usual| self.precedent(usual)),
             actions: usual.map(|usual| usual.actions).unwrap_or_default(),
-            has_conflict: build.has_conflict && !usual.is_some_and(|usual| self.has_actions_of_gitea(usual)),
+            has_conflict: build.has_conflict,
             is_only_sender: !policy.has_own_webhook() && build.is_sent,
             has_doubtful_build: labeled.has_doubtful_build(build.push),
             rescue: None,
@@ -186,12 +185,6 @@ impl Overdue<'_> {
             }
         }
         Ok(())
-    }
-
-    /// They build a head despite its conflict.
-    fn has_actions_of_gitea(&self, usual: &UsualFacts<'_>) -> bool {
-        let history = usual.learned.record.actions_history(&self.update.class, &[]);
-        history.is_some_and(|history| history.dialect == ActionsDialect::Gitea)
     }
 
     fn precedent(&self, usual: &UsualFacts<'_>) -> Precedent {
