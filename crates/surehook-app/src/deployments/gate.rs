@@ -9,17 +9,21 @@ use std::time::Duration;
 use surehook_core::model::deployments::DeploymentState;
 use surehook_outbox::worker::{Gate, GateFuture, GatedRequest, Passage};
 use surehook_runtime::{Database, DatabaseError};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::selection;
-use super::sql::{AdmittedRequest, DeployedRef, Deployment, Push};
+use super::sql::{AdmittedRequest, DECISION_AGE_MAX_S, DeployedRef, Deployment, Push};
 
 pub(super) const AWAITS_TIMEOUT: &str = "an abandoned request may still be running, so this one waits for its time-out";
 /// A worker keeps its lane for this long while the server decides. Only the pauses between its polls count, so it waits
 /// longer on a slow database, where the decision takes longer too.
 const DECISION_WAIT_MAX: Duration = Duration::from_secs(2);
 const DECISION_POLL_MIN: Duration = Duration::from_millis(20);
+/// More than the statements from a decision's check on disk until its delivery is queued, claimed and admitted.
+const STATEMENTS_UNTIL_ADMISSION: u32 = 60;
+/// However slow the database is, no older decision is trusted.
+const SLOW_DECISION_AGE_MAX: Duration = Duration::from_secs(120);
 
 /// The [`Gate`] of surehook's workers.
 pub struct DeploymentGate;
@@ -30,7 +34,31 @@ impl Gate for DeploymentGate {
     }
 }
 
+/// The time of the fastest of an admission's reads, each of which has at least one statement.
+#[derive(Default)]
+struct DatabasePace(Option<Duration>);
+
+impl DatabasePace {
+    async fn time<T>(&mut self, read: impl Future<Output = T>) -> T {
+        let started = Instant::now();
+        let result = read.await;
+        let elapsed = started.elapsed();
+        self.0 = Some(self.0.map_or(elapsed, |fastest| fastest.min(elapsed)));
+        result
+    }
+
+    /// On a slow database, a decision would otherwise expire before its delivery has reached the gate.
+    fn decision_age_max(&self) -> Duration {
+        let usual = Duration::from_secs(DECISION_AGE_MAX_S.into());
+        (self.0.unwrap_or_default() * STATEMENTS_UNTIL_ADMISSION).clamp(usual, SLOW_DECISION_AGE_MAX)
+    }
+}
+
 impl Deployment {
+    fn is_decided_within(&self, age_max: Duration) -> bool {
+        self.decided_at.is_some_and(|at| self.as_of.duration_since(at).unsigned_abs() <= age_max)
+    }
+
     /// Whether the decision lets this delivery be sent.
     pub(super) fn admits(&self, event_id: Uuid, delivery_id: Uuid) -> bool {
         self.forced_delivery_ids.contains(&delivery_id) || self.cleared_event() == Some(event_id)
@@ -47,15 +75,16 @@ impl Deployment {
 }
 
 async fn admit(database: &Database, request: &GatedRequest) -> Result<Passage, DatabaseError> {
-    let Some(push) = Push::read(database, request.event_id).await? else { return Ok(Passage::Withhold) };
+    let mut pace = DatabasePace::default();
+    let Some(push) = pace.time(Push::read(database, request.event_id)).await? else { return Ok(Passage::Withhold) };
     let deployed = DeployedRef::of(request.endpoint_id, &push.event);
     // The decider checks this too, but not for a rollback, and it can miss a change that is being committed.
-    let is_selected = selection::exclusion(database, request.endpoint_id, &push.event).await?.is_none();
+    let is_selected = pace.time(selection::exclusion(database, request.endpoint_id, &push.event)).await?.is_none();
 
     let mut paused = Duration::ZERO;
     while paused < DECISION_WAIT_MAX {
-        let row = match deployed.read(database).await? {
-            Some(row) if row.is_current => row,
+        let row = match pace.time(deployed.read(database)).await? {
+            Some(row) if row.is_current && row.is_decided_within(pace.decision_age_max()) => row,
             row => {
                 deployed.ask(&database.session().await?, &push.event, row.as_ref()).await?;
                 if row.is_some_and(|row| row.awaits_recapture) {

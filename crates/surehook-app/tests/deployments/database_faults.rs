@@ -144,21 +144,28 @@ async fn a_request_that_was_recorded_but_never_started_holds_nothing() {
 #[ignore = "takes minutes; `./test --long` runs it"]
 async fn a_passed_commit_arrives_if_each_statement_takes_a_second() {
     let test = TestApp::new().await;
-    let (mut stage, work) = hosted(&test, "if-passed", json!({})).await;
+    let (mut stage, work) = hosted(&test, "if-passed", json!({ "require_status": ["ci/test"] })).await;
     let worker = test.start_worker();
-    stage.push_passing(&work, "file").await;
+    let first = stage.push_passing(&work, "file").await;
     let commit = stage.push(&work, "file").await;
-    stage.sent().await;
+    assert_eq!(stage.sent().await, [first]);
     worker.stop().await;
-    let requests = stage.hook.requests().len();
 
     stage.report(&commit, "ci/test", "success").await;
     let slow = FaultyDatabase::new(&test, Fault::Delay(Duration::from_secs(1)));
     let _worker = slow.start_worker(&test);
-    let (database, storage_id) = (slow.database.clone(), test.storage.storage_id);
-    let _decider =
-        AbortOnDropHandle::new(tokio::spawn(async move { while decide_due(&database, storage_id).await.is_ok() {} }));
+    // A server repeats a round that has failed.
+    let decide = async {
+        loop {
+            if let Err(error) = decide_due(&slow.database, test.storage.storage_id).await {
+                eprintln!("cannot decide about deployments: {error:?}");
+            }
+        }
+    };
 
-    let arrived = async || stage.hook.requests().get(requests).map(|request| request.text().to_owned());
-    assert!(eventually(Duration::from_mins(10), arrived).await.contains(&commit));
+    let arrived = async || stage.hook.requests().get(1).map(|request| request.text().to_owned());
+    tokio::select! {
+        body = eventually(Duration::from_mins(10), arrived) => assert!(body.contains(&commit)),
+        () = decide => {}
+    }
 }

@@ -19,7 +19,8 @@ pub(super) use self::requests::AdmittedRequest;
 use crate::builds::sql::events::{ASKED, IS_PUSH_TO_ASKED_REF, inspect_pushes};
 
 const STUCK_MAX: u32 = 1_000;
-const DECISION_AGE_MAX_S: u32 = 10;
+/// The gate trusts no older decision, because a failover may have lost newer pushes.
+pub(super) const DECISION_AGE_MAX_S: u32 = 10;
 pub(super) const DUE_MAX: usize = 50;
 /// The most pushes in a row that need no build, and through which an older one is still sent.
 const PUSHES_MAX: u32 = 100;
@@ -79,7 +80,8 @@ pub(super) struct Deployment {
     settings_changed_at: Timestamp,
     pub(super) forced_delivery_ids: Vec<Uuid>,
     pub(super) forced_sequence: i64,
-    /// The decision is recent, and no push, status or change of the endpoint has followed it.
+    pub(super) decided_at: Option<Timestamp>,
+    /// There is a decision, and no push, status or change of the endpoint has followed it.
     pub(super) is_current: bool,
     /// Further decisions are due.
     pub(super) is_open: bool,
@@ -191,12 +193,7 @@ impl DeployedRef {
     }
 
     pub(super) async fn read(&self, database: &Database) -> Result<Option<Deployment>, DatabaseError> {
-        statement!(
-            READ_DEPLOYMENT = include_str!("read.sql"),
-            DECISION_AGE_MAX_S,
-            WAS_DELETED_EARLIER,
-            OTHER_REF = "o.ref"
-        );
+        statement!(READ_DEPLOYMENT = include_str!("read.sql"), WAS_DELETED_EARLIER, OTHER_REF = "o.ref");
         let params: Params<'_> = &[&self.endpoint_id, &self.repository_id, &self.name];
         let Some(row) = database.session().await?.fetch_optional(&READ_DEPLOYMENT, params).await? else {
             return Ok(None);
@@ -214,7 +211,7 @@ impl DeployedRef {
             None => None,
         };
         Ok(Some(read_row!(row => Deployment {
-            tag_requested_at, tag_commit, settings_changed_at,
+            tag_requested_at, tag_commit, settings_changed_at, decided_at,
             as_of, revision, started_at, detail, event_id, sequence, commit_sha, head_sequence, commits,
             requested_event_id, requested_sequence, base_sha, sent_event_id, forced_delivery_ids, forced_sequence,
             is_current, is_busy, is_open, current_tag_requested_at, is_compared, may_have_unrecorded_tag,

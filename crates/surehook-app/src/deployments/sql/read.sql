@@ -2,7 +2,6 @@
 --
 -- $1, $2, $3  The endpoint, the repository and the ref.
 --
--- {DECISION_AGE_MAX_S}   An older decision is not trusted, because a failover may have lost newer pushes.
 -- {WAS_DELETED_EARLIER}  The tag of `o` was deleted before this one was pushed.
 
 SELECT d.revision, d.started_at, d.state, d.detail, d.event_id, d.sequence, d.commit_sha, d.head_sequence, d.commits,
@@ -12,8 +11,8 @@ SELECT d.revision, d.started_at, d.state, d.detail, d.event_id, d.sequence, d.co
        r.state IN ('deleted', 'detached') AS is_repository_removed,
        d.sent_sha IS NOT NULL OR d.requested_sequence > coalesce(d.sent_sequence, 0) AS has_ref,
        f.seq AS ref_seq, encode(f.value, 'hex') AS ref_value,
-       (d.decided_at BETWEEN greatest(e.updated_at, clock_timestamp() - interval '{DECISION_AGE_MAX_S} seconds')
-                         AND clock_timestamp()
+       d.decided_at,
+       (d.decided_at BETWEEN e.updated_at AND clock_timestamp()
         AND d.ref_seq IS NOT DISTINCT FROM f.seq AND NOT r.awaits_recapture AND tag.is_compared) IS TRUE AS is_current,
        -- The refs of a repository share a lane.
        (SELECT max(o.busy_until) > clock_timestamp() FROM deployments AS o
