@@ -51,6 +51,11 @@ def waits_as_first_build(site: Installation, hook: str, commit: str) -> bool:
     return site.sql(f"SELECT EXISTS (SELECT FROM {decisions} WHERE {waiting})") == "t"
 
 
+def set_deadline(site: Installation, hook: str, within_s: int) -> None:
+    """A command would push the entries that `interface` reads off the audit log's largest page."""
+    site.sql(f"UPDATE endpoints SET expect_within_s = {within_s}, updated_at = clock_timestamp() WHERE name = '{hook}'")
+
+
 def wait_for_deployment(site: Installation, hook: str, commit: str) -> None:
     """Returns when the hook's last request has this commit, and its result is recorded."""
 
@@ -61,9 +66,9 @@ def wait_for_deployment(site: Installation, hook: str, commit: str) -> None:
     if not has_arrived():
         # An older status would not do, because one from before the push of a tag is not that tag's.
         within_s = site.sql(f"SELECT expect_within_s FROM endpoints WHERE name = '{hook}'")
-        site.cli(f"endpoint set {hook} --expect-within 1s")
+        set_deadline(site, hook, 1)
         wait_for(f"{commit} at {hook}", has_arrived)
-        site.cli(f"endpoint set {hook} --expect-within {within_s}s")
+        set_deadline(site, hook, int(within_s))
     webhook_id = site.receiver.received(hook)[-1]["headers"]["x-webhook-id"]
     site.wait_for_rows(1, f"outbox_status WHERE delivery_id = '{webhook_id}' AND status = 'published'")
 
