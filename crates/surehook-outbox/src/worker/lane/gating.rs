@@ -11,6 +11,7 @@ use super::sending::NotSent;
 use crate::model::delivery::Delivery;
 use crate::store::lanes::record::Release;
 use crate::worker::assess::QUERY_TIMEOUT;
+use crate::worker::settings_checks::SettingsState;
 use crate::worker::{Admitted, GatedRequest, Passage, RequestEnd};
 
 const ASK_AGAIN_AFTER: Release = Release::After(Duration::from_secs(2));
@@ -18,6 +19,8 @@ const ASK_AGAIN_AFTER: Release = Release::After(Duration::from_secs(2));
 const ADMISSION_TIME_MAX: Duration = Duration::from_secs(120);
 /// The lane is released after this many admissions in a row that were outdated before their request.
 const ADMISSIONS_MAX: usize = 3;
+const CONFIRMATION_WAIT_MAX: Duration = Duration::from_secs(2);
+const CONFIRMATION_POLL: Duration = Duration::from_millis(20);
 const RECORD_END_AGAIN_AFTER: Duration = Duration::from_millis(250);
 
 impl LaneRun {
@@ -26,13 +29,17 @@ impl LaneRun {
     pub(super) async fn pass_gate(&self, delivery: &Delivery) -> Result<Box<dyn Admitted>, NotSent> {
         for _ in 0..ADMISSIONS_MAX {
             let mut admitted = self.ask_gate(delivery).await?;
-            if !self.is_claim_valid() {
+            if !self.wait_for_valid_claim().await {
                 break;
             }
 
             let release = match self.assessment(delivery).bounded("record a request", admitted.start()).await {
-                Some(true) if self.is_claim_valid() => return Ok(admitted),
-                Some(true) => Release::Now,
+                Some(true) => {
+                    if self.wait_for_valid_claim().await {
+                        return Ok(admitted);
+                    }
+                    Release::Now
+                }
                 Some(false) => continue,
                 // Only the database's response may have been lost.
                 None => ASK_AGAIN_AFTER,
@@ -66,6 +73,19 @@ impl LaneRun {
             () = record => {}
             () = give_up => {}
         }
+    }
+
+    /// On a slow database, there are gaps between the heartbeats and checks that confirm a claim. Releasing the lane in
+    /// one of them would repeat the whole admission.
+    async fn wait_for_valid_claim(&self) -> bool {
+        let started = Instant::now();
+        while !self.is_claim_valid() {
+            if self.settings_state() == SettingsState::Changed || started.elapsed() > CONFIRMATION_WAIT_MAX {
+                return false;
+            }
+            sleep(CONFIRMATION_POLL).await;
+        }
+        true
     }
 
     async fn ask_gate(&self, delivery: &Delivery) -> Result<Box<dyn Admitted>, NotSent> {

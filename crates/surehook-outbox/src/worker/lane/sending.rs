@@ -115,7 +115,7 @@ impl LaneRun {
         self.attempt(request, head).await.ok_or(NotSent::Postponed(Release::Now))
     }
 
-    /// The gate is asked last, so that no wait lies between its answer and the request.
+    /// The gate is asked last, so that only the confirmation of the claim lies between its answer and the request.
     async fn attempt_through_gate(
         &mut self,
         request: CheckedRequest<'_>,
