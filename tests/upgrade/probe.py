@@ -115,9 +115,10 @@ class Probe:
             self.add_new_upstream("tea/new")
             pushes += 1
         self.start_server()
+        self.push_first()
         steps = self.push_steps()
         concurrently(*steps, self.publish)
-        site.wait_for_rows(pushes + len(steps), PUSH_EVENTS)
+        site.wait_for_rows(pushes + 1 + len(steps), PUSH_EVENTS)
         if self.number >= 2:
             site.wait_for_rows(0, "outbox_staged_events")
         wait_for_deliveries(site)
@@ -133,9 +134,23 @@ class Probe:
             # After a stop of years, 0.1.0 is ready before it has a partition for new events.
             self.site.sql("SELECT outbox_ensure_partitions()")
 
+    def push_first(self) -> None:
+        """Opens the oldest alert, which gives a shared page its subject.
+
+        One deadline check examines every build that is due, so any other push would delay this alert.
+        """
+        # On a slow machine, one check would otherwise open the alerts of both endpoints.
+        if self.number >= 6:
+            self.site.cli("endpoint set rescuing --expect-within 1h")
+        self.push_on_disk("imported")
+        if self.number >= 3:
+            self.site.wait_for_rows(1, "alerts WHERE kind = 'build_missing' AND name = 'unbuilt'")
+        if self.number >= 6:
+            self.site.cli("endpoint set rescuing --expect-within 1s")
+
     def push_steps(self):
         """Each step makes one push."""
-        steps = [self.push_with_late_rescue if self.number >= 6 else partial(self.push_on_disk, "imported")]
+        steps = []
         if self.number >= 2:
             steps += [partial(self.push_on_disk, scenario_2.WATCHED, scenario_2.AS_ALICE), self.push_to_followed]
         if self.number >= 3:
@@ -147,11 +162,11 @@ class Probe:
         if self.number >= 6:
             steps += [partial(self.push_hosted, scenario_6.WITHHELD), self.push_with_report]
         if self.number >= 7:
-            steps += [partial(self.push_with_precedent, scenario_7.USUAL), self.work_on_selection]
+            steps += [partial(self.push_hosted, scenario_7.USUAL), self.work_on_selection]
         if self.number >= 8:
-            steps.append(partial(self.push_with_precedent, scenario_8.DOCUMENTED))
+            steps.append(partial(self.push_hosted, scenario_8.DOCUMENTED))
         if self.number >= 9:
-            steps.append(partial(self.push_with_precedent, scenario_9.EXCUSED))
+            steps.append(partial(self.push_hosted, scenario_9.EXCUSED))
         if self.number >= 10:
             steps += [partial(self.push_hosted, name) for name in (scenario_10.WORKFLOWS, scenario_10.RENDERED)]
             steps.append(partial(self.push_and_fetch, scenario_10.UNSTARTED))
@@ -204,23 +219,7 @@ class Probe:
             passed = {"id": 1, "state": "success", "status": "success", "context": "ci/test", "name": "ci/test"}
             state["statuses"][commit] = [passed]
         scenario_4.report_push(site, self.address, name, commit)
-        self.wait_for_first_missing_build()
         scenario_4.change_pull_request(site, self.address, name, "opened", 7, PULL_REQUEST_HEAD)
-
-    def wait_for_first_missing_build(self):
-        """The oldest alert gives a shared page its subject."""
-        self.site.wait_for_rows(1, "alerts WHERE kind = 'build_missing' AND name = 'unbuilt'")
-
-    def push_with_late_rescue(self):
-        """On a slow machine, one check would otherwise open the alerts of both endpoints."""
-        self.site.cli("endpoint set rescuing --expect-within 1h")
-        self.push_on_disk("imported")
-        self.wait_for_first_missing_build()
-        self.site.cli("endpoint set rescuing --expect-within 1s")
-
-    def push_with_precedent(self, name):
-        self.wait_for_first_missing_build()
-        self.push_hosted(name)
 
     def work_on_selection(self):
         """Pull requests inside and outside the selection, and a push without a webhook."""

@@ -44,11 +44,12 @@ def deployed_commits(site: Installation, hook: str) -> list[str]:
     return [json.loads(request["body"])["after"] for request in site.receiver.received(hook)]
 
 
-def waits_as_first_build(site: Installation, hook: str, commit: str) -> bool:
-    """Since 0.13.0, a ref's first three builds wait one deadline for further checks."""
-    decisions = "deployments JOIN endpoints USING (endpoint_id)"
-    waiting = f"name = '{hook}' AND commit_sha = '{commit}' AND detail LIKE 'fewer than 3 builds%'"
-    return site.sql(f"SELECT EXISTS (SELECT FROM {decisions} WHERE {waiting})") == "t"
+def is_held_as_first_build(site: Installation, hook: str, commit: str) -> bool:
+    """Returns once the commit is sent or so held. Since 0.13.0, a ref's first three builds wait for further checks."""
+    refs = f"deployments JOIN endpoints USING (endpoint_id) WHERE name = '{hook}'"
+    is_held = f"commit_sha = '{commit}' AND detail LIKE 'fewer than 3 builds%'"
+    site.wait_for_rows(1, f"(SELECT FROM {refs} AND (sent_sha = '{commit}' OR {is_held}) LIMIT 1) AS found")
+    return site.sql(f"SELECT EXISTS (SELECT FROM {refs} AND {is_held})") == "t"
 
 
 def set_deadline(site: Installation, hook: str, within_s: int) -> None:
@@ -62,13 +63,13 @@ def wait_for_deployment(site: Installation, hook: str, commit: str) -> None:
     def has_arrived() -> bool:
         return deployed_commits(site, hook)[-1:] == [commit]
 
-    wait_for(f"{commit} at {hook}", lambda: has_arrived() or waits_as_first_build(site, hook, commit))
-    if not has_arrived():
+    if is_held_as_first_build(site, hook, commit):
         # An older status would not do, because one from before the push of a tag is not that tag's.
         within_s = site.sql(f"SELECT expect_within_s FROM endpoints WHERE name = '{hook}'")
         set_deadline(site, hook, 1)
         wait_for(f"{commit} at {hook}", has_arrived)
         set_deadline(site, hook, int(within_s))
+    wait_for(f"{commit} at {hook}", has_arrived)
     webhook_id = site.receiver.received(hook)[-1]["headers"]["x-webhook-id"]
     site.wait_for_rows(1, f"outbox_status WHERE delivery_id = '{webhook_id}' AND status = 'published'")
 
