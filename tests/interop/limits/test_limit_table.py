@@ -24,6 +24,10 @@ UNIT_TESTS = {
         "surehook-forge/src/tests/runs.rs",
         "a_flood_of_failed_runs_costs_a_limited_number_of_requests",
     ),
+    "GitLab pipelines searched for children": (
+        "surehook-forge/src/tests/runs.rs",
+        "children_cost_a_limited_number_of_requests_and_a_schedules_cost_none",
+    ),
     "Fields that are read from a hook": ("surehook-forge/src/outline.rs", "the_number_of_fields_is_limited"),
     "New refs without evidence of a push": (
         "surehook-capture/src/capture/evidence/tests.rs",
