@@ -84,11 +84,11 @@ pub fn changed_paths(git_dir: &Path, repository_id: Uuid, old: &str, new: &str) 
     super::pull_request::differing_paths(&Objects::new(&repository), parse(old)?, parse(new)?)
 }
 
-/// Whether a commit is `ancestor`, or is known to descend from it. `None` if the repository cannot be read.
+/// Whether a commit is `ancestor` or descends from it. `None` if that cannot be read from the repository.
 pub fn descends_from(git_dir: &Path, repository_id: Uuid, commit: &str, ancestor: &str) -> Option<bool> {
     let repository = directory::open(git_dir, repository_id).ok()?;
     let parse = |id: &str| ObjectId::from_hex(id.as_bytes()).ok().filter(|id| id.kind() == repository.object_hash());
-    Some(contains(&mut Objects::new(&repository), parse(commit)?, parse(ancestor)?).unwrap_or(false))
+    contains(&mut Objects::new(&repository), parse(commit)?, parse(ancestor)?)
 }
 
 /// Whether a commit is `ancestor` or descends from it. `None` if its history is too long, or partly unreadable.
