@@ -23,6 +23,8 @@ pub struct DeploymentProgress {
     pub state: DeploymentStage,
     /// The reason for the state, for people.
     pub detail: String,
+    /// The state is `waiting`, and the commit's checks must end first.
+    pub awaits_checks: bool,
 }
 
 /// How far a deployment has come.
@@ -90,7 +92,9 @@ pub(crate) async fn progress(
             Entry::Vacant(entry) => entry.insert(deployed.read(database).await?),
         };
         let (state, detail) = describe(shown, sequence, &after, row.as_ref());
-        found.insert(shown.0.delivery_id, DeploymentProgress { state, detail });
+        let is_undecided = |row: &Deployment| row.sequence == sequence && row.state == DeploymentState::Waiting;
+        let awaits_checks = state == DeploymentStage::Waiting && row.as_ref().is_some_and(is_undecided);
+        found.insert(shown.0.delivery_id, DeploymentProgress { state, detail, awaits_checks });
     }
     Ok(found)
 }

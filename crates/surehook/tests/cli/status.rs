@@ -217,6 +217,38 @@ async fn waiting_ends_with_the_result_of_the_build() {
 }
 
 #[tokio::test]
+async fn a_job_that_would_wait_for_itself_fails_at_once() {
+    let world = World::new().await;
+    let server = world.serve();
+    let clone = world.checkout(&world.repository(&server, "team/app")).await;
+    let receiver = Receiver::accepting().await;
+    world.endpoint("prod", "team/app", &receiver.url("/"), &["--send", "if-passed", "--branch", "main"]);
+    let token = world.json(&["token", "create", "--status", "team/app"])["token"].as_str().unwrap().to_owned();
+    let sha = clone.commit("a", "1").await;
+    clone.ok(["push", "origin", "HEAD:refs/heads/main"]).await;
+    world.drained().await;
+
+    let body = json!({ "state": "pending", "context": "smoke", "target_url": "https://ci.test/jobs/1" });
+    let mut curl = Command::new("curl");
+    curl.args(["--fail", "--silent", "--oauth2-bearer", &token, "--data", &body.to_string()]);
+    curl.arg(format!("http://{}/api/v3/repos/team/app/statuses/{sha}", server.address));
+    run(curl, 0);
+
+    let in_job = |number: u8, arguments: &[&str]| {
+        let mut command = status(&world, &clone, arguments);
+        command.env("CI_JOB_URL", format!("https://ci.test/jobs/{number}"));
+        run(command, 1)
+    };
+    for goal in ["--wait", "--wait=deploy"] {
+        assert_has(
+            &in_job(1, &[goal, "--timeout", "1m"]),
+            &["would wait for itself", "endpoint prod", "--expect-status"],
+        );
+    }
+    assert_has(&in_job(2, &["--wait=deploy", "--timeout", "1s"]), &["has no result yet"]);
+}
+
+#[tokio::test]
 async fn an_accepted_webhook_is_no_pass_if_no_endpoint_expects_a_build() {
     let world = World::new().await;
     let server = world.serve();

@@ -248,7 +248,7 @@ impl EndpointProgress {
 
     /// Replaces what the detail says about the webhook.
     pub(super) fn lead_with_deployment(&mut self) {
-        let Some(DeploymentProgress { state, detail }) = &self.deployment else { return };
+        let Some(DeploymentProgress { state, detail, .. }) = &self.deployment else { return };
         self.detail = match self.build_reason.as_ref().filter(|_| *state == DeploymentStage::Held) {
             Some(reason) if !reason.contains(detail) => format!("{detail}; {reason}"),
             _ => detail.clone(),

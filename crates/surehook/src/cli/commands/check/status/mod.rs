@@ -10,7 +10,7 @@ use clap::{Args, ValueEnum};
 use surehook_app::pushes::progress::{
     CommitProgress, CommitQuery, EndpointProgress, ProgressResult, ProgressState, PushProgress, STATUS_WAIT,
 };
-use surehook_app::{App, AppError, ErrorKind};
+use surehook_app::{App, ErrorKind};
 use surehook_core::model::state::StateWord as _;
 
 use self::locate::Origin;
@@ -25,6 +25,8 @@ use crate::cli::output::{CliError, Out, cell, table, trimmed, warn, when};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long `--wait` waits for a push that is still running, or that a followed repository has yet to fetch.
 const PUSH_WAIT_MAX: Duration = Duration::from_secs(120);
+/// GitLab gives these to a job. The statuses of the job, its pipeline and its trigger job link to one of them.
+const OWN_JOB_VARIABLES: [&str; 2] = ["CI_JOB_URL", "CI_PIPELINE_URL"];
 
 /// The options of `surehook status`.
 #[derive(Debug, Args)]
@@ -72,6 +74,16 @@ impl Goal {
             Self::Delivery => progress.delivery_result,
             Self::Deploy => progress.deploy_result,
         }
+    }
+
+    /// Whether it cannot be reached before the running build of this line has ended.
+    fn awaits_build_of(self, line: &EndpointProgress) -> bool {
+        let needs_build = match self {
+            Self::Build => true,
+            Self::Delivery => false,
+            Self::Deploy => line.deployment.as_ref().is_some_and(|deployment| deployment.awaits_checks),
+        };
+        needs_build && line.state == ProgressState::Running
     }
 }
 
@@ -169,7 +181,7 @@ async fn wait(
     query: &CommitQuery,
     goal: Goal,
     timeout: Duration,
-) -> Result<CommitProgress, AppError> {
+) -> Result<CommitProgress, CliError> {
     let started = Instant::now();
     let mut shown = HashMap::new();
     let mut is_unavailable = false;
@@ -192,6 +204,7 @@ async fn wait(
                 eprintln!("{}: {}", ref_cell(&push.push), cells(line).join("  ").trim_end());
             }
         }
+        refuse_wait_for_own_job(&progress, goal)?;
         if !has_named_goal && awaits_any_status(&progress) {
             has_named_goal = true;
             eprintln!(
@@ -208,11 +221,28 @@ async fn wait(
                 progress = current;
                 is_unavailable = false;
             }
-            Ok(Err(error)) if error.kind != ErrorKind::Unavailable => return Err(error),
+            Ok(Err(error)) if error.kind != ErrorKind::Unavailable => return Err(error.into()),
             Ok(Err(error)) if !std::mem::replace(&mut is_unavailable, true) => warn(&format!("{error} Still waiting.")),
             _ => {}
         }
     }
+}
+
+/// The server cannot tell a job that waits from one that tests, so it awaits both.
+fn refuse_wait_for_own_job(progress: &CommitProgress, goal: Goal) -> Result<(), CliError> {
+    let is_own = |url: &String| OWN_JOB_VARIABLES.iter().any(|name| std::env::var(name).is_ok_and(|own| own == *url));
+    let mut lines = progress.pushes.iter().flat_map(|push| &push.endpoints);
+    let Some(line) = lines.find(|line| goal.awaits_build_of(line) && line.target_url.as_ref().is_some_and(is_own))
+    else {
+        return Ok(());
+    };
+    Err(CliError::new(
+        format!(
+            "This job would wait for itself, because it is part of the build that endpoint {} awaits.",
+            cell(&line.endpoint, 100)
+        ),
+        "Give the endpoint an --expect-status that selects neither this job, its trigger job nor the context `pipeline`.",
+    ))
 }
 
 fn push_text(progress: &CommitProgress, push: &PushProgress) -> String {
