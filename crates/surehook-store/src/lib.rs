@@ -141,7 +141,7 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "m0300_current_tags",
     "m0301_request_ids",
     "m0310_run_verdicts",
-    "m0311_blocked_jobs",
+    "m0311_unstarted_jobs",
     "m0320_deployment_ledgers",
     "m0322_required_status_guard",
 ];

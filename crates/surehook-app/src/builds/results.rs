@@ -54,7 +54,14 @@ pub(crate) async fn read_pushes(
 }
 
 /// The repository's latest results for updates like this one, on any commit.
-pub(crate) async fn read_history(database: &Database, update: &Update) -> Result<Vec<CheckResult>, DatabaseError> {
-    let reports = facts::latest_statuses(database, update.target.repository_id).await?;
-    Ok(CheckResult::of_similar(update, &reports))
+pub(crate) async fn read_history(
+    database: &Database,
+    policy: &BuildPolicy,
+    update: &Update,
+) -> Result<Vec<CheckResult>, DatabaseError> {
+    let repository_id = update.target.repository_id;
+    let reports = facts::latest_statuses(database, repository_id).await?;
+    let commits: Vec<&str> = reports.iter().map(|report| report.status.sha.as_str()).collect();
+    let deployed = facts::deployed_commits(database, repository_id, &commits).await?;
+    Ok(CheckResult::of_history(update, policy, &reports, &deployed))
 }

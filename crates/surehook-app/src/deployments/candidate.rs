@@ -83,6 +83,10 @@ pub(super) async fn decide(
         let earlier = Box::pin(proof::require(database, (deployed, row), push, &mut decision.readiness)).await?;
         decision.lacks_proof = has_passed && decision.readiness.state != Cleared;
         decision.commits.splice(..0, earlier);
+        // Nobody needs an alert about a commit that the hook has.
+        if decision.readiness.state == Stuck && row.sent_event_id == Some(push.event_id) {
+            decision.readiness.state = Held;
+        }
         let may_have_been_sent = search.predates_restore(push) && push.event.sequence > row.forced_sequence;
         decision.ends_rollback = decision.readiness.state == Cleared || may_have_been_sent;
     }
@@ -128,11 +132,8 @@ impl Search<'_> {
         let Some(update) = Update::of_push(push.event_id, push.pushed_at, push.event.clone()) else {
             return Ok(Readiness::new(Held, "it cannot have a build"));
         };
-        let mut readiness =
+        let readiness =
             Box::pin(builds::survey_and_judge(database, self.deployed.endpoint_id, &update, row.as_of)).await?;
-        if readiness.state == Stuck && row.sent_event_id == Some(push.event_id) {
-            readiness.state = Held;
-        }
         Ok(if self.predates_restore(push) { readiness.with_lost_statuses() } else { readiness })
     }
 

@@ -60,10 +60,6 @@ pub(super) async fn require(
 
     if let Some(hold) = Hold::most_urgent(holds) {
         *readiness = hold.readiness(&examination.policy, row.as_of);
-        // Nobody needs an alert about a commit that the hook has.
-        if readiness.state == DeploymentState::Stuck && row.sent_event_id == Some(push.event_id) {
-            readiness.state = DeploymentState::Held;
-        }
     }
     Ok(watched)
 }
@@ -82,7 +78,7 @@ impl Examination<'_> {
         };
 
         ledger.release(self.row.requested_sequence, dismissed);
-        if let Some(discarded) = self.discarded(ledger.commits_to_locate(head)).await? {
+        if let Some(discarded) = self.discarded_of(&ledger).await? {
             ledger.move_to(head, &discarded);
         }
 
@@ -110,7 +106,7 @@ impl Examination<'_> {
         ledger.enter(readings, policy);
         ledger.advance_to(head.sequence);
         if ledger.needs_history() {
-            ledger.note_history(&read_history(database, &self.candidate).await?);
+            ledger.note_history(&read_history(database, policy, &self.candidate).await?);
         }
 
         if stored.as_ref().is_none_or(|stored| stored.ledger != ledger) || !dismissed.is_empty() {
@@ -132,6 +128,18 @@ impl Examination<'_> {
         Ok(readings)
     }
 
+    /// The ledger's commits that the candidate does not contain. Only a force push makes it search the released ones.
+    async fn discarded_of(&self, ledger: &Ledger) -> Result<Option<Vec<String>>, DatabaseError> {
+        let Some(mut discarded) = self.discarded(ledger.commits_to_locate(&self.candidate.target)).await? else {
+            return Ok(None);
+        };
+        if !discarded.is_empty() {
+            let Some(released) = self.discarded(ledger.released_commits()).await? else { return Ok(None) };
+            discarded.extend(released);
+        }
+        Ok(Some(discarded))
+    }
+
     /// Those of these commits that the candidate does not contain. `None` if the repository cannot be read.
     async fn discarded(&self, commits: Vec<String>) -> Result<Option<Vec<String>>, DatabaseError> {
         if commits.is_empty() {
@@ -145,10 +153,12 @@ impl Examination<'_> {
     async fn find_debt(&self, ledger: &Ledger) -> Result<Option<Hold>, DatabaseError> {
         let sequence = self.candidate.target.sequence;
         let owing = ledger.owing_before(sequence);
-        let mut changes = CiChanges::new();
+        let mut changes = CiChanges::default();
         if !owing.is_empty() {
             let head = self.candidate.target.commit_sha.clone();
-            let read = move |git_dir: &Path, id| Some(comparison::ci_changes(git_dir, id, &head, owing));
+            let input = self.candidate.trigger_input(None);
+            let read =
+                move |git_dir: &Path, id| Some(comparison::ci_changes(git_dir, id, &head, input.as_ref(), owing));
             changes = read_repository(self.database, self.deployed.repository_id, read).await?.unwrap_or_default();
         }
 

@@ -142,6 +142,30 @@ async fn tests_that_follow_a_manual_job_hold_the_deployment() {
 }
 
 #[tokio::test]
+async fn a_job_that_a_failure_has_kept_from_starting_is_owed() {
+    let site = after_builds(Dialect::Gitlab, |site, _, run| site.mock.set_job(APP, run, "test-api", "success")).await;
+    let mut stage = prod(&site, "*").await;
+    let _worker = site.test.start_worker();
+
+    let untested = push(&site).await;
+    let run = site.mock.add_run(APP, &untested, CI, RunOutcome::Failed);
+    site.mock.set_job(APP, run, "test-api", "skipped");
+    let commit = push(&site).await;
+    site.mock.add_run(APP, &commit, CI, RunOutcome::Passed);
+    assert_eq!(sent_after_read(&mut stage).await, NOTHING);
+    let shown = stage.shown(&commit).await;
+    assert!(
+        shown.starts_with(&format!("held: \"test-api\" was kept from starting on the earlier commit {untested:.7}")),
+        "{shown}"
+    );
+
+    let fix = push(&site).await;
+    let run = site.mock.add_run(APP, &fix, CI, RunOutcome::Passed);
+    site.mock.set_job(APP, run, "test-api", "success");
+    assert_eq!(sent_after_read(&mut stage).await, [fix]);
+}
+
+#[tokio::test]
 async fn a_workflow_that_follows_the_tests_holds_the_deployment() {
     const IMAGE: Run<'_> = Run { workflow: "Image", event: "workflow_run", branch: "main" };
     let site = after_builds(Dialect::Github, |site, commit, _| {

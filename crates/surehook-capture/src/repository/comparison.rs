@@ -1,15 +1,16 @@
 //! Compares the former heads of a ref with its present one, and finds their CI's files. Blocking.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use gix::ObjectId;
 use surehook_core::model::builds::CiFile;
-use surehook_core::model::builds::triggers::JudgedWorkflow;
+use surehook_core::model::builds::triggers::{ActionsDialect, JudgedWorkflow, TriggerInput};
 use surehook_core::model::proof::{ChangedCiFile, CiChanges};
 use surehook_core::text::text;
 use uuid::Uuid;
 
-use super::heads;
+use super::{heads, workflows};
 use crate::capture::directory;
 use crate::payload::objects::Objects;
 
@@ -29,9 +30,18 @@ pub fn discarded(git_dir: &Path, repository_id: Uuid, head: &str, mut commits: V
     Some(commits)
 }
 
-/// The CI's files that differ between each of `commits` and `head`.
-pub fn ci_changes(git_dir: &Path, repository_id: Uuid, head: &str, commits: Vec<String>) -> CiChanges {
-    let mut changes = CiChanges::new();
+/// The CI's files that differ between each of `commits` and `head`. `input` describes the push of `head`.
+pub fn ci_changes(
+    git_dir: &Path,
+    repository_id: Uuid,
+    head: &str,
+    input: Option<&TriggerInput>,
+    commits: Vec<String>,
+) -> CiChanges {
+    let judge = |input| workflows::judge(git_dir, repository_id, ActionsDialect::Gitea, input, &BTreeSet::new());
+    let gitea_workflows = input.and_then(judge).map(|judged| judged.files).unwrap_or_default();
+
+    let mut changes = CiChanges { gitea_workflows, ..CiChanges::default() };
     for commit in commits {
         let Some(mut paths) = heads::changed_paths(git_dir, repository_id, &commit, head) else { continue };
         paths.retain(|path| CiFile::of(path, None).is_some());
@@ -41,7 +51,7 @@ pub fn ci_changes(git_dir: &Path, repository_id: Uuid, head: &str, commits: Vec<
             let read = |commit: &str| heads::file(git_dir, repository_id, commit, &path);
             files.extend(ChangedCiFile::of(&path, read(&commit).as_deref(), read(head).as_deref()));
         }
-        changes.insert(commit, files);
+        changes.files.insert(commit, files);
     }
     changes
 }

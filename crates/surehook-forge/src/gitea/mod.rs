@@ -5,7 +5,7 @@ mod pull_requests;
 
 use serde_json::Value;
 use surehook_core::model::builds::status::{StatusOrigin, StatusState};
-use surehook_core::model::forges::{ForgeRepository, ForgeStatus, ForgeUrl};
+use surehook_core::model::forges::{ForgeRepository, ForgeStatus, ForgeUrl, JobStart};
 
 use super::api::Paging;
 use super::{ChangeSet, Dialect, Profile, line, text, time};
@@ -106,7 +106,7 @@ impl Dialect for Gitea {
             target_url: line(&fields["target_url"]),
             creator: text(&fields["creator"]["login"]),
             reported_at: time(&fields["created_at"])?,
-            is_only_created: false,
+            start: JobStart::Started,
             origin: StatusOrigin { is_skipped: is_skipped(fields), ..StatusOrigin::default() },
         })
     }

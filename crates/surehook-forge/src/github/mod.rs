@@ -13,7 +13,7 @@ use serde_json::Value;
 use surehook_core::model::builds::sample::ListedWorkflow;
 use surehook_core::model::builds::status::StatusOrigin;
 use surehook_core::model::forges::{
-    DeliveryPage, ForgeError, ForgeRepository, ForgeStatus, ForgeUrl, Hook, HookDelivery,
+    DeliveryPage, ForgeError, ForgeRepository, ForgeStatus, ForgeUrl, Hook, HookDelivery, JobStart,
 };
 
 use super::api::{Paging, VersionHeader, escaped};
@@ -146,7 +146,7 @@ impl Dialect for Github {
             target_url: line(&fields["target_url"]),
             creator: text(&fields["creator"]["login"]),
             reported_at: time(&fields["created_at"])?,
-            is_only_created: false,
+            start: JobStart::Started,
             origin: StatusOrigin::default(),
         })
     }

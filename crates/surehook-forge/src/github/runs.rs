@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use surehook_core::model::builds::INCIDENTAL_EVENTS;
 use surehook_core::model::builds::status::{AWAITS_APPROVAL, Caveat, StartFailure, StatusOrigin, StatusState, Trigger};
-use surehook_core::model::forges::{ForgeError, ForgeStatus};
+use surehook_core::model::forges::{ForgeError, ForgeStatus, JobStart};
 
 use super::PAGING;
 use super::start_failures::FailedRun;
@@ -233,7 +233,7 @@ fn check_run(fields: &Value, now: Option<jiff::Timestamp>) -> Option<ForgeStatus
         target_url: line(&fields["details_url"]).or_else(|| line(&fields["html_url"])),
         creator: text(&fields["app"]["slug"]),
         reported_at: time(&fields["completed_at"]).or(time(&fields["started_at"])).or(now)?,
-        is_only_created: false,
+        start: JobStart::Started,
         origin: StatusOrigin {
             source: format!("app {}", app.unwrap_or_default()),
             suite_id: fields["check_suite"]["id"].as_i64(),
@@ -279,7 +279,7 @@ fn workflow_status(fields: &Value) -> Option<ForgeStatus> {
         target_url: line(&fields["html_url"]),
         creator: Some(ACTIONS.into()),
         reported_at: time(&fields["updated_at"])?,
-        is_only_created: false,
+        start: JobStart::Started,
         origin: StatusOrigin {
             run_id: Some(id),
             started_at: time(&fields["run_started_at"]).or(time(&fields["created_at"])),

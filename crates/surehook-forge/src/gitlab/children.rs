@@ -5,7 +5,7 @@
 
 use serde_json::Value;
 use surehook_core::model::builds::status::{AWAITS_START, Caveat, StatusState};
-use surehook_core::model::forges::{ForgeError, ForgeStatus};
+use surehook_core::model::forges::{ForgeError, ForgeStatus, JobStart};
 
 use super::Gitlab;
 use super::pipelines::{self, Pipeline};
@@ -104,6 +104,9 @@ impl<'a> ChildReader<'a> {
             job.origin.parent_run_id = Some(parent.id);
             job.origin.trigger = parent.origin.trigger;
             job.origin.start_failure = None;
+            if child.may_fail && job.start != JobStart::Started {
+                job.start = JobStart::Optional;
+            }
             match job.state {
                 StatusState::Pending if child.pipeline.is_idle() => job.description = Some(AWAITS_START.into()),
                 StatusState::Failure | StatusState::Error if child.may_fail => {

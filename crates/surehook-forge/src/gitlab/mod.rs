@@ -9,7 +9,7 @@ mod start_failures;
 
 use serde_json::Value;
 use surehook_core::model::builds::status::{Caveat, StartFailure, StatusOrigin, StatusState};
-use surehook_core::model::forges::{ForgeRepository, ForgeStatus, ForgeUrl};
+use surehook_core::model::forges::{ForgeRepository, ForgeStatus, ForgeUrl, JobStart};
 
 use super::api::{Paging, escaped};
 use super::dialect::{ForgeCommit, ReadFuture, ResultsFuture};
@@ -104,7 +104,6 @@ impl Dialect for Gitlab {
         let is_tolerated = fields["allow_failure"] == true && matches!(status, "failed" | "canceled");
         let state = match status {
             _ if is_tolerated => StatusState::Success,
-            "manual" | "skipped" => return None,
             "success" => StatusState::Success,
             "failed" => StatusState::Failure,
             "canceled" => StatusState::Error,
@@ -114,6 +113,12 @@ impl Dialect for Gitlab {
             _ if is_tolerated => Some(format!("{status}, which is allowed")),
             "canceled" => text(&fields["description"]).or_else(|| Some(status.to_owned())),
             _ => text(&fields["description"]),
+        };
+        let start = match status {
+            "created" | "skipped" | "manual" if fields["allow_failure"] == true => JobStart::Optional,
+            "created" | "skipped" => JobStart::Behind,
+            "manual" => JobStart::Manual,
+            _ => JobStart::Started,
         };
         // `pipelines::combine` keeps this only if it holds for the whole pipeline.
         let start_failure = start_failures::has_failed_unstarted(fields).then_some(StartFailure::NoSteps);
@@ -126,7 +131,7 @@ impl Dialect for Gitlab {
             target_url: line(&fields["target_url"]),
             creator: text(&fields["author"]["username"]),
             reported_at: ["finished_at", "started_at", "created_at"].iter().find_map(|name| time(&fields[*name]))?,
-            is_only_created: status == "created",
+            start,
             origin: StatusOrigin { start_failure, caveat, ..origin(fields) },
         })
     }

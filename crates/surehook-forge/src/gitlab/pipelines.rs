@@ -6,8 +6,10 @@
 use std::collections::HashSet;
 
 use serde_json::Value;
-use surehook_core::model::builds::status::{AWAITS_APPROVAL, AWAITS_START, StatusOrigin, StatusState, Trigger};
-use surehook_core::model::forges::{ForgeError, ForgeStatus};
+use surehook_core::model::builds::status::{
+    AWAITS_APPROVAL, AWAITS_START, StatusOrigin, StatusState, Trigger, UnstartedJob,
+};
+use surehook_core::model::forges::{ForgeError, ForgeStatus, JobStart};
 
 use super::children::ChildReader;
 use super::start_failures;
@@ -15,8 +17,8 @@ use crate::api::{Newest, if_visible};
 use crate::{Client, CommitResults, EXAMINED_RUNS_MAX, line, time};
 
 pub(super) const CONTEXT: &str = "pipeline";
-/// The most jobs that a blocked pipeline names.
-const BLOCKED_JOBS_MAX: usize = 200;
+/// The most unstarted jobs that a pipeline names.
+const UNSTARTED_JOBS_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Pipeline {
@@ -57,7 +59,7 @@ pub(super) async fn combine(
     CommitResults { mut statuses, unreadable, is_partial }: CommitResults,
     pipelines: Vec<Pipeline>,
 ) -> Result<CommitResults, ForgeError> {
-    let mut created = take_created(&mut statuses);
+    let mut waiting = take_unstarted(&mut statuses);
     let mut unstarted = HashSet::new();
     for job in &mut statuses {
         if job.origin.start_failure.take().is_some() {
@@ -99,12 +101,9 @@ pub(super) async fn combine(
         let is_build = !matches!(status.origin.trigger, Some(Trigger::Unrelated | Trigger::Skipped));
         if has_jobs && is_build && !is_external && status.origin.start_failure.is_none() {
             Box::pin(children.add(&mut status, &mut statuses)).await?;
-            created.extend(take_created(&mut statuses));
+            waiting.extend(take_unstarted(&mut statuses));
         }
-        if status.description.as_deref() == Some(AWAITS_APPROVAL) {
-            let blocked = created.iter().filter(|job| job.origin.suite_id == Some(status.id));
-            status.origin.blocked_jobs = blocked.take(BLOCKED_JOBS_MAX).map(|job| job.context.clone()).collect();
-        }
+        status.origin.unstarted_jobs = unstarted_jobs(status.id, &waiting);
         if !is_external || !has_jobs {
             statuses.push(status);
         }
@@ -112,8 +111,20 @@ pub(super) async fn combine(
     Ok(CommitResults { statuses, unreadable, is_partial: is_partial || children.is_partial })
 }
 
-fn take_created(statuses: &mut Vec<ForgeStatus>) -> Vec<ForgeStatus> {
-    statuses.extract_if(.., |job| job.is_only_created).collect()
+fn take_unstarted(statuses: &mut Vec<ForgeStatus>) -> Vec<ForgeStatus> {
+    statuses.extract_if(.., |job| job.start != JobStart::Started).collect()
+}
+
+/// Those of the `waiting` jobs that a pipeline needs.
+fn unstarted_jobs(pipeline_id: i64, waiting: &[ForgeStatus]) -> Vec<UnstartedJob> {
+    let needed =
+        waiting.iter().filter(|job| job.origin.suite_id == Some(pipeline_id) && job.start != JobStart::Optional);
+    let describe = |job: &ForgeStatus| UnstartedJob {
+        name: job.context.clone(),
+        source: job.origin.source.clone(),
+        is_manual: job.start == JobStart::Manual,
+    };
+    needed.take(UNSTARTED_JOBS_MAX).map(describe).collect()
 }
 
 /// The source of a pipeline whose jobs have this one.
@@ -175,7 +186,7 @@ pub(super) fn parse(fields: &Value) -> Option<Pipeline> {
         target_url: line(&fields["web_url"]),
         creator: None,
         reported_at: time(&fields["updated_at"])?,
-        is_only_created: false,
+        start: JobStart::Started,
         origin: StatusOrigin { source: source(&origin.source), suite_id: Some(id), trigger, ..origin },
     };
     Some(Pipeline { status, is_blocked, is_external: fields["source"] == "external" })

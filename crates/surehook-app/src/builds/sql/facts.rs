@@ -26,7 +26,7 @@ const REPORT_COLUMNS: &str =
     s.is_skipped, coalesce(o.source, '') AS source, o.suite_id, o.run_id, o.branch, o.started_at,
     CASE WHEN o.is_release THEN 'release' ELSE o.trigger END AS trigger,
     coalesce(o.is_from_base, false) AS is_incidental, o.start_failure, o.event, o.path, o.parent_run_id, o.caveat,
-    coalesce(o.blocked_jobs, '{}') AS blocked_jobs";
+    o.unstarted_jobs";
 const LATEST_STATUSES_MAX: u32 = 200;
 const LATEST_PUSHES_MAX: u32 = 100;
 const SIGHTINGS_MAX: i64 = 10_000;
@@ -332,7 +332,7 @@ async fn add_statuses(
     Ok(())
 }
 
-async fn deployed_commits(
+pub(crate) async fn deployed_commits(
     database: &Database,
     repository_id: Uuid,
     commits: &[&str],
@@ -352,10 +352,11 @@ fn report(row: &Row) -> Result<Report, DatabaseError> {
     let trigger = row.try_get::<_, Option<&str>>("trigger")?.and_then(|trigger| trigger.parse().ok());
     let start_failure = row.try_get::<_, Option<&str>>("start_failure")?.and_then(|failure| failure.parse().ok());
     let caveat = row.try_get::<_, Option<&str>>("caveat")?.and_then(|caveat| caveat.parse().ok());
+    let unstarted_jobs: Option<&str> = row.try_get("unstarted_jobs")?;
+    let unstarted_jobs = unstarted_jobs.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
     let origin = read_row!(row => StatusOrigin {
-        source, suite_id, run_id, parent_run_id, branch, started_at, is_skipped, is_incidental, event, path,
-        blocked_jobs;
-        trigger, start_failure, caveat,
+        source, suite_id, run_id, parent_run_id, branch, started_at, is_skipped, is_incidental, event, path;
+        trigger, start_failure, caveat, unstarted_jobs,
     });
     Ok(Report { status: statuses::from_row(row)?, origin })
 }

@@ -193,7 +193,8 @@ async fn save_origins(client: &impl Sql, repository_id: Uuid, read: &[ReadStatus
     let paths = Vec::from_iter(runs.iter().map(|run| run.origin.path.as_deref()));
     let parent_ids = Vec::from_iter(runs.iter().map(|run| run.origin.parent_run_id));
     let caveats = Vec::from_iter(runs.iter().map(|run| run.origin.caveat.map(<&str>::from)));
-    let blocked_jobs = Vec::from_iter(runs.iter().map(|run| run.origin.blocked_jobs.join("\n")));
+    let unstarted_jobs =
+        Vec::from_iter(runs.iter().map(|run| serde_json::json!(run.origin.unstarted_jobs).to_string()));
     let params: Params<'_> = &[
         &repository_id,
         &shas,
@@ -210,7 +211,7 @@ async fn save_origins(client: &impl Sql, repository_id: Uuid, read: &[ReadStatus
         &paths,
         &parent_ids,
         &caveats,
-        &blocked_jobs,
+        &unstarted_jobs,
     ];
     client.run(&SAVE_ORIGINS, params).await.map(drop)
 }

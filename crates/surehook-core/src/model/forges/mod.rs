@@ -254,8 +254,20 @@ pub struct ForgeStatus {
     pub reported_at: Timestamp,
     /// Its time is also by the forge's clock.
     pub origin: StatusOrigin,
-    /// Its job is only created, and may never run. The results of a commit leave such a job out.
-    pub is_only_created: bool,
+    pub start: JobStart,
+}
+
+/// Whether the job of a status has started. Only GitLab lists one that has not, and the results of a commit leave it out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JobStart {
+    /// It is queued, running or has ended.
+    Started,
+    /// It waits for an earlier job, or was skipped because of one.
+    Behind,
+    /// It waits for a person.
+    Manual,
+    /// It has not started, and its pipeline can succeed without it.
+    Optional,
 }
 
 /// A webhook of a GitHub organization or app.

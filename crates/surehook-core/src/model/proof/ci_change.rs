@@ -2,13 +2,20 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use crate::model::builds::triggers::{Exclusion, JudgedWorkflow, TriggerVerdict};
 use crate::model::builds::{CheckResult, CiFile};
 
 /// For one file. A job whose name is beyond these stays owed.
 const REMOVED_WORDS_MAX: usize = 500;
 
-/// By commit, the CI's files that differ between it and the candidate. A commit that cannot be compared has no entry.
-pub type CiChanges = HashMap<String, Vec<ChangedCiFile>>;
+/// What the repository says about the checks that earlier commits owe.
+#[derive(Debug, Default)]
+pub struct CiChanges {
+    /// By commit, the CI's files that differ between it and the candidate. A commit that cannot be compared has no entry.
+    pub files: HashMap<String, Vec<ChangedCiFile>>,
+    /// The candidate's workflows, as Gitea reads them. Its statuses name neither a file nor a ref.
+    pub gitea_workflows: Vec<JudgedWorkflow>,
+}
 
 /// A file of the CI's configuration that differs between two commits.
 #[derive(Clone, Debug)]
@@ -19,6 +26,26 @@ pub struct ChangedCiFile {
     after: Option<CiFile>,
     /// For another CI server, the words in lowercase that the file and its path have less often now.
     removed_words: BTreeSet<String>,
+}
+
+impl CiChanges {
+    /// Whether a change since this commit can have removed a job.
+    pub(super) fn may_define(&self, commit: &str, check: &CheckResult) -> bool {
+        self.files.get(commit).into_iter().flatten().any(|file| file.may_define(check))
+    }
+
+    /// Whether no push to the candidate's ref can start the check's workflow, which has reported on this commit.
+    pub(super) fn lacks_workflow_of(&self, commit: &str, check: &CheckResult) -> bool {
+        let is_own = |workflow: &&JudgedWorkflow| check.path.is_none() && has_name_of(&workflow.names, check);
+        let workflows: Vec<&JudgedWorkflow> = self.gitea_workflows.iter().filter(is_own).collect();
+        if workflows.is_empty() {
+            return self.files.get(commit).into_iter().flatten().any(|file| file.removes_workflow_of(check));
+        }
+
+        // It has run for a tag or another branch with the same commit, or its trigger has changed.
+        let is_for_others = |verdict| matches!(verdict, TriggerVerdict::Excluded(Exclusion::Event | Exclusion::Refs));
+        workflows.iter().all(|workflow| is_for_others(workflow.verdict))
+    }
 }
 
 impl ChangedCiFile {
@@ -43,7 +70,7 @@ impl ChangedCiFile {
 
     /// Whether the change can have removed the check. Another CI server omits a job that a filter excludes, so there its
     /// name must have left the file.
-    pub(super) fn may_define(&self, check: &CheckResult) -> bool {
+    fn may_define(&self, check: &CheckResult) -> bool {
         // A job of a workflow that another one calls has both names, as every job on Gitea has.
         let may_be_elsewhere = check.path.is_none() || check.name.contains(" / ");
         match self.before {
@@ -53,7 +80,7 @@ impl ChangedCiFile {
     }
 
     /// Whether the check's workflow of Actions was deleted, or has another identity now.
-    pub(super) fn removes_workflow_of(&self, check: &CheckResult) -> bool {
+    fn removes_workflow_of(&self, check: &CheckResult) -> bool {
         match (&check.path, &self.before, &self.after) {
             (Some(path), _, after) => *path == self.path && after.is_none(),
             (None, CiFile::Workflow(before), None) => has_name_of(before, check),

@@ -9,12 +9,14 @@
 //! | Any | The check succeeds on that push or a later one. A check that is skipped or absent pays nothing |
 //! | Any | Its push is sent, forced, dismissed, or no ancestor of the ref any more |
 //! | Of a job with `continue-on-error` | A later run succeeds although the job fails |
-//! | Of a job that has never succeeded, as with `if: failure()` | Another job of its run explains it |
+//! | Of a job that has only ever succeeded after a failure, as with `if: failure()` | Another job of its run explains it |
+//! | Of a GitLab job that a failure or a cancellation has reached | The candidate's pipeline has passed, and has left it unstarted |
 //! | Of a matrix that was cancelled before it had its jobs | One of those jobs succeeds |
 //! | Of a job or workflow that no longer reports | The CI's configuration has changed in a way that can remove it |
+//! | Of a workflow on Gitea, whose statuses name no ref | Its trigger excludes this ref |
 //!
 //! A run that was cut short or is unfinished has not shown which jobs its push needs. It owes each one that has no result
-//! there, has ever succeeded, and is still listed by that run or a later one.
+//! there, has ever succeeded in a good run, and is still listed by that run or a later one.
 //!
 //! The ledger outlives events and statuses. It keeps the latest pushes, whose statuses are read for each decision, and of
 //! the older ones only the newest debt of each check. So its size follows the number of checks, and not that of pushes.
@@ -25,7 +27,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::ci_change::{ChangedCiFile, CiChanges};
+use super::ci_change::CiChanges;
 use super::hold::{Hold, HoldReason, result_deadline, seconds_after};
 use crate::model::builds::{BuildPolicy, BuildTarget, CheckOutcome, CheckResult, OpenRun, UpdateResults};
 
@@ -35,6 +37,8 @@ pub const PUSHES_READ_MAX: usize = 20;
 const COMPARED_MAX: usize = 100;
 /// Only checks whose names differ in each push reach this. The debts that remain still hold the ref.
 const PUSHES_MAX: usize = 1_000;
+/// The most pushes that are kept after their deployment, in case a force push returns to one of them.
+const RELEASED_MAX: usize = 100;
 /// Whoever can report statuses chooses the names. A check that is forgotten must succeed again.
 const CHECKS_MAX: usize = 2_000;
 
@@ -50,8 +54,9 @@ pub struct Ledger {
     pushes: Vec<Entry>,
     /// The number of the last push that was requested.
     sent_sequence: i64,
-    /// The pushes that this request has released. They count again if a force push discards the last of them.
-    sent: Vec<Entry>,
+    /// For each request that has ended a debt, the pushes that it has released, oldest first. They count again if a
+    /// force push discards the last of them.
+    released: Vec<Vec<Entry>>,
     /// By [`key`].
     checks: BTreeMap<String, LastSeen>,
 }
@@ -77,6 +82,8 @@ struct Entry {
     /// The checks that did not succeed on this push. A later one may have paid for them.
     debts: Vec<CheckResult>,
     open_runs: Vec<OpenRun>,
+    /// The [`key`] of each job that its pipeline has, and will not start without a person or a failure.
+    idle_jobs: Vec<String>,
     first_status_id: Option<i64>,
     reported_at: Option<Timestamp>,
     /// It had no check when its forge was read at this time, before its deadline.
@@ -92,6 +99,8 @@ struct Entry {
 struct LastSeen {
     reported: i64,
     succeeded: Option<i64>,
+    /// It has succeeded without following a failure, so a good build can run it.
+    is_regular: bool,
 }
 
 impl Ledger {
@@ -116,7 +125,8 @@ impl Ledger {
         if sent_sequence != self.sent_sequence {
             self.sent_sequence = sent_sequence;
             let count = self.pushes.partition_point(|entry| entry.sequence <= sent_sequence);
-            self.sent = self.pushes.drain(..count).collect();
+            let released = self.pushes.drain(..count).collect();
+            self.keep_released(released);
         }
         self.advance_to(sent_sequence);
         for entry in self.pushes.iter_mut().filter(|entry| dismissed.contains(&entry.event_id)) {
@@ -127,27 +137,40 @@ impl Ledger {
         }
     }
 
-    /// The commits of which it is unknown whether this head contains them.
+    /// The commits of which it is unknown whether this head contains them. If it lacks one of them,
+    /// [`Self::released_commits`] must be located too.
     pub fn commits_to_locate(&self, head: &BuildTarget) -> Vec<String> {
         if self.head == head.commit_sha {
             return Vec::new();
         }
         // A later push that needs no build stays, because it can still get one.
-        self.sent.iter().chain(self.before(head.sequence)).map(|entry| entry.commit.clone()).collect()
+        let mut commits: Vec<String> = self.before(head.sequence).map(|entry| entry.commit.clone()).collect();
+        // The previous head contains every released push.
+        if !self.released.is_empty() && !commits.contains(&self.head) {
+            commits.push(self.head.clone());
+        }
+        commits
+    }
+
+    /// The commits of the pushes that count again if a force push discards the commit that was sent for them.
+    pub fn released_commits(&self) -> Vec<String> {
+        self.released.iter().flatten().map(|entry| entry.commit.clone()).collect()
     }
 
     /// Removes the pushes of the `discarded` commits, which `head` does not contain, and takes back what they paid.
     pub fn move_to(&mut self, head: &BuildTarget, discarded: &[String]) {
         self.head.clone_from(&head.commit_sha);
-        if self.sent.last().is_some_and(|entry| discarded.contains(&entry.commit)) {
-            self.pushes.splice(..0, std::mem::take(&mut self.sent));
+        let is_discarded =
+            |released: &mut Vec<Entry>| released.last().is_some_and(|sent| discarded.contains(&sent.commit));
+        while let Some(released) = self.released.pop_if(is_discarded) {
+            self.pushes.splice(..0, released);
         }
         let Some(first) = self.pushes.iter().position(|entry| discarded.contains(&entry.commit)) else { return };
 
         // The pushes that remain pay again when they are next read.
         let last_kept = self.pushes[..first].last().map_or(0, |entry| entry.sequence);
         for seen in self.checks.values_mut().filter(|seen| seen.reported > last_kept) {
-            *seen = LastSeen { reported: 0, succeeded: seen.succeeded.map(|_| 0) };
+            *seen = LastSeen { reported: 0, succeeded: seen.succeeded.map(|_| 0), ..*seen };
         }
         self.pushes.retain(|entry| !discarded.contains(&entry.commit));
     }
@@ -179,8 +202,7 @@ impl Ledger {
     /// Whether a debt depends on a job ever having succeeded, which [`Self::note_history`] may show.
     pub fn needs_history(&self) -> bool {
         let mut debts = self.pushes.iter().flat_map(|entry| &entry.debts);
-        debts.any(|debt| debt.may_be_side_effect && self.last_success(debt).is_none())
-            || self.pushes.iter().any(|entry| !entry.open_runs.is_empty())
+        debts.any(|debt| self.is_doubtful(debt)) || self.pushes.iter().any(|entry| !entry.open_runs.is_empty())
     }
 
     /// Notes which jobs have succeeded on any commit. That pays nothing.
@@ -207,17 +229,13 @@ impl Ledger {
         let passed_at = own.map_or(Timestamp::UNIX_EPOCH, Entry::last_news_at);
         let grace_ends_at = seconds_after(passed_at, policy.within_s());
         let glob = policy.glob();
-        // The candidate has passed with these, so no later push would pay for them either.
-        let tolerated = own.map_or(&[][..], |entry| &entry.debts);
-        let is_tolerated =
-            |debt: &CheckResult| tolerated.iter().any(|own| own.outcome == debt.outcome && key(own) == key(debt));
+        let is_tolerated = |debt: &CheckResult| own.is_some_and(|entry| entry.has_passed_despite(debt));
 
         let mut holds = Vec::new();
         for entry in self.before(candidate).rev() {
-            let changed = changes.get(&entry.commit).map_or(&[][..], Vec::as_slice);
             for debt in &self.unpaid(entry) {
                 let is_selected = debt.outcome == CheckOutcome::Absent || glob.matches(&debt.name);
-                if is_selected && !is_tolerated(debt) && !self.is_removed(debt, (entry.sequence, candidate), changed) {
+                if is_selected && !is_tolerated(debt) && !self.is_removed(debt, entry, candidate, changes) {
                     holds.push(entry.hold_for(debt, grace_ends_at, policy));
                 }
             }
@@ -238,6 +256,15 @@ impl Ledger {
         self.pushes.iter().filter(move |entry| entry.sequence < sequence)
     }
 
+    fn keep_released(&mut self, released: Vec<Entry>) {
+        if released.iter().any(|entry| !entry.debts.is_empty() || !entry.open_runs.is_empty()) {
+            self.released.push(released);
+        }
+        while self.released.len() > 1 && self.released.iter().map(Vec::len).sum::<usize>() > RELEASED_MAX {
+            self.released.remove(0);
+        }
+    }
+
     /// The number of entries before the latest ones.
     fn older_count(&self) -> usize {
         self.pushes.len().saturating_sub(PUSHES_READ_MAX)
@@ -250,11 +277,12 @@ impl Ledger {
     }
 
     fn note_results(&mut self, sequence: i64, results: &[CheckResult]) {
-        let mut note = |key: String, has_succeeded: bool| {
+        let mut note = |key: String, has_succeeded: bool, may_be_side_effect: bool| {
             let seen = self.checks.entry(key).or_default();
             seen.reported = seen.reported.max(sequence);
             if has_succeeded {
                 seen.succeeded = seen.succeeded.max(Some(sequence));
+                seen.is_regular |= !may_be_side_effect;
             }
         };
 
@@ -264,11 +292,11 @@ impl Ledger {
             let has_succeeded = result.outcome == CheckOutcome::Succeeded;
             if result.job.is_some() {
                 // In a run that fails, the forge does not say which other jobs may fail. A later run shows it.
-                note(key(result), has_succeeded || result.outcome == CheckOutcome::Allowed);
+                note(key(result), has_succeeded || result.outcome == CheckOutcome::Allowed, result.may_be_side_effect);
             }
             if has_succeeded && !owing_workflows.contains(&result.workflow) {
                 for id in result.path.iter().chain([&result.workflow]) {
-                    note(id.clone(), true);
+                    note(id.clone(), true, false);
                 }
             }
         }
@@ -323,7 +351,7 @@ impl Ledger {
         let mut jobs = Vec::new();
         for (name, seen) in self.jobs_of(&run.other_job.workflow) {
             let job = CheckResult { name: name.to_owned(), job: Some(name.to_owned()), ..run.other_job.clone() };
-            let can_succeed = seen.succeeded.or_else(|| self.last_success_of_matrix(&job)).is_some();
+            let can_succeed = seen.is_regular || self.last_success_of_matrix(&job).is_some();
             if can_succeed && seen.reported >= sequence && !run.decided.contains(name) {
                 jobs.push(job);
             }
@@ -341,11 +369,16 @@ impl Ledger {
         self.checks.get(&key(check))?.succeeded
     }
 
-    /// Whether it is a job that may never run in a good build, beside another job of its run that does.
+    /// Whether it is a job that may never run in a good build.
+    fn is_doubtful(&self, job: &CheckResult) -> bool {
+        job.may_be_side_effect && !self.checks.get(&key(job)).is_some_and(|seen| seen.is_regular)
+    }
+
+    /// Whether it is a doubtful job that has not started, or is beside another job of its run that is not doubtful.
     fn is_side_effect(&self, debt: &CheckResult, entry: &Entry) -> bool {
-        let is_doubtful = |job: &CheckResult| job.may_be_side_effect && self.last_success(job).is_none();
-        let is_cause = |other: &CheckResult| other.workflow == debt.workflow && !other.is_run && !is_doubtful(other);
-        is_doubtful(debt) && entry.debts.iter().any(is_cause)
+        let is_cause =
+            |other: &CheckResult| other.workflow == debt.workflow && !other.is_run && !self.is_doubtful(other);
+        self.is_doubtful(debt) && (debt.outcome == CheckOutcome::Prevented || entry.debts.iter().any(is_cause))
     }
 
     /// A matrix that is cancelled or skipped before it has its jobs reports as `test`, or as `test (${{ matrix.os }})`.
@@ -360,18 +393,18 @@ impl Ledger {
         jobs.filter_map(|(_, seen)| seen.succeeded).max()
     }
 
-    /// Whether the check of the push `owing` has ceased to exist by the push `candidate`.
-    fn is_removed(&self, debt: &CheckResult, (owing, candidate): (i64, i64), changed: &[ChangedCiFile]) -> bool {
+    /// Whether the check of the push `owing` does not exist for the push with the number `candidate`.
+    fn is_removed(&self, debt: &CheckResult, owing: &Entry, candidate: i64, changes: &CiChanges) -> bool {
         let seen = |key: &str| self.checks.get(key).copied().unwrap_or_default();
         let reported = seen(&key(debt)).reported;
-        let may_be_edited = changed.iter().any(|file| file.may_define(debt));
+        let may_be_edited = changes.may_define(&owing.commit, debt);
         if !debt.is_of_actions {
             return may_be_edited && reported < candidate;
         }
 
         // A filter can keep a whole workflow from starting, so only a run shows which jobs it has.
-        let has_passed_without = seen(&debt.workflow).succeeded > Some(owing.max(reported));
-        (may_be_edited && has_passed_without) || changed.iter().any(|file| file.removes_workflow_of(debt))
+        let has_passed_without = seen(&debt.workflow).succeeded > Some(owing.sequence.max(reported));
+        (may_be_edited && has_passed_without) || changes.lacks_workflow_of(&owing.commit, debt)
     }
 }
 
@@ -382,9 +415,10 @@ impl Entry {
     }
 
     fn update(&mut self, reading: PushReading, policy: &BuildPolicy) {
-        let UpdateResults { checks, open_runs, first_status_id, reported_at, .. } = reading.results;
+        let UpdateResults { checks, open_runs, idle_jobs, first_status_id, reported_at, .. } = reading.results;
         self.reported_at = reported_at.or(self.reported_at);
         self.is_missing = reading.is_missing;
+        self.idle_jobs = idle_jobs.iter().map(key).collect();
         if self.is_dismissed {
             return;
         }
@@ -415,6 +449,13 @@ impl Entry {
         self.first_status_id = first_status_id;
         self.open_runs = open_runs;
         self.debts = checks.into_iter().filter(|check| check.outcome.is_owed()).collect();
+    }
+
+    /// For a candidate: whether its build shows that no later push would pay an earlier one's debt either.
+    fn has_passed_despite(&self, debt: &CheckResult) -> bool {
+        let has_same_debt = self.debts.iter().any(|own| own.outcome == debt.outcome && key(own) == key(debt));
+        let was_cut_off = matches!(debt.outcome, CheckOutcome::Prevented | CheckOutcome::Cancelled);
+        has_same_debt || (was_cut_off && self.idle_jobs.contains(&key(debt)))
     }
 
     fn last_news_at(&self) -> Timestamp {

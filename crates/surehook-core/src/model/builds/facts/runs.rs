@@ -14,7 +14,7 @@ use std::collections::HashMap;
 
 use super::checks::TIME_ROUNDING;
 use super::context_glob::ContextGlob;
-use super::status::{AWAITS_APPROVAL, Caveat, Report, StatusState};
+use super::status::{AWAITS_APPROVAL, Caveat, Report, StatusState, UnstartedJob};
 
 const ALLOWED: &str = "did not succeed, which its run allows";
 
@@ -23,6 +23,12 @@ impl Report {
     /// jobs are never started.
     pub(crate) fn is_blocked_run(&self) -> bool {
         self.status.state == StatusState::Success && self.status.description.as_deref() == Some(AWAITS_APPROVAL)
+    }
+
+    /// For a pipeline that waits for a manual job, the jobs that follow it.
+    pub(crate) fn blocked_jobs(&self) -> impl Iterator<Item = &UnstartedJob> {
+        let is_blocked = self.status.description.as_deref() == Some(AWAITS_APPROVAL);
+        self.origin.unstarted_jobs.iter().filter(move |job| is_blocked && !job.is_manual)
     }
 
     /// Whether it is a whole run that has ended with a success.

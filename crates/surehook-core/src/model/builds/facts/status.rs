@@ -159,8 +159,8 @@ pub struct StatusOrigin {
     /// Its run accompanies a pull request, and usually does not test it: `pull_request_target` or a review has started it.
     /// Its trigger is still [`Trigger::PullRequest`].
     pub is_incidental: bool,
-    /// For a pipeline that waits for a manual job, the names of the jobs that follow it.
-    pub blocked_jobs: Vec<String>,
+    /// For a pipeline, the jobs that must succeed and have not started.
+    pub unstarted_jobs: Vec<UnstartedJob>,
     /// Why its whole run executed nothing. `None` if that is unknown.
     pub start_failure: Option<StartFailure>,
 }
@@ -192,6 +192,16 @@ impl StatusOrigin {
     pub(crate) fn app(&self) -> Option<&str> {
         self.source.strip_prefix("app ")
     }
+}
+
+/// A job of a pipeline that has no status, because it has not started. It is stored, so names must not change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnstartedJob {
+    pub name: String,
+    /// The [`StatusOrigin::source`] that its status would have.
+    pub source: String,
+    /// It waits for a person. Any other waits for an earlier job, or was skipped because of one.
+    pub is_manual: bool,
 }
 
 /// Why a result neither fails nor passes a build. Unlike a skipped job, it replaces the earlier results of its check.

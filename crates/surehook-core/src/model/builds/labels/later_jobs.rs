@@ -65,7 +65,7 @@ impl LabeledFacts {
     pub(crate) fn blocked_jobs<'a>(&'a self, build: &CommitBuild<'a>, due: &Due) -> Option<LaterJobs<'a>> {
         self.partly_selected_runs(build).into_iter().find_map(|PartlySelectedRun { id, run, .. }| {
             let usual = due.jobs.get(&id).filter(|_| run.is_blocked_run())?;
-            let mut names = Vec::from_iter(run.origin.blocked_jobs.iter().map(|name| recorded_name(name)));
+            let mut names = Vec::from_iter(run.blocked_jobs().map(|job| recorded_name(&job.name)));
             names.retain(|name| usual.regular.contains(name));
             let status = &run.status;
             (!names.is_empty()).then_some(LaterJobs { names, obstacle: Some(status), progressed_at: status.created_at })
@@ -190,7 +190,7 @@ impl<'a> PartlySelectedRun<'a> {
 
         let others = self.others.iter().copied().filter(precedes_request);
         let predecessors = others.filter(|job| job.has_succeeded() && job.status.created_at < ended_at);
-        let is_blocked = self.run.origin.blocked_jobs.iter().any(|name| glob.matches(name));
+        let is_blocked = self.run.blocked_jobs().any(|job| glob.matches(&job.name));
         Some(RecordedRun {
             selected: names_of(selected.into_iter().rev().take(NAMES_PER_UPDATE_MAX)),
             predecessors: names_of(predecessors.rev().take(NAMES_PER_UPDATE_MAX)),

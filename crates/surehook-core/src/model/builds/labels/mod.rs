@@ -7,6 +7,7 @@
 //!   `recorded` what the record keeps of an update.
 //! - `jobs` has the statuses by which a build can pass, and `later_jobs` those that its runs have yet to start.
 //!   `followers` has the runs that the end of a build starts, and `results` what became of each check.
+//!   `unstarted_jobs` adds the checks of GitLab that have no status.
 //!
 //! The rules about commits that two refs share are frozen, because some cases cannot be decided. If `main` usually has
 //! `test` and `deploy`, and a commit that a new branch shares gets only `test`, `main` has either lost its webhook or
@@ -25,4 +26,5 @@ pub(super) mod results;
 mod rivals;
 pub(super) mod roles;
 mod unproven;
+mod unstarted_jobs;
 mod workflows;

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::roles::LabeledFacts;
 use crate::model::builds::facts::checks::{self, Dated, TIME_ROUNDING};
+use crate::model::builds::facts::deployed::DeployedCommit;
 use crate::model::builds::facts::ending::Ending;
 use crate::model::builds::facts::gathered::BuildFacts;
 use crate::model::builds::facts::reporter::{CiKind, Reporter};
@@ -77,6 +78,8 @@ pub(crate) struct OpenRun {
 pub struct UpdateResults {
     pub(crate) checks: Vec<CheckResult>,
     pub(crate) open_runs: Vec<OpenRun>,
+    /// The jobs that its pipelines have, and will not start without a person or a failure.
+    pub(crate) idle_jobs: Vec<CheckResult>,
     /// The oldest status of its commit, which is the first to expire.
     pub(crate) first_status_id: Option<i64>,
     /// The time of its latest status that counts.
@@ -104,9 +107,33 @@ impl CheckOutcome {
 }
 
 impl CheckResult {
-    /// One for each of these statuses that a build of the update's ref can have reported.
-    pub fn of_similar(update: &Update, reports: &[Report]) -> Vec<Self> {
-        reports.iter().filter(|report| may_be_for(update, report)).map(Self::of).collect()
+    /// One for each of these statuses that a build of the update's ref can have reported before the hook's request. A job
+    /// that only follows the deployment could never pay a debt.
+    pub fn of_history(
+        update: &Update,
+        policy: &BuildPolicy,
+        reports: &[Report],
+        deployed: &[DeployedCommit],
+    ) -> Vec<Self> {
+        let follows_request = |report: &Report| {
+            let mut requests = deployed.iter().filter(|request| request.sha == report.status.sha);
+            requests.any(|request| {
+                policy.ignores_statuses_after(request) && report.status.status_id > request.last_status_id
+            })
+        };
+        let similar: Vec<&Report> = reports.iter().filter(|report| may_be_for(update, report)).collect();
+        let failures: Vec<&Report> = similar.iter().copied().filter(|report| report.status.has_failed()).collect();
+
+        let mut results = Vec::new();
+        for report in similar.into_iter().filter(|report| !follows_request(report)) {
+            // The first status of its job may be too old to be among `reports`.
+            let job = Dated { report, started_at: report.origin.started_at.unwrap_or(report.status.created_at) };
+            let is_cause =
+                |failed: &&Report| failed.status.sha == report.status.sha && may_follow_failure(&job, failed);
+            let may_be_side_effect = is_job_of_run(report) && failures.iter().any(is_cause);
+            results.push(Self { may_be_side_effect, ..Self::of(report) });
+        }
+        results
     }
 
     /// The update's checks among all statuses of its commit, whatever an endpoint's glob selects.
@@ -206,15 +233,19 @@ impl LabeledFacts {
 
         let ending = ending.or(self.facts.exemption(update.target.event_id, self.policy.endpoint_id));
         if !statuses.is_empty() || starts_workflows(update, ending) {
-            checks.extend(self.absent_checks(update, due));
+            checks.extend(self.absent_checks(update, due.clone()));
         }
         let open_runs = open_runs(update, all, &current, &checks);
         checks.extend(self.ended_followers(update));
+
+        let unstarted = self.unstarted_jobs(update, all, due, &checks);
+        checks.extend(unstarted.owed);
 
         let counted = self.statuses_of_head(update).into_iter().chain(statuses);
         UpdateResults {
             checks,
             open_runs,
+            idle_jobs: unstarted.idle,
             first_status_id: all.first().map(|report| report.status.status_id),
             reported_at: counted.map(|dated| dated.report.status.created_at).max(),
             is_accepted: self.build_of(update).is_some_and(|build| build.is_accepted),
@@ -321,15 +352,16 @@ fn open_runs(update: &Update, all: &[Report], selected: &[Dated<'_>], checks: &[
 fn workflow_of(report: &Report) -> String {
     let origin = &report.origin;
     let is_job_of_pipeline = origin.parent_run_id.is_some() && !origin.is_of_github_actions();
-    if is_job_of_pipeline {
-        recorded_name(format!("pipeline {}", origin.source).trim_end())
-    } else {
-        recorded_name(&report.workflow().id)
-    }
+    if is_job_of_pipeline { pipeline_of(&origin.source) } else { recorded_name(&report.workflow().id) }
+}
+
+/// The id of the pipeline whose jobs have this source.
+pub(super) fn pipeline_of(source: &str) -> String {
+    recorded_name(format!("pipeline {source}").trim_end())
 }
 
 /// Whether a person or a call of the forge's API has started its run.
-fn is_on_request(report: &Report) -> bool {
+pub(super) fn is_on_request(report: &Report) -> bool {
     let is_of_forge = report.origin.is_whole_run() || report.origin.parent_run_id.is_some();
     report.is_manual() || (is_of_forge && report.origin.trigger.is_none())
 }
@@ -343,7 +375,7 @@ fn starts_workflows(update: &Update, ending: Option<Ending>) -> bool {
 }
 
 /// The statuses that no newer one has replaced, in the order of their ids.
-fn current<'a>(statuses: &[Dated<'a>]) -> Vec<Dated<'a>> {
+pub(super) fn current<'a>(statuses: &[Dated<'a>]) -> Vec<Dated<'a>> {
     let ids: HashSet<i64> = checks::current(statuses).iter().map(|status| status.status_id).collect();
     statuses.iter().filter(|dated| ids.contains(&dated.report.status.status_id)).copied().collect()
 }
@@ -358,7 +390,7 @@ fn is_check(report: &Report) -> bool {
     Reporter::of(report) == Reporter::CiServer && !report.is_incidental()
 }
 
-fn may_be_for(update: &Update, report: &Report) -> bool {
+pub(super) fn may_be_for(update: &Update, report: &Report) -> bool {
     report.fits(&update.class) && !report.excludes(update)
 }
 

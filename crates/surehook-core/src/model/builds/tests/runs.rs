@@ -6,7 +6,7 @@ use super::timeline::{Timeline, at, check, row};
 use crate::model::builds::ExpectationState::{Finished, Running};
 use crate::model::builds::keys::UpdateKeys;
 use crate::model::builds::status::StatusState::{self, Error, Failure, Pending, Success};
-use crate::model::builds::status::{AWAITS_APPROVAL, Caveat, Trigger};
+use crate::model::builds::status::{AWAITS_APPROVAL, Caveat, Trigger, UnstartedJob};
 use crate::model::builds::{Judgment, RecordedUpdate, UpdateClass, judge, judge_for_deployment};
 
 const RUN: i64 = 1_000_000;
@@ -250,7 +250,9 @@ fn a_blocked_pipeline_holds_a_deployment_only_through_a_usual_job() {
     fn pipeline(timeline: Timeline, blocked_jobs: &[&str]) -> Timeline {
         let reported = timeline.attempt(1, 50, Success).origin(|origin| {
             origin.source = "pipeline ".into();
-            origin.blocked_jobs = blocked_jobs.iter().map(ToString::to_string).collect();
+            let unstarted =
+                |name: &&str| UnstartedJob { name: (*name).into(), source: String::new(), is_manual: false };
+            origin.unstarted_jobs = blocked_jobs.iter().map(unstarted).collect();
         });
         if blocked_jobs.is_empty() { reported } else { reported.described(AWAITS_APPROVAL) }
     }

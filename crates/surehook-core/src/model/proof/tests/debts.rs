@@ -1,7 +1,11 @@
 //! Owed checks. The pushes of a branch are named `a`, `b` and so on, and are 100 seconds apart.
 
 use super::{at, policy, push, statuses, workflow_path};
-use crate::model::builds::{BuildFacts, BuildPolicy, Due, Report, SkipRequest, Update, UsualBuilds, status::Trigger};
+use crate::model::builds::triggers::{Exclusion, JudgedWorkflow, TriggerVerdict};
+use crate::model::builds::{
+    BuildFacts, BuildPolicy, CheckResult, DeployedCommit, Due, Report, SkipRequest, Update, UsualBuilds,
+    status::Trigger,
+};
 use crate::model::deployments::DeploymentState::{Held, Stuck, Waiting};
 use crate::model::proof::{ChangedCiFile, CiChanges, Hold, HoldReason, Ledger, PUSHES_READ_MAX, PushReading};
 
@@ -24,12 +28,18 @@ struct Branch {
     ledger: Ledger,
     pushes: Vec<Pushed>,
     changed_files: Vec<ChangedCiFile>,
+    gitea_workflows: Vec<JudgedWorkflow>,
 }
 
 impl Branch {
     fn new(builds: &[&str]) -> Self {
-        let (ledger, pushes, changed_files) = Default::default();
-        let mut branch = Self { policy: policy("*"), ledger, pushes, changed_files };
+        let mut branch = Self {
+            policy: policy("*"),
+            ledger: Ledger::default(),
+            pushes: Vec::new(),
+            changed_files: Vec::new(),
+            gitea_workflows: Vec::new(),
+        };
         for build in builds {
             branch.push(build);
         }
@@ -68,7 +78,8 @@ impl Branch {
         self.ledger = serde_json::from_value(serde_json::json!(self.ledger)).unwrap();
 
         let owing = self.ledger.owing_before(head).into_iter();
-        let changes: CiChanges = owing.map(|commit| (commit, self.changed_files.clone())).collect();
+        let files = owing.map(|commit| (commit, self.changed_files.clone())).collect();
+        let changes = CiChanges { files, gitea_workflows: self.gitea_workflows.clone() };
         self.ledger.hold(head, &changes, &self.policy)
     }
 
@@ -137,12 +148,17 @@ fn a_check_is_owed_until_it_succeeds() {
 fn a_job_that_has_never_succeeded_owes_only_if_no_other_job_explains_it() {
     let fixed = "CI>test=ok; CI>notify=skipped; CI>=ok";
     let matrix = "CI>test (linux)=ok; CI>=ok";
+    let notified = "CI>test=failed; CI>+notify=ok; CI>=failed";
     let rows: &[(&[&str], &str)] = &[
         (&["CI>test=failed; CI>+notify=failed; CI>=failed", fixed], SENT),
         (&["CI>test=cancelled; CI>notify=cancelled; CI>=cancelled", fixed], SENT),
         (&["CI>test=failed; CI>+notify=failed; CI>=failed", WEB_PASSES], "test Failed on a"),
         (&["CI>test=ok; CI>+notify=failed; CI>=failed", fixed], "notify Failed on a"),
         (&["CI>notify=ok", "CI>test=failed; CI>+notify=failed; CI>=failed", fixed], "notify Failed on b"),
+        // A job with `if: failure()` usually succeeds when it runs.
+        (&[notified, "CI>test=failed; CI>+notify=failed; CI>=failed", fixed], SENT),
+        (&[notified, "CI>test=cancelled; CI>notify=cancelled; CI>=cancelled", fixed], SENT),
+        (&[notified, "CI>=cancelled", fixed], SENT),
         // It ran beside the other job, so it has failed by itself.
         (&["CI>test=failed; CI>notify=failed; CI>=failed", fixed], "notify Failed on a"),
         (&["ci/circleci: a=cancelled; ci/circleci: b=cancelled", "ci/circleci: a=ok"], "ci/circleci: b Cancelled on a"),
@@ -153,6 +169,65 @@ fn a_job_that_has_never_succeeded_owes_only_if_no_other_job_explains_it() {
     ];
     for (builds, expected) in rows {
         assert_eq!(Branch::new(builds).verdict(), *expected, "{builds:?}");
+    }
+}
+
+#[test]
+fn a_pipeline_owes_the_jobs_that_it_has_not_started() {
+    let all = "pipeline:lint=ok; pipeline:api=ok; pipeline:e2e:api=ok; pipeline=ok";
+    let without_api = "pipeline:lint=ok; pipeline=ok";
+    let failed = "pipeline:lint=failed; pipeline:api=behind; pipeline=failed";
+    for (open, later, expected) in [
+        (failed, without_api, "api Prevented on b"),
+        (failed, "pipeline:lint=ok; pipeline:api=behind; pipeline=running", "api Prevented on b"),
+        ("pipeline:lint=running; pipeline:api=behind; pipeline=running", without_api, "api Running on b"),
+        (
+            "pipeline:lint=failed; pipeline:e2e:api=behind; pipeline=failed",
+            "pipeline:lint=ok; pipeline:api=ok; pipeline=ok",
+            "api Prevented on b",
+        ),
+        (failed, all, SENT),
+        // These were never due.
+        ("pipeline:lint=failed; pipeline:api=manual; pipeline=failed", without_api, SENT),
+        ("pipeline:lint=ok; pipeline:api=behind; pipeline=blocked", without_api, SENT),
+        ("pipeline:lint=failed; pipeline:unknown=behind; pipeline=failed", without_api, SENT),
+        // The later pipeline shows that the job needs a person.
+        (failed, "pipeline:lint=ok; pipeline:api=manual; pipeline=blocked", SENT),
+        ("pipeline:api=cancelled; pipeline=cancelled", "pipeline:lint=ok; pipeline:api=manual; pipeline=blocked", SENT),
+        (
+            "pipeline:api=failed; pipeline=failed",
+            "pipeline:lint=ok; pipeline:api=manual; pipeline=blocked",
+            "api Failed on b",
+        ),
+    ] {
+        assert_eq!(Branch::new(&[all, open, later]).verdict(), expected, "{open}, then {later}");
+    }
+}
+
+#[test]
+fn a_job_that_only_follows_the_deployment_or_a_failure_is_not_owed() {
+    let request = |last_status_id| DeployedCommit {
+        sha: "old".into(),
+        endpoint_id: policy("*").endpoint_id,
+        context: "*".into(),
+        last_status_id,
+        requested_at: at(0),
+    };
+    for (history, last_status_id, expected) in [
+        ("CI>test=ok; CI>+smoke=ok", 20, "smoke Prevented on a"),
+        ("CI>test=ok; CI>+smoke=ok", 10, SENT),
+        ("CI>test=failed; CI>+smoke=ok", 20, SENT),
+    ] {
+        let mut branch = Branch::new(&["CI>test=failed; CI>smoke=skipped; CI>=failed", "CI>test=ok; CI>=running"]);
+        let reports = statuses(history, "old", 0);
+        let deployed = [request(last_status_id)];
+        branch.ledger.note_history(&CheckResult::of_history(
+            &branch.pushes[1].update,
+            &branch.policy,
+            &reports,
+            &deployed,
+        ));
+        assert_eq!(branch.verdict(), expected, "{history}, with a request after status {last_status_id}");
     }
 }
 
@@ -293,6 +368,31 @@ fn an_absence_pays_only_if_a_change_of_the_configuration_can_explain_it() {
 }
 
 #[test]
+fn a_workflow_on_gitea_is_owed_while_a_file_with_its_name_can_start_for_the_ref() {
+    let moved = ChangedCiFile::of(&workflow_path("API"), Some("name: API\non: push\n"), None).unwrap();
+    for (exclusions, changed, is_sent) in [
+        (&[Exclusion::Paths][..], vec![], false),
+        (&[Exclusion::Paths], vec![moved], false),
+        (&[Exclusion::Refs, Exclusion::Paths], vec![], false),
+        (&[Exclusion::Refs], vec![], true),
+        (&[Exclusion::Event], vec![], true),
+    ] {
+        let mut branch = Branch::new(&["API / api (push)=failed", "Web / web (push)=ok"]);
+        branch.changed_files = changed;
+        for &exclusion in exclusions {
+            branch.gitea_workflows.push(JudgedWorkflow {
+                path: workflow_path("backend"),
+                names: vec!["API".into()],
+                has_run_name: false,
+                is_dispatched: false,
+                verdict: TriggerVerdict::Excluded(exclusion),
+            });
+        }
+        assert_eq!(branch.verdict() == SENT, is_sent, "{exclusions:?} with {:?}", branch.changed_files);
+    }
+}
+
+#[test]
 fn a_dismissal_releases_one_push_and_a_request_also_those_before_it() {
     let builds = [API_FAILS, "Docs>docs=failed", "Lint>lint=failed", WEB_PASSES];
     let after_release = |sent_sequence, dismissed: &[usize]| {
@@ -325,17 +425,29 @@ fn a_discarded_push_neither_owes_nor_pays() {
 
 #[test]
 fn a_debt_returns_if_a_force_push_discards_the_fix_that_was_sent() {
-    for (discarded, expected) in [(vec!["c".to_owned()], "api Failed on a"), (Vec::new(), SENT)] {
-        let mut branch = Branch::new(&[API_FAILS, WEB_PASSES, API_PASSES]);
-        assert_eq!(branch.verdict(), SENT);
-        branch.push(WEB_PASSES);
-        for _decision in 0..2 {
-            branch.ledger.release(3, &[]);
-            let head = &branch.pushes[3].update.target;
-            let mut located = branch.ledger.commits_to_locate(head);
+    for (discarded, expected) in [("cdefg", "api Failed on a"), ("defg", SENT), ("", SENT)] {
+        // `c`, `d`, `f` and `g` are sent.
+        let mut branch = Branch::new(&[API_FAILS, WEB_PASSES]);
+        for build in [API_PASSES, WEB_PASSES, "Web>web=failed", WEB_PASSES, WEB_PASSES] {
+            let head = branch.push(build).update.target.clone();
+            branch.ledger.move_to(&head, &[]);
+            assert_eq!(branch.verdict(), SENT);
+            if build != "Web>web=failed" {
+                branch.ledger.release(head.sequence, &[]);
+            }
+        }
+
+        let head = branch.push(WEB_PASSES).update.target.clone();
+        for _ in 0..2 {
+            branch.ledger.release(7, &[]);
+            let mut located = branch.ledger.commits_to_locate(&head);
             located.retain(|commit| discarded.contains(commit));
-            branch.ledger.move_to(head, &located);
-            assert_eq!(branch.verdict(), expected, "without {discarded:?}");
+            if !located.is_empty() {
+                located
+                    .extend(branch.ledger.released_commits().into_iter().filter(|commit| discarded.contains(commit)));
+            }
+            branch.ledger.move_to(&head, &located);
+            assert_eq!(branch.verdict(), expected, "without {discarded}");
         }
     }
 }

@@ -7,7 +7,9 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_outbox::model::send_mode::SendMode;
 use uuid::Uuid;
 
-use crate::model::builds::status::{AWAITS_APPROVAL, Caveat, CommitStatus, StatusOrigin, StatusState, Trigger};
+use crate::model::builds::status::{
+    AWAITS_APPROVAL, Caveat, CommitStatus, StatusOrigin, StatusState, Trigger, UnstartedJob,
+};
 use crate::model::builds::{BuildPolicy, BuildTarget, ExpectedBuilds, Report, Update, UpdateClass, UpdateKind};
 
 fn at(seconds: i64) -> Timestamp {
@@ -49,10 +51,19 @@ fn push(sequence: i64, commit: &str, seconds: i64) -> Update {
 /// `CI>test` is a job of GitHub's workflow `CI`, and `CI>` is its run. The jobs of a run start together, but one that
 /// is written `CI>+test` starts when the status before it has ended. `pipeline:test` is a job of GitLab's `pipeline`.
 /// `pipeline:api:test` is one of its child `api`. An event other than a push follows a name, as in `CI>@workflow_run`.
+/// A job of GitLab that is `behind` or `manual` has no status, and belongs to the `pipeline` that follows it.
 fn statuses(text: &str, commit: &str, from_s: i64) -> Vec<Report> {
     let mut reports = Vec::new();
+    let mut unstarted_jobs = Vec::new();
     for (index, item) in (1..).zip(text.split("; ").filter(|item| !item.is_empty())) {
         let (name, word) = item.rsplit_once('=').unwrap();
+        if matches!(word, "behind" | "manual") {
+            let job = name.strip_prefix("pipeline:").unwrap();
+            let (child, job) = job.rsplit_once(':').unwrap_or(("", job));
+            unstarted_jobs.push(UnstartedJob { name: job.into(), source: child.into(), is_manual: word == "manual" });
+            continue;
+        }
+
         let seconds = from_s + 10 * index;
         let state = match word {
             "ok" | "skipped" | "neutral" | "allowed" | "blocked" => StatusState::Success,
@@ -79,6 +90,7 @@ fn statuses(text: &str, commit: &str, from_s: i64) -> Vec<Report> {
         } else if name == "pipeline" {
             origin.source = "pipeline for a ref".into();
             origin.run_id = Some(1);
+            origin.unstarted_jobs = std::mem::take(&mut unstarted_jobs);
             origin.trigger = Some(Trigger::Push);
         }
         if let Some((workflow, job)) = name.split_once('>') {
