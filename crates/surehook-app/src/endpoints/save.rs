@@ -272,11 +272,9 @@ impl CreateEndpoint {
                 .about(Setting::Format)
                 .hint(message!["Use ", Part::Enabled(Setting::Alerts), " instead of ", Setting::Repositories, "."])),
             Format::PagerDuty if self.settings.secret.is_none() => {
-                let variable = Message::command_line_only(" or SUREHOOK_SECRET");
                 Err(AppError::missing(Setting::Secret, problem("needs a routing key")).hint(message![
                     "Pass the integration's key with ",
                     Setting::Secret,
-                    variable,
                     "."
                 ]))
             }

@@ -45,6 +45,12 @@ pub const CA_BYTES_MAX: usize = 1024 * 1024;
 /// The event type that selects every event of an application, and no push. Only the glob `*` itself selects pushes.
 pub const APPLICATION_TYPES: &str = "?*";
 
+/// Whether requests in this format contain the endpoint's secret itself, and not only a signature.
+#[doc(hidden)]
+pub fn transmits_secret(format: &str) -> bool {
+    format == PAGERDUTY || surehook_webhook::Forge::from_format(format) == Some(surehook_webhook::Forge::Gitlab)
+}
+
 /// Whether an endpoint receives deliveries.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, Display, EnumString, IntoStaticStr, VariantNames,

@@ -62,6 +62,33 @@ async fn an_owned_endpoint_refuses_the_secret_of_the_environment() {
 }
 
 #[tokio::test]
+async fn a_format_that_transmits_its_secret_refuses_that_of_the_environment() {
+    const OWN: &str = "0123456789abcdef0123456789abcdef";
+    let world = world().await;
+    let add = |format: &str, options: &[&str]| {
+        let mut command = program();
+        command.env("SUREHOOK_DATABASE_URL", world.database.url()).env("SUREHOOK_SECRET", SUPPLIED);
+        command.args(["endpoint", "add", format, "--format", format, "--url", "https://ci.invalid/"]);
+        command.args(options).output().unwrap()
+    };
+
+    for (format, scope) in [("gitlab", "--repo=*"), ("pagerduty", "--alerts")] {
+        let refused = add(format, &[scope]);
+        assert_eq!(refused.status.code(), Some(1), "{refused:?}");
+        assert!(String::from_utf8_lossy(&refused.stderr).contains("Unset the variable"), "{refused:?}");
+        assert!(add(format, &[scope, "--secret", OWN]).status.success());
+    }
+    // These formats only sign with it.
+    for format in ["gitea", "github"] {
+        assert!(add(format, &["--repo=*"]).status.success());
+    }
+
+    let secrets = "SELECT array_agg(secret ORDER BY name) FROM endpoints";
+    let secrets: Vec<String> = world.client.query_one(secrets, &[]).await.unwrap().get(0);
+    assert_eq!(secrets, [SUPPLIED, SUPPLIED, OWN, OWN]);
+}
+
+#[tokio::test]
 async fn doctor_fails_for_a_secret_that_an_owner_shares_with_somebody_else() {
     let world = world().await;
     let add = |name: &str, scope: &str, holder: &str| {

@@ -46,7 +46,8 @@ pub(crate) enum EndpointCommand {
         surehook endpoint add prod --repo team/app --branch main --url https://example.com/deploy --send if-passed --require-status ci/test\n  \
         surehook endpoint add ci2 --repo team/app --url https://ci2.example.com/hook --backfill 7d\n\n\
         The secret comes from --secret-file, --secret or SUREHOOK_SECRET, in that order. Without them, one is \
-        generated and printed once. With --owner, SUREHOOK_SECRET is refused. The format cannot be changed later.")]
+        generated and printed once. SUREHOOK_SECRET is refused with --owner, and with the formats gitlab and \
+        pagerduty, which send the secret itself. The format cannot be changed later.")]
     Add(Box<AddArgs>),
     /// Deliver past events that an endpoint has not received, in order
     #[command(after_help = "Examples:\n  \
@@ -168,7 +169,7 @@ async fn execute(client: Client<'_>, command: EndpointCommand, globals: &Globals
         EndpointCommand::Add(args) => {
             let secret_source = args.secret_source(globals);
             let request = args.into_request().await?;
-            secret_source.check_for_owner(request.settings.owner.as_deref())?;
+            secret_source.check(&request)?;
             let supplied_secret = request.settings.secret.clone();
             let saved = client.create_endpoint(request.clone()).await?;
             ineffective::warn_about_options(&request.settings, &saved.detail.endpoint.record);

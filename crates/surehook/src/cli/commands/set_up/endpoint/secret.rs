@@ -1,6 +1,9 @@
 //! The source of a new endpoint's secret. `endpoint add` reports it, because an exported variable is easy to forget.
 
 use serde::Serialize;
+use surehook_app::endpoints::CreateEndpoint;
+use surehook_capture::payload::formats::Format;
+use surehook_outbox::model::endpoint::transmits_secret;
 
 use crate::cli::arguments::values::SecretArgs;
 use crate::cli::output::CliError;
@@ -28,13 +31,29 @@ impl SecretSource {
         }
     }
 
-    /// Refuses the variable for an owned endpoint. Ignoring it would change the secret of a script that relies on it.
-    pub(super) fn check_for_owner(self, owner: Option<&str>) -> Result<(), CliError> {
-        if self == Self::Environment && owner.is_some() {
+    /// Refuses the variable for an endpoint through which somebody else would learn it. Ignoring it would change the
+    /// secret of a script that relies on it.
+    pub(super) fn check(self, request: &CreateEndpoint) -> Result<(), CliError> {
+        if self != Self::Environment {
+            return Ok(());
+        }
+
+        if request.settings.owner.is_some() {
             return Err(CliError::new(
                 "An endpoint with an owner cannot take its secret from SUREHOOK_SECRET, because owners who share a \
                  secret can forge each other's webhooks.",
                 "Unset the variable to generate a secret, or pass this owner's own with --secret-file.",
+            ));
+        }
+
+        let format = request.format.as_deref().and_then(Format::parse).map(Format::as_str);
+        if let Some(format) = format.filter(|format| transmits_secret(format)) {
+            return Err(CliError::new(
+                format!(
+                    "An endpoint in the {format} format cannot take its secret from SUREHOOK_SECRET, because its \
+                     requests contain the secret as text, and the receiver could then forge other webhooks."
+                ),
+                "Unset the variable, or pass this receiver's own token or key with --secret-file.",
             ));
         }
         Ok(())
