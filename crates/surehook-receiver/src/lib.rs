@@ -9,6 +9,7 @@
 #![expect(missing_docs, reason = "an item here is public for the crates above, not for users")]
 
 mod directory;
+mod environment;
 mod http;
 mod leftovers;
 pub mod prune;
@@ -115,6 +116,8 @@ struct Shared {
     verifier: Verifier,
     filter: RefFilter,
     exec: OsString,
+    /// The names of the variables that builds do not inherit.
+    withheld_variables: Vec<OsString>,
     runner: RunnerCommand,
     jobs: usize,
     body_bytes_max: usize,
@@ -164,6 +167,7 @@ impl Receiver {
             );
         }
         let shared = Arc::new(Shared {
+            withheld_variables: environment::withheld(settings.database.settings(), &settings.secrets),
             database: settings.database,
             verifier: Verifier::new(settings.secrets).accept_untimed(settings.accept_untimed),
             filter: settings.filter,

@@ -84,6 +84,7 @@ pub(super) struct Start<'b> {
     pub(super) attempt: i32,
     pub(super) payload: &'b [u8],
     pub(super) environment: Vec<(&'static str, OsString)>,
+    pub(super) withheld_variables: &'b [OsString],
     pub(super) exec: &'b OsStr,
     pub(super) timeout: Option<Duration>,
     pub(super) log_bytes_max: u64,
@@ -91,7 +92,7 @@ pub(super) struct Start<'b> {
 
 /// Starts a runner, which inherits the lock. After an error nothing is running and the lock is free.
 ///
-/// The command inherits the receiver's environment except `SUREHOOK_*`, which may contain secrets.
+/// The command inherits the receiver's environment, except the withheld variables.
 pub(super) fn start(runner: &RunnerCommand, start: Start<'_>, lock: File) -> io::Result<tokio::process::Child> {
     if start.attempt > 1 {
         leftovers::kill_all(start.run_key);
@@ -107,10 +108,8 @@ pub(super) fn start(runner: &RunnerCommand, start: Start<'_>, lock: File) -> io:
     let mut exec = OsString::from("--exec=");
     exec.push(start.exec);
     command.arg(format!("--log-bytes-max={}", start.log_bytes_max)).arg(exec);
-    for (name, _) in std::env::vars_os() {
-        if name.as_encoded_bytes().starts_with(b"SUREHOOK_") {
-            command.env_remove(name);
-        }
+    for name in start.withheld_variables {
+        command.env_remove(name);
     }
     command.envs(start.environment).env(RUN_KEY, start.run_key.to_string());
     command.stdin(Stdio::from(lock)).stdout(log.try_clone()?).stderr(log);

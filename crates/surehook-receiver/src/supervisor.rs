@@ -222,6 +222,7 @@ async fn start_runner(
             attempt: build.attempt,
             payload: &build.payload,
             environment,
+            withheld_variables: &shared.withheld_variables,
             exec: &shared.exec,
             timeout: shared.timeout,
             log_bytes_max: shared.log_bytes_max,

@@ -1,4 +1,4 @@
-//! The receiver's database: its outages and its schema.
+//! The receiver's database: its outages, its schema and its password.
 
 use surehook_receiver::store;
 use surehook_testkit::eventually;
@@ -6,7 +6,7 @@ use surehook_testkit::postgres::{self, Cluster, Settings};
 use surehook_webhook::envelope::X_SIGNATURE;
 use uuid::Uuid;
 
-use crate::receiver_world::{Request, World, push};
+use crate::receiver_world::{Request, SECRET, World, push};
 use crate::world::DEADLINE;
 
 #[tokio::test]
@@ -74,4 +74,20 @@ async fn every_inbox_column_has_a_comment() {
         .await
         .unwrap();
     assert!(undocumented.is_empty(), "{undocumented:?}");
+}
+
+#[tokio::test]
+async fn a_build_does_not_inherit_the_password_of_the_receiver() {
+    let world = crate::world::World::new().await;
+    let file = world.data().join("inherited");
+    let exec = format!("echo \"$PGPASSWORD,$DEPLOY_KEY\" >{0}.new; mv {0}.new {0}", file.display());
+    let arguments = ["receive", "--listen", "127.0.0.1:0", "--secret", SECRET, "--exec", &exec];
+    let environment = [("PGPASSWORD", "of the receiver"), ("DEPLOY_KEY", "of the build")];
+    let receiver = world.start_in(&world.database_url, &arguments, &environment);
+
+    let response = Request::signed(Uuid::new_v4(), push().as_bytes()).send(receiver.address.parse().unwrap());
+    assert_eq!(response.status, 202);
+    let inherited = eventually(DEADLINE, async || std::fs::read_to_string(&file).ok()).await;
+    assert_eq!(inherited, ",of the build\n");
+    assert!(world.log().contains("PGPASSWORD"), "{}", world.log());
 }

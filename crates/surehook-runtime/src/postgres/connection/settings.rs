@@ -160,6 +160,27 @@ impl ConnectionSettings {
         is_system.then(|| tls::system_roots().iter().map(|certificate| certificate.to_vec()).collect())
     }
 
+    /// Whether this environment variable holds a credential of these settings, or leads to one: as one of libpq's
+    /// variables, or as a connection string with the same password.
+    #[doc(hidden)]
+    pub fn has_credential_in(&self, name: &str, value: &OsStr) -> bool {
+        let password = self.parameters.bytes("password");
+        let is_value_of = |parameter| self.parameters.bytes(parameter) == Some(value.as_bytes());
+        match name {
+            "PGPASSWORD" => is_value_of("password"),
+            "PGPASSFILE" => password.is_none() && is_value_of("passfile"),
+            "PGSSLCERT" => is_value_of("sslcert"),
+            "PGSSLKEY" => is_value_of("sslkey"),
+            // A service can have a password.
+            "PGSERVICE" => is_value_of("service"),
+            "PGSERVICEFILE" => self.parameters.bytes("service").is_some(),
+            _ => {
+                let other = value.to_str().and_then(|text| syntax::parse(text).ok());
+                password.is_some() && other.is_some_and(|other| other.bytes("password") == password)
+            }
+        }
+    }
+
     /// The password for one server, or why there is none. Rereads the password file, so that passwords can be rotated.
     pub(super) fn password(&self, server: &Server) -> Result<Vec<u8>, String> {
         if let Some(password) = self.parameters.bytes("password") {
