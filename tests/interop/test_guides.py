@@ -84,6 +84,8 @@ def reader(surehook):
         for endpoint in surehook("endpoint", "list"):
             surehook("endpoint", "remove", endpoint["name"])
         for repository in surehook("repo", "list"):
+            # The name can also be in the trash.
+            surehook("repo", "delete", repository["name"])
             surehook("repo", "delete", repository["name"], "--purge")
 
 

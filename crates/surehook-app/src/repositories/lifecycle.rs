@@ -27,7 +27,8 @@ use crate::{App, AppError, WithWarnings};
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeleteRepository {
-    /// Erase its files now. Also applies to a repository that is already in the trash.
+    /// Erase its files now. Also applies to a repository that is already in the trash. A name that is both in use and
+    /// in the trash needs `expected_id`.
     #[serde(default)]
     pub purge: bool,
     /// Do not wait for running pushes, and purge even if some updates are not recorded. Their webhooks may be lost.
@@ -72,7 +73,11 @@ pub async fn rename(app: &App, name: &str, new_name: &str) -> Result<WithWarning
 
 /// Identifies the repository that [`delete`] would affect, so that the user can confirm it.
 pub async fn preview_deletion(app: &App, name: &str, purge: bool) -> Result<DeletionPreview, AppError> {
-    Ok(deletion_target(app, name, purge).await?.0)
+    let (target, live) = deletion_target(app, name, purge).await?;
+    if purge && let Some(live) = &live {
+        refuse_ambiguous_name(app, live).await?;
+    }
+    Ok(target)
 }
 
 /// Moves a repository to the trash, or purges it. Its recorded events are still delivered. Unless it is a mirror, the
@@ -99,6 +104,9 @@ async fn trash_or_purge(
     let mut warnings = Vec::new();
     let trashed = match live {
         Some(repository) => {
+            if request.purge && request.expected_id.is_none() {
+                refuse_ambiguous_name(app, &repository).await?;
+            }
             require_unmanaged(app, repository.repository_id).await?;
             if !lost::delete_row(app, &repository, &mut warnings).await? {
                 move_to_trash(&app.open_storage().await?, &repository, request, &mut warnings).await?;
@@ -203,6 +211,20 @@ async fn deletion_target(
         Some(Deleted { repository_id, name, .. }) if purge => Ok((DeletionPreview { repository_id, name }, None)),
         _ => Err(not_deletable(app, name).await),
     }
+}
+
+/// Fails if the name also refers to a repository in the trash, which a purge may have been meant for.
+async fn refuse_ambiguous_name(app: &App, live: &Repository) -> Result<(), AppError> {
+    let Repository { name, repository_id, .. } = live;
+    let Some(deleted) = find_trashed(app, name).await?.into_iter().next() else { return Ok(()) };
+    Err(AppError::conflict(format!(
+        "{name} refers both to a repository that is in use and to one in the trash. Nothing was deleted."
+    ))
+    .hint(format!(
+        "To erase the one in the trash, run: surehook repo delete {} --purge\n\
+         To erase the one in use, delete it without --purge, and then run: surehook repo delete {repository_id} --purge",
+        deleted.repository_id
+    )))
 }
 
 /// Only its exact name deletes a repository that is in use, so a purge by an id from the trash cannot erase a restored one.

@@ -51,3 +51,27 @@ async fn a_purge_by_id_does_not_erase_a_restored_repository() {
     assert!(error_text(error).ends_with("surehook repo delete app"));
     assert_eq!(show(&site, "app").await.unwrap()["state"], "active");
 }
+
+#[tokio::test]
+async fn a_purge_refuses_a_name_that_is_both_in_use_and_in_the_trash() {
+    let site = TestApp::new().await;
+    let purge = async |name: &str| lifecycle::delete(&site.app, name, request(json!({ "purge": true }))).await;
+    let old = create(&site, "app").await;
+    lifecycle::delete(&site.app, "app", request(json!({}))).await.unwrap();
+    let live = create(&site, "app").await;
+
+    for name in ["app", "app.git"] {
+        let error = purge(name).await.unwrap_err();
+        assert_eq!(error.kind, ErrorKind::Conflict);
+        assert!(error_text(error).contains(&format!("surehook repo delete {old} --purge")));
+    }
+    assert_eq!(lifecycle::preview_deletion(&site.app, "app", true).await.unwrap_err().kind, ErrorKind::Conflict);
+    assert_eq!(lifecycle::list_trash(&site.app).await.unwrap().len(), 1);
+
+    purge(&old).await.unwrap();
+    assert_eq!(show(&site, "app").await.unwrap()["repository_id"], live);
+    // The name is no longer ambiguous.
+    purge("app").await.unwrap();
+    assert_eq!(show(&site, "app").await.unwrap_err().kind, ErrorKind::NotFound);
+    assert!(lifecycle::list_trash(&site.app).await.unwrap().is_empty());
+}

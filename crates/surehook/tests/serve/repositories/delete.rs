@@ -57,7 +57,8 @@ async fn a_reused_name_belongs_to_the_new_repository() {
     test.world.run(&["repo", "delete", "app"]);
     assert_contains(&test.stderr(0, &["repo", "create", "app"]), "endpoint set ci --repo app");
     assert_contains(&test.stderr(1, &["repo", "undelete", "app"]), "--name");
-    test.world.run(&["repo", "delete", "app", "--purge"]);
+    assert_contains(&test.stderr(1, &["repo", "delete", "app", "--purge"]), &old);
+    test.world.run(&["repo", "delete", "app"]);
     let newest = test.world.json(&["repo", "create", "app"]);
     test.world.run(&["repo", "delete", "app"]);
     assert_eq!(test.world.json(&["repo", "undelete", "app"])["repository_id"], newest["repository_id"]);

@@ -123,7 +123,7 @@ pub(crate) enum RepoCommand {
         On a terminal it asks first. Running pushes finish, and all recorded events are still delivered."
     )]
     Delete {
-        /// Repository name; with --purge, also the name or id of an already deleted repository
+        /// Repository name; with --purge, also the id of an already deleted repository, or its name if that is free
         name: String,
         /// Skip the confirmation prompt
         #[arg(long)]
