@@ -156,7 +156,7 @@ impl Assessment<'_> {
         match self.bounded("check whether a 409 response is a duplicate", query).await {
             Some(Evidence::MayHaveArrived) => true,
             // A busy receiver gets every retry first.
-            Some(Evidence::RecentRestore) => matches!(otherwise, Next::Dead(_)),
+            Some(Evidence::PredatesRestore) => matches!(otherwise, Next::Dead(_)),
             Some(Evidence::None) | None => false,
         }
     }

@@ -43,11 +43,11 @@ async fn restore_makes_409_count_as_delivered() {
     assert_eq!(attempts(&world, "recaptured", "outcome", 3).await, ["conflict"; 3]);
     assert_eq!(outcomes(&world, "pending").await, ["conflict"; 2]);
 
-    // A later event may be new, so it gets every retry before its 409 counts as delivered.
+    // A later event cannot have arrived.
     receiver.respond_to_all(MockResponse::status(409));
     enqueue(&world, "pending", "3").await;
-    assert_eq!(outcomes(&world, "pending").await[2..], ["strike", "strike", "strike", "strike", "conflict"]);
-    assert_eq!(world.count("SELECT count(*) FROM outbox_dlq").await, 0);
+    assert_eq!(outcomes(&world, "pending").await[2..], ["strike"; 5]);
+    assert_eq!(world.count("SELECT count(*) FROM outbox_dlq").await, 1);
 }
 
 #[tokio::test]

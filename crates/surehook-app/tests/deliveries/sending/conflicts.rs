@@ -153,3 +153,26 @@ async fn a_refused_webhook_stays_a_dead_letter_through_a_replay() {
     assert_eq!(outcomes(&app, "ci").await, ["busy", "strike", "strike"]);
     assert_eq!(app.count("SELECT count(*) FROM outbox_dlq WHERE state = 'dead'").await, 1);
 }
+
+#[tokio::test]
+async fn after_a_restore_a_409_counts_as_delivered_only_for_an_event_from_before_it() {
+    let app = TestApp::new().await;
+    let receiver = Receiver::start(|_| MockResponse::status(409)).await;
+    let settings = json!({ "max_attempts": 2, "retry_max_delay_ms": FAST_RETRY_MS });
+    for name in ["staged", "new", "own-id"] {
+        add(&app, name, &receiver.url("/"), settings.clone()).await;
+    }
+    app.execute("SELECT outbox_publish('T', 'staged', '1'), outbox_publish('T', 'new-endpoint', '1')").await;
+    // The id of an event has the time in whole milliseconds.
+    app.execute("SELECT pg_sleep(0.002); UPDATE outbox_identity SET restored = true, since = clock_timestamp()").await;
+    add(&app, "new-endpoint", &receiver.url("/"), settings).await;
+    app.execute("SELECT outbox_publish('T', 'new', '1'), outbox_publish('T', 'own-id', '1', gen_random_uuid())").await;
+
+    let _worker = app.start_worker();
+    app.until("NOT EXISTS (SELECT FROM outbox_staged_events)").await;
+    assert_eq!(outcomes(&app, "staged").await, ["strike", "conflict"]);
+    for name in ["new", "own-id", "new-endpoint"] {
+        assert_eq!(outcomes(&app, name).await, ["strike", "strike"], "{name}");
+    }
+    assert_eq!(app.count("SELECT count(*) FROM outbox_dlq").await, 3);
+}

@@ -33,8 +33,8 @@ pub(crate) async fn detect_failover(session: &Session) -> Result<(), DatabaseErr
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Evidence {
     None,
-    /// It was enqueued within a day of a restore, so it may repeat a lost event that its producer did not report.
-    RecentRestore,
+    /// It was enqueued within a day of a restore, for an event from before it, which the lost database may have sent.
+    PredatesRestore,
     /// It repeats a request that may have succeeded, or was pending when a claim was lost or a backup taken, or its event
     /// was enqueued again.
     MayHaveArrived,
@@ -84,8 +84,8 @@ async fn read_evidence(
     let unrecorded = !previous_was_new && row.try_get("unrecorded")?;
     Ok(if unrecorded || row.try_get("sent_before")? || row.try_get("enqueued_again")? {
         Evidence::MayHaveArrived
-    } else if row.try_get("recent_restore")? {
-        Evidence::RecentRestore
+    } else if row.try_get("predates_restore")? {
+        Evidence::PredatesRestore
     } else {
         Evidence::None
     })

@@ -23,9 +23,16 @@ SELECT -- An earlier place of the same id in a lane ended with a success, or may
                                                      AND e.created_at >= r.detected_at
                                                      AND e.created_at < d.created_at LIMIT r.events) AS earlier),
                 false) AS enqueued_again,
-       -- It was enqueued no later than a day after a restore.
-       coalesce(d.created_at < greatest(r.detected_at, CASE WHEN i.restored THEN i.since END) + interval '1 day',
-                false) AS recent_restore
+       -- It was enqueued within a day of a restore, but its event and endpoint are older, so the lost database may have
+       -- sent the same id. An event that was still staged shows its age only in its id: version 7 starts with the time.
+       coalesce(i.restored AND d.created_at < i.since + interval '1 day'
+                AND d.delivery_id = outbox_delivery_id(l.endpoint_id, d.event_id, d.webhook_name)
+                AND (SELECT e.created_at FROM endpoints AS e WHERE e.endpoint_id = l.endpoint_id) <= i.since
+                AND (d.event_created_at <= i.since
+                     OR get_byte(uuid_send(d.event_id), 6) >> 4 = 7
+                        AND substr(uuid_send(d.event_id), 1, 6)
+                            < substr(int8send(floor(extract(epoch FROM i.since) * 1000)::bigint), 3)),
+                false) AS predates_restore
   FROM outbox_deliveries AS d
   JOIN outbox_lanes AS l ON l.lane_id = d.lane_id
   LEFT JOIN outbox_identity AS i ON true
