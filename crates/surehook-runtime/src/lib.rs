@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
 
+pub mod address;
 pub mod admission;
 pub mod crash;
 pub mod error;
@@ -11,7 +12,7 @@ pub mod statements;
 pub mod supervision;
 pub mod tls;
 
-pub use postgres::connection::{ConnectionSettings, SettingsError};
+pub use postgres::connection::{ConnectionSettings, HostWithoutTls, SettingsError};
 pub use postgres::database::{Database, Sessions};
 pub use postgres::error::{DatabaseError, SessionError};
 pub use postgres::master_keys::MasterKeys;

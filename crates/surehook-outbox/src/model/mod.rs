@@ -1,6 +1,5 @@
 //! Types and rules that several layers share. Nothing here performs I/O.
 
-pub mod address;
 pub(crate) mod aead;
 pub mod client_identity;
 pub mod clock;
@@ -30,3 +29,6 @@ pub(crate) mod sql_enum;
 pub mod subject;
 pub mod target;
 pub(crate) mod waiting;
+
+#[doc(inline)]
+pub use surehook_runtime::address;

@@ -194,6 +194,13 @@ impl Database {
         self.connections.connector.skipped_verification()
     }
 
+    /// The listed hosts with a public address that do not accept TLS, unless `sslmode` is set. Connects to each such
+    /// address, within `connect_timeout`.
+    #[doc(hidden)]
+    pub async fn find_hosts_without_tls(&self) -> Vec<crate::HostWithoutTls> {
+        Box::pin(self.connections.connector.find_hosts_without_tls()).await
+    }
+
     /// The pooler mode that the pool was created with.
     pub fn pooler(&self) -> Pooler {
         if self.types.is_some() { Pooler::Transaction } else { Pooler::None }

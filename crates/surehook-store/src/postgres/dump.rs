@@ -71,6 +71,9 @@ async fn run(
         // The program chooses a host on its own, and a standby can be arbitrarily far behind.
         command.env("PGTARGETSESSIONATTRS", "read-write");
     }
+    if settings.requires_tls_by_default().await {
+        command.env("PGSSLMODE", "require");
+    }
     let roots = settings.system_roots().map(|roots| write_pem(&roots)).transpose();
     let roots = roots.map_err(|error| failed(format!("cannot write the root certificates: {error}")))?;
     command.envs(roots.as_ref().map(|file| ("PGSSLROOTCERT", file.path())));

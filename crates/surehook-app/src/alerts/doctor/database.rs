@@ -2,8 +2,8 @@
 
 use surehook_core::model::alerts::problem::{DATABASE_SUBJECT, Kind, Member, Problem};
 use surehook_outbox::store::installation::access;
-use surehook_runtime::Database;
 use surehook_runtime::migrate::ownership;
+use surehook_runtime::{Database, HostWithoutTls};
 use surehook_store::access::database_roles;
 use surehook_store::alerts::capacity;
 use surehook_store::installation;
@@ -51,9 +51,21 @@ pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose
         findings.extend(check_access(database).await?);
         findings.extend(check_hidden_transactions(database).await?);
         findings.extend(check_pending_update(database).await?);
+        findings.extend(database.find_hosts_without_tls().await.into_iter().map(report_host_without_tls));
     }
     findings.extend(duplicate_ids::check(database).await?);
     Ok(findings)
+}
+
+/// A standby without TLS would otherwise be noticed only at a failover.
+fn report_host_without_tls(HostWithoutTls { host, reason, is_confirmed }: HostWithoutTls) -> Finding {
+    if is_confirmed {
+        let found = format!("surehook cannot use the database host {host}: {reason}");
+        Finding::fail("TLS", found, "Enable TLS on that host, or set sslmode in the database URL.")
+    } else {
+        let found = format!("cannot check that the database host {host} accepts TLS: {reason}");
+        Finding::warn("TLS", found, "Start that host, or remove it from the database URL.")
+    }
 }
 
 /// Separate roles are the recommended set-up, and the grant also reveals their queries, so this is no warning.

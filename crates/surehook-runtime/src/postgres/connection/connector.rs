@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use futures_util::future::{Either, select, select_ok};
+use futures_util::future::{Either, join_all, select, select_ok};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use tokio_postgres::config::SslMode;
 use tokio_postgres::error::SqlState;
@@ -23,6 +23,9 @@ use crate::statement;
 /// After this long without a connection, all hosts are asked at once. It is shorter than every deadline of a caller.
 const ASK_ALL_AFTER: Duration = Duration::from_secs(1);
 
+/// The driver exposes this cause only as text.
+const TLS_UNSUPPORTED: &str = "server does not support TLS";
+
 /// A client, and the stream that must be polled to perform its I/O.
 type Opened = (Client, BoxStream<'static, Result<AsyncMessage, Error>>);
 
@@ -33,6 +36,17 @@ pub(crate) enum ConnectError {
     Rejected(Error),
     /// The cause, with the remedy if one is known, and its code.
     Failed(String, Option<&'static str>),
+}
+
+/// A listed host that needs TLS because its address is public, and with which no such connection was opened.
+#[derive(Clone, Debug)]
+pub struct HostWithoutTls {
+    /// Its name and port.
+    pub host: String,
+    /// The cause, with the remedy if one is known.
+    pub reason: String,
+    /// It has responded, and TLS is the obstacle. Otherwise it may only be stopped.
+    pub is_confirmed: bool,
 }
 
 #[derive(Debug)]
@@ -68,6 +82,49 @@ impl Connector {
             Either::Left((result, _)) => result,
             Either::Right((Some(opened), _)) => Ok(opened),
             Either::Right((None, in_order)) => in_order.await,
+        }
+    }
+
+    /// Connects to each listed address at which TLS is required by default, also to those that only a failover would use.
+    pub(crate) async fn find_hosts_without_tls(&self) -> Vec<HostWithoutTls> {
+        let mut probes = Vec::new();
+        for server in &self.settings.servers {
+            probes.push(self.probe_public_addresses(server));
+        }
+        join_all(probes).await.into_iter().flatten().collect()
+    }
+
+    async fn probe_public_addresses(&self, server: &Server) -> Option<HostWithoutTls> {
+        let mut probes = Vec::new();
+        for address in self.within_timeout(self.addresses(server)).await.unwrap_or_default() {
+            if self.settings.tls.is_required_by_default(address) {
+                probes.push(self.probe_tls(server, address));
+            }
+        }
+        join_all(probes).await.into_iter().flatten().max_by_key(|host| host.is_confirmed)
+    }
+
+    /// `None` if the server accepts TLS, whatever it then says to the login.
+    async fn probe_tls(&self, server: &Server, address: Option<IpAddr>) -> Option<HostWithoutTls> {
+        let mut config = self.settings.driver.clone();
+        self.select_server(&mut config, server);
+        if let Some(address) = address {
+            config.hostaddr(address);
+        }
+
+        let handshake = Arc::new(Handshake::default());
+        let attempt = async { Ok(self.open_encrypted(config, SslMode::Require, server, &handshake).await) };
+        let (error, is_confirmed) = match self.within_timeout(attempt).await {
+            Ok(Ok(_)) => return None,
+            Ok(Err(failure)) => {
+                let is_confirmed = failure.involved_tls;
+                (failure.with_remedy_for_default(), is_confirmed)
+            }
+            Err(timeout) => (timeout, false),
+        };
+        match error {
+            ConnectError::Rejected(_) => None,
+            ConnectError::Failed(reason, _) => Some(HostWithoutTls { host: server.to_string(), reason, is_confirmed }),
         }
     }
 
@@ -137,17 +194,14 @@ impl Connector {
         server: &Server,
         target: Target,
     ) -> Result<Opened, ConnectError> {
-        config.host(&server.host).port(server.port);
-        if let Ok(password) = self.settings.password(server) {
-            config.password(password);
-        }
+        self.select_server(&mut config, server);
         let mut failures = Vec::new();
         for address in self.within_timeout(self.addresses(server)).await? {
             let mut config = config.clone();
             if let Some(address) = address {
                 config.hostaddr(address);
             }
-            let attempt = async { check_target(self.negotiate(config, server).await?, target).await };
+            let attempt = async { check_target(self.negotiate(config, server, address).await?, target).await };
             match self.within_timeout(attempt).await {
                 Ok(opened) => return Ok(opened),
                 Err(failure) => failures.push(failure),
@@ -168,25 +222,33 @@ impl Connector {
         Err(ConnectError::Failed(reasons.join("; at another address: "), first_code))
     }
 
-    /// `None` stands for a Unix socket.
-    async fn addresses(&self, server: &Server) -> Result<Vec<Option<IpAddr>>, ConnectError> {
-        if server.is_socket() || server.address.is_some() {
-            return Ok(vec![server.address]);
+    fn select_server(&self, config: &mut Config, server: &Server) {
+        config.host(&server.host).port(server.port);
+        if let Ok(password) = self.settings.password(server) {
+            config.password(password);
         }
-        let found = tokio::net::lookup_host((server.host.as_str(), server.port)).await;
-        let found =
-            found.map_err(|error| ConnectError::Failed(error.to_string(), system_code(&error).or(Some("dns"))))?;
-        Ok(self.ordered(found.map(|address| Some(address.ip())).collect()))
     }
 
-    async fn negotiate(&self, config: Config, server: &Server) -> Result<Opened, ConnectError> {
+    /// `None` stands for a Unix socket.
+    async fn addresses(&self, server: &Server) -> Result<Vec<Option<IpAddr>>, ConnectError> {
+        match server.resolve().await {
+            Ok(found) => Ok(self.ordered(found)),
+            Err(error) => Err(ConnectError::Failed(error.to_string(), system_code(&error).or(Some("dns")))),
+        }
+    }
+
+    async fn negotiate(
+        &self,
+        config: Config,
+        server: &Server,
+        address: Option<IpAddr>,
+    ) -> Result<Opened, ConnectError> {
         let handshake = Arc::new(Handshake::default());
         let failed = |error| self.explain(error, server);
         let plain = || async { open(config.clone(), SslMode::Disable, NoTls).await.map_err(failed) };
         let encrypted = |mode| self.open_encrypted(config.clone(), mode, server, &handshake);
-        let mode = if server.is_socket() { TlsMode::Disable } else { self.settings.tls.mode };
         let mut fell_back = false;
-        let opened = match mode {
+        let opened = match self.settings.tls.mode_at(address) {
             TlsMode::Disable => plain().await?,
             TlsMode::Allow => match plain().await {
                 Err(first @ ConnectError::Rejected(_)) => {
@@ -201,6 +263,9 @@ impl Connector {
                 }
                 opened => opened.map_err(|failure| failure.error)?,
             },
+            TlsMode::Require if self.settings.tls.is_required_by_default(address) => {
+                encrypted(SslMode::Require).await.map_err(TlsAttemptError::with_remedy_for_default)?
+            }
             TlsMode::Require | TlsMode::VerifyCa | TlsMode::VerifyFull => {
                 encrypted(SslMode::Require).await.map_err(|failure| failure.error)?
             }
@@ -234,7 +299,8 @@ impl Connector {
             // A server that is starting or full is no reason to continue without encryption.
             let is_unrelated = error.code().is_some_and(|code| !code.code().starts_with("28"));
             let began = handshake.received_certificate.load(Ordering::Relaxed) || tls_cause(&error).is_some();
-            TlsAttemptError { error: self.explain(error, server), involved_tls: began && !is_unrelated }
+            let is_refused = error.source().is_some_and(|cause| cause.to_string() == TLS_UNSUPPORTED);
+            TlsAttemptError { error: self.explain(error, server), involved_tls: is_refused || (began && !is_unrelated) }
         })
     }
 
@@ -270,7 +336,7 @@ impl Connector {
                 let reason = self.settings.password(server).err().unwrap_or_default();
                 format!("a password is required (set it in the URL, PGPASSWORD or the password file: {reason})")
             }
-            "server does not support TLS" => format!("{cause} (set ssl = on there, or lower sslmode)"),
+            TLS_UNSUPPORTED => format!("{cause} (set ssl = on there, or lower sslmode)"),
             "server did not use channel binding" => format!("{cause} (it needs TLS and scram-sha-256 in pg_hba.conf)"),
             _ => cause,
         };
@@ -297,6 +363,20 @@ struct TlsAttemptError {
     error: ConnectError,
     /// Whether an attempt without TLS could end differently.
     involved_tls: bool,
+}
+
+impl TlsAttemptError {
+    /// The error of an attempt that only its public address has restricted to TLS.
+    fn with_remedy_for_default(self) -> ConnectError {
+        match self.error {
+            ConnectError::Failed(reason, code) if self.involved_tls => {
+                let remedy =
+                    "a public address needs TLS unless sslmode is set; to send secrets without it, set sslmode=disable";
+                ConnectError::Failed(format!("{reason}; {remedy}"), code)
+            }
+            error => error,
+        }
+    }
 }
 
 async fn open<Tls>(mut config: Config, mode: SslMode, tls: Tls) -> Result<Opened, Error>
@@ -346,4 +426,35 @@ async fn check_target((client, mut messages): Opened, target: Target) -> Result<
     }
     let code = matches!(target, Target::ReadWrite | Target::Primary).then_some("read_only");
     Err(ConnectError::Failed(format!("the server {otherwise} (target_session_attrs)"), code))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_host_that_refuses_tls_is_told_from_one_that_is_stopped() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let settings = ConnectionSettings::parse(&format!("postgres://{address}")).unwrap();
+        let connector = Connector::new(settings, "test");
+        let probe = || connector.probe_tls(&connector.settings.servers[0], Some(address.ip()));
+
+        // A server without TLS responds to the eight bytes of the request with N.
+        let refuse = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.read_u64().await.unwrap();
+            stream.write_all(b"N").await.unwrap();
+        };
+        let refusing = tokio::join!(probe(), refuse).0.unwrap();
+        assert!(refusing.is_confirmed && refusing.reason.contains("sslmode=disable"), "{refusing:?}");
+
+        drop(listener);
+        let stopped = probe().await.unwrap();
+        assert!(!stopped.is_confirmed && !stopped.reason.contains("sslmode"), "{stopped:?}");
+        assert!(connector.find_hosts_without_tls().await.is_empty(), "a private address needs no TLS");
+    }
 }

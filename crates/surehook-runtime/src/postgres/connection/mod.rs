@@ -12,6 +12,7 @@ mod syntax;
 mod tls;
 mod verifier;
 
+pub use connector::HostWithoutTls;
 pub(super) use connector::{ConnectError, Connector};
 pub use parameters::SettingsError;
 pub use settings::ConnectionSettings;

@@ -147,6 +147,19 @@ impl ConnectionSettings {
             .collect()
     }
 
+    /// Whether a libpq program must be given `sslmode=require`, because no mode is set and a listed host has a public
+    /// address.
+    #[doc(hidden)]
+    pub async fn requires_tls_by_default(&self) -> bool {
+        for server in &self.servers {
+            let addresses = server.resolve().await.unwrap_or_default();
+            if addresses.into_iter().any(|address| self.tls.is_required_by_default(address)) {
+                return true;
+            }
+        }
+        false
+    }
+
     /// A connection string with the settings that have no environment variable. It contains no secrets.
     pub fn libpq_argument(&self) -> String {
         let names = ["keepalives", "keepalives_count", "keepalives_idle", "keepalives_interval", "tcp_user_timeout"];
@@ -262,6 +275,15 @@ impl Server {
     pub(super) fn is_socket(&self) -> bool {
         self.host.starts_with('/')
     }
+
+    /// Its addresses. `None` stands for a Unix socket.
+    pub(super) async fn resolve(&self) -> std::io::Result<Vec<Option<IpAddr>>> {
+        if self.is_socket() || self.address.is_some() {
+            return Ok(vec![self.address]);
+        }
+        let found = tokio::net::lookup_host((self.host.as_str(), self.port)).await?;
+        Ok(found.map(|address| Some(address.ip())).collect())
+    }
 }
 
 impl fmt::Display for Server {
@@ -370,4 +392,58 @@ fn driver_config(parameters: &Parameters) -> Result<Config, SettingsError> {
         config.tcp_user_timeout(Duration::from_millis(milliseconds.into()));
     }
     Ok(config)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PUBLIC: &str = "8.8.8.8";
+
+    /// Opens no connection.
+    fn mode_at(address: &str, text: &str, variables: &[(&str, &str)]) -> TlsMode {
+        let variable = |name: &str| variables.iter().find(|(set, _)| *set == name).map(|(_, value)| value.into());
+        let settings = ConnectionSettings::combine(text, &variable, None).unwrap();
+        settings.tls.mode_at(address.parse().ok())
+    }
+
+    #[test]
+    fn without_a_mode_only_a_public_address_needs_tls() {
+        for text in ["host=db", "host=db sslmode=''"] {
+            for address in [PUBLIC, "::ffff:8.8.8.8", "2606:4700:4700::1111"] {
+                assert_eq!(mode_at(address, text, &[]), TlsMode::Require, "{address}");
+            }
+            for address in ["127.0.0.1", "::1", "10.0.0.1", "172.17.0.2", "100.64.0.1", "::ffff:10.0.0.1", "fd12::1"] {
+                assert_eq!(mode_at(address, text, &[]), TlsMode::Prefer, "{address}");
+            }
+            assert_eq!(mode_at("a socket", text, &[]), TlsMode::Disable);
+        }
+    }
+
+    #[test]
+    fn a_mode_from_any_source_applies_to_a_public_address() {
+        let services = std::env::temp_dir().join(format!("surehook-services-{}", std::process::id()));
+        std::fs::write(&services, "[hooks]\nsslmode=allow\n").unwrap();
+        let of_service = mode_at(PUBLIC, "service=hooks", &[("PGSERVICEFILE", services.to_str().unwrap())]);
+        std::fs::remove_file(services).unwrap();
+        assert_eq!(of_service, TlsMode::Allow);
+
+        assert_eq!(mode_at(PUBLIC, "postgres://db?sslmode=disable", &[]), TlsMode::Disable);
+        assert_eq!(mode_at(PUBLIC, "sslmode=prefer", &[]), TlsMode::Prefer);
+        assert_eq!(mode_at(PUBLIC, "requiressl=0", &[]), TlsMode::Prefer);
+        assert_eq!(mode_at(PUBLIC, "sslrootcert=system", &[]), TlsMode::VerifyFull);
+        assert_eq!(mode_at(PUBLIC, "host=db", &[("PGSSLMODE", "disable")]), TlsMode::Disable);
+    }
+
+    #[tokio::test]
+    async fn a_libpq_program_needs_tls_if_any_listed_address_does() {
+        for (text, expected) in [
+            ("hostaddr=10.0.0.1,8.8.8.8", true),
+            ("hostaddr=10.0.0.1,8.8.8.8 sslmode=prefer", false),
+            ("hostaddr=10.0.0.1", false),
+            ("host=/run/postgresql", false),
+        ] {
+            assert_eq!(ConnectionSettings::parse(text).unwrap().requires_tls_by_default().await, expected, "{text}");
+        }
+    }
 }

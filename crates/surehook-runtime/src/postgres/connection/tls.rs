@@ -2,6 +2,7 @@
 //!
 //! The files are read for each connection, so renewed certificates take effect without a restart.
 
+use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -18,6 +19,7 @@ use rustls::{CertificateError, ClientConfig, SignatureScheme, SupportedProtocolV
 use super::chain;
 use super::parameters::{Parameters, SettingsError};
 use super::verifier::{Handshake, Trust, Verifier};
+use crate::address::is_public;
 use crate::tls::failure::describe;
 
 /// The value of `sslrootcert` that selects the operating system's certificates.
@@ -45,7 +47,9 @@ const MODES: [(&str, TlsMode); 6] = [
 
 #[derive(Clone, Debug)]
 pub(super) struct TlsSettings {
+    /// `prefer` if none is given. A connection uses [`Self::mode_at`].
     pub(super) mode: TlsMode,
+    is_mode_given: bool,
     pub(super) must_send_certificate: bool,
     roots: Option<PathBuf>,
     crl: Option<PathBuf>,
@@ -67,6 +71,7 @@ impl TlsSettings {
         let path = |name| parameters.text(name).map(PathBuf::from);
         Ok(Self {
             mode,
+            is_mode_given: parameters.text("sslmode").is_some(),
             must_send_certificate,
             roots: path("sslrootcert"),
             crl: path("sslcrl"),
@@ -76,6 +81,21 @@ impl TlsSettings {
             versions: versions(parameters)?,
             sni: parameters.text("sslsni").is_none_or(|value| value == "1"),
         })
+    }
+
+    /// The mode of a connection to this address. `None` stands for a Unix socket.
+    pub(super) fn mode_at(&self, address: Option<IpAddr>) -> TlsMode {
+        match address {
+            None => TlsMode::Disable,
+            Some(_) if self.is_required_by_default(address) => TlsMode::Require,
+            Some(_) => self.mode,
+        }
+    }
+
+    /// Whether only the address makes TLS necessary. libpq's `prefer` would let anybody on the way to a public address
+    /// refuse TLS, and then read the endpoints' secrets.
+    pub(super) fn is_required_by_default(&self, address: Option<IpAddr>) -> bool {
+        !self.is_mode_given && address.is_some_and(|address| is_public(address.to_canonical()))
     }
 
     /// The configuration for one connection. The error names the file and the remedy.
