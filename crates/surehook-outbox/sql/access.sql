@@ -1,7 +1,6 @@
 -- Keeps other roles from reading secrets through default privileges, and from bypassing a table's row security.
 
 -- A URL can be a secret, and so can a path that was rendered from it. Dead letters, bodies and outbox_status have those.
--- The migration that adds a table to this list calls outbox_revoke_default_privileges for it.
 CREATE OR REPLACE FUNCTION outbox_list_secret_tables()
 RETURNS regclass[]
 LANGUAGE sql STABLE
@@ -16,8 +15,8 @@ AS $$
 $$;
 COMMENT ON FUNCTION outbox_list_secret_tables IS 'Internal. The tables and views that contain secrets or credentials.';
 
--- PostgreSQL does not record where a grant comes from. This is therefore called only once for a table, and after a
--- restore, so that an administrator's later grant stays.
+-- The migrations of release 0.12.0 call this once for the tables with secrets, so that an administrator's later grant
+-- stays. The migrator itself keeps default privileges off every new object.
 CREATE OR REPLACE FUNCTION outbox_revoke_default_privileges(tables regclass[])
 RETURNS void
 LANGUAGE plpgsql
@@ -131,9 +130,9 @@ AS $$
          WHERE p.oid = ANY ('{outbox_events, outbox_bodies, outbox_deliveries, outbox_attempts}'::regclass[]::oid[])
            AND p.relrowsecurity
     )
-    SELECT format('default privileges do not apply to surehook''s tables with secrets (%s), so these roles have no access to them: %s',
-                  array_to_string(outbox_list_secret_tables(), ', '), string_agg(DISTINCT g.grantee, ', ' ORDER BY g.grantee)),
-           'A role that runs pg_dump needs: GRANT pg_read_all_data TO <role>; One that manages endpoints needs a grant on those tables.',
+    SELECT format('default privileges do not apply to the tables and functions that surehook creates, so these roles need grants of their own: %s',
+                  string_agg(DISTINCT g.grantee, ', ' ORDER BY g.grantee)),
+           'A role that runs pg_dump needs: GRANT pg_read_all_data TO <role>; A producer needs EXECUTE on outbox_publish, and a role that manages endpoints needs the tables.',
            false
       FROM home JOIN pg_default_acl AS d
         ON d.defaclrole = home.relowner AND d.defaclobjtype = 'r' AND d.defaclnamespace IN (0, home.relnamespace),

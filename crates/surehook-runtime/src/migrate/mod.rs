@@ -4,6 +4,7 @@ mod functions;
 mod locks;
 pub mod ownership;
 mod plan;
+pub mod privileges;
 mod script;
 mod statements;
 
@@ -189,25 +190,17 @@ pub async fn prepare_restore(
     Ok(role)
 }
 
-/// Revokes the producer functions of `migrations` from PUBLIC after a restore without privileges, and the default privileges from the
-/// tables with secrets. Applies no migration.
+/// Revokes the producer functions from PUBLIC after a restore without privileges, and the default privileges from all
+/// objects of these components. Applies no migration.
 #[expect(clippy::disallowed_methods, reason = "it runs migration scripts")]
-pub async fn secure_restored(database: &Database, migrations: &[Migration]) -> Result<(), DatabaseError> {
-    // A backup of an earlier release lacks the function, and its migration does the same.
-    statement!(
-        REVOKE_DEFAULT_PRIVILEGES = "
-        DO $$ BEGIN
-            IF to_regproc('outbox_list_secret_tables') IS NOT NULL THEN
-                PERFORM outbox_revoke_default_privileges(outbox_list_secret_tables());
-            END IF;
-        END $$"
-    );
-
+pub async fn secure_restored(database: &Database, components: &[Component<'_>]) -> Result<(), DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     transaction.batch_execute(&statements::enter(database.settings().schema(), &[])).await?;
-    transaction.batch_execute(&functions::revocations(&transaction, migrations).await?).await?;
-    transaction.run_batch(&REVOKE_DEFAULT_PRIVILEGES).await?;
+    for (_, migrations) in components {
+        transaction.batch_execute(&functions::revocations(&transaction, migrations).await?).await?;
+    }
+    transaction.batch_execute(&privileges::secure_new_objects(components)).await?;
     transaction.commit().await
 }
 
@@ -223,6 +216,7 @@ async fn apply(database: &Database, components: &[Component<'_>]) -> Result<Migr
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     transaction.batch_execute(&statements::enter(schema, components)).await?;
+    transaction.batch_execute(&privileges::before_migrations(components)).await?;
     transaction.batch_execute(&statements::create_history(schema)).await?;
     // Another process may have migrated while this one waited for the lock.
     let plan = Plan::read(&transaction, components).await?;

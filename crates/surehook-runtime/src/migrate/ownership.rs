@@ -76,7 +76,7 @@ pub(super) struct OwnedObjects {
     /// The table whose owner is the installation's, as an SQL literal.
     main_table: &'static str,
     /// An SQL literal with an array.
-    names: String,
+    pub(super) names: String,
 }
 
 impl OwnedObjects {
@@ -118,7 +118,7 @@ impl OwnedObjects {
         Ok(Some(StrayObjects { roles, repairs: row.try_get("repairs")? }))
     }
 
-    fn example() -> Self {
+    pub(super) fn example() -> Self {
         Self { main_table: "'outbox_lanes'", names: "'{outbox_events}'::text[]".into() }
     }
 }

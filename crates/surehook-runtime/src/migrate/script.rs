@@ -1,7 +1,7 @@
 //! Renders migrations as a plain SQL script for psql or another migration tool.
 
 use super::plan::Plan;
-use super::{Component, Migration, dollar_quoted, functions, is_built_in, literal, locks, statements};
+use super::{Component, Migration, dollar_quoted, functions, is_built_in, literal, locks, privileges, statements};
 use crate::postgres::database::Database;
 use crate::postgres::error::DatabaseError;
 use crate::postgres::schema::Schema;
@@ -47,7 +47,12 @@ pub async fn pending_script(database: &Database, components: &[Component<'_>]) -
 }
 
 fn render(schema: Option<&Schema>, components: &[Component<'_>], included: &[(&str, Migration)]) -> String {
-    let mut parts = vec![BEGIN.into(), statements::enter(schema, components), statements::create_history(schema)];
+    let mut parts = vec![
+        BEGIN.into(),
+        statements::enter(schema, components),
+        privileges::before_migrations(components),
+        statements::create_history(schema),
+    ];
     let checked = components.iter().filter(|(_, migrations)| !migrations.is_empty());
     parts.extend(checked.map(|component| check_history(*component, included)));
     parts.push(locks::statement(components, included));

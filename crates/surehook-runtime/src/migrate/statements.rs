@@ -1,7 +1,7 @@
 //! The SQL around the migrations, shared by a direct run and a printed script.
 
 use super::ownership::OwnedObjects;
-use super::{Component, PARTITION_RANGES, is_built_in};
+use super::{Component, PARTITION_RANGES, is_built_in, privileges};
 use crate::fragment;
 use crate::postgres::schema::{Schema, set_search_path};
 use crate::statements::Fragment;
@@ -78,6 +78,8 @@ pub(super) fn create_history(schema: Option<&Schema>) -> String {
 /// The repeatable steps that follow the migrations.
 pub(super) fn finish(components: &[Component<'_>]) -> String {
     let mut sql = format!("{COPY_HISTORY}\n");
+    // New partitions then copy the grants that remain.
+    sql.push_str(&privileges::secure_new_objects(components));
     if has_outbox(components) {
         sql.push_str(&format!(
             "DO $$ BEGIN\n    PERFORM outbox_ensure_partitions() WHERE {PARTITION_IS_MISSING};\nEND $$;\n"

@@ -1,5 +1,5 @@
 //! Finds the database roles that have privileges on surehook's tables without needing them, or own them by accident,
-//! and those whose activity surehook cannot see.
+//! those that can publish, and those whose activity surehook cannot see.
 
 use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
 
@@ -7,6 +7,19 @@ use surehook_runtime::{Database, DatabaseError, RunStatement as _, statement};
 pub async fn exposed_roles(database: &Database) -> Result<Vec<(String, String)>, DatabaseError> {
     statement!(LIST_EXPOSED_ROLES = include_str!("sql/database_roles_exposed.sql"));
     database.session().await?.fetch_pairs(&LIST_EXPOSED_ROLES, &[&crate::table_names()]).await
+}
+
+/// The roles that were granted a function that publishes, other than its owner.
+pub async fn producers(database: &Database) -> Result<Vec<String>, DatabaseError> {
+    statement!(
+        LIST_PRODUCERS = "
+        SELECT DISTINCT g.grantee
+          FROM pg_class AS home JOIN pg_proc AS p ON p.pronamespace = home.relnamespace, outbox_list_grants(p.proacl) AS g
+         WHERE home.oid = 'outbox_lanes'::regclass AND p.prosecdef
+           AND p.proname IN ('outbox_publish', 'outbox_enqueue', 'outbox_enqueue_many')
+         ORDER BY 1"
+    );
+    database.session().await?.fetch_column(&LIST_PRODUCERS, &[]).await
 }
 
 /// The login that owns the whole installation, if it may be a rotated one: it is a member of the role that owns the schema

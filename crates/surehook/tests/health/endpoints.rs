@@ -69,8 +69,8 @@ async fn default_privileges_are_reported_with_the_statements_that_revoke_them() 
     assert!(text.contains(&problem), "{text}");
     let statements = text.lines().find_map(|line| line.split_once("Run: ")).unwrap().1;
     world.sql.batch_execute(statements).await.unwrap();
-    world.sql.batch_execute(&format!("DROP TABLE far; {partition}")).await.unwrap();
-    assert!(!doctor(&world).contains(&role));
+    assert!(!doctor(&world).contains(&problem));
+    assert!(!statements.contains("DEFAULT"), "the application's next tables keep their default privileges");
 }
 
 #[tokio::test]

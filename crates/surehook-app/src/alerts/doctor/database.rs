@@ -2,7 +2,7 @@
 
 use surehook_core::model::alerts::problem::{DATABASE_SUBJECT, Kind, Member, Problem};
 use surehook_outbox::store::installation::access;
-use surehook_runtime::migrate::ownership;
+use surehook_runtime::migrate::{ownership, privileges};
 use surehook_runtime::{Database, HostWithoutTls};
 use surehook_store::access::database_roles;
 use surehook_store::alerts::capacity;
@@ -48,6 +48,7 @@ pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose
     findings.extend(check_privileges(database).await?);
     if purpose == Purpose::Report {
         findings.extend(check_owning_login(database).await?);
+        findings.extend(list_producers(database).await?);
         findings.extend(check_access(database).await?);
         findings.extend(check_hidden_transactions(database).await?);
         findings.extend(check_pending_update(database).await?);
@@ -103,6 +104,15 @@ async fn check_owning_login(database: &Database) -> Result<Option<Finding>, AppE
     Ok(Some(Finding::warn("database", found, advice)))
 }
 
+async fn list_producers(database: &Database) -> Result<Option<Finding>, AppError> {
+    let roles = database_roles::producers(database).await?;
+    if roles.is_empty() {
+        return Ok(None);
+    }
+    let found = format!("these roles and their members can publish, besides the tables' owner: {}", roles.join(", "));
+    Ok(Some(Finding::ok("producers", found)))
+}
+
 /// A role is usually locked out on purpose, and a worker soon applies row security, so this opens no alert.
 async fn check_access(database: &Database) -> Result<Vec<Finding>, AppError> {
     let finding = |notice: access::AccessNotice| {
@@ -120,7 +130,11 @@ async fn check_privileges(database: &Database) -> Result<Option<Finding>, AppErr
         members.push(Member::new("PUBLIC", "PUBLIC"));
         found.push("PUBLIC can call or influence functions that run as the owner of the outbox".to_owned());
     }
-    let (roles, statements): (Vec<_>, Vec<_>) = database_roles::exposed_roles(database).await?.into_iter().unzip();
+
+    let by_default = privileges::find_default_grantees(&database.session().await?, surehook_store::COMPONENTS).await?;
+    let mut exposed = database_roles::exposed_roles(database).await?;
+    exposed.retain(|(role, _)| by_default.as_ref().is_none_or(|by_default| !by_default.roles.contains(role)));
+    let (roles, statements): (Vec<_>, Vec<_>) = exposed.into_iter().unzip();
     if !roles.is_empty() {
         found.push(format!("other roles have privileges on surehook's tables: {}", roles.join(", ")));
     }
@@ -129,6 +143,16 @@ async fn check_privileges(database: &Database) -> Result<Option<Finding>, AppErr
     let mut advice = Vec::new();
     if !revokes.is_empty() {
         advice.push(format!("Run: {}\nA producer needs only EXECUTE on outbox_publish.", revokes.join(" ")));
+    }
+
+    if let Some(privileges::DefaultGrantees { roles, statements }) = &by_default {
+        found.push(format!("default privileges have opened surehook's tables or functions to {}", roles.join(", ")));
+        advice.push(format!(
+            "To end their access, run: {statements}\n\
+             If one of them is your producer, grant it the function that it calls in the same transaction, such as: \
+             GRANT EXECUTE ON FUNCTION outbox_publish TO <role>;"
+        ));
+        members.extend(roles.iter().map(|role| Member::new(role, role)));
     }
 
     let strays = ownership::find_strays(&database.session().await?, surehook_store::COMPONENTS).await?;
@@ -143,8 +167,8 @@ async fn check_privileges(database: &Database) -> Result<Option<Finding>, AppErr
     }
     let problem = Problem::new(Kind::DatabasePrivileges, DATABASE_SUBJECT, "", found.join("; ")).with_members(members);
     let mut finding = Finding::problem(problem).with_advice(advice.join("\n"));
-    // Unlike a grant, a wrong owner is never intended, and it breaks backups.
-    if strays.is_some() {
+    // Unlike a grant, default privileges and a wrong owner are nobody's decision about surehook.
+    if by_default.is_some() || strays.is_some() {
         finding.result = Level::Fail;
     }
     Ok(Some(finding))

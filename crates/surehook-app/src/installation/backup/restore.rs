@@ -63,7 +63,7 @@ impl Restore {
         let file = self.source.join(DUMP);
         dump::restore(database.settings(), version, &file, owner.as_deref()).await.map_err(program_error)?;
         std::fs::rename(&staged, &self.storage_root).map_err(|error| file_error(&self.storage_root, &error))?;
-        migrate::secure_restored(database, OUTBOX).await?;
+        migrate::secure_restored(database, surehook_store::COMPONENTS).await?;
         // pg_restore commits asynchronously if that is the default.
         installation::flush_commits(database).await?;
         surehook_store::prepare(database).await?;

@@ -17,17 +17,11 @@ granted AS (
             OR NOT pg_has_role(a.grantee, c.relowner, 'MEMBER') AND a.grantee <> to_regrole(quote_ident(current_user)))
      GROUP BY c.oid, c.relname, a.grantee
 ), defaults AS (
-    -- The default privileges that would expose the next table or partition.
-    SELECT DISTINCT a.grantee, format('ALTER DEFAULT PRIVILEGES FOR ROLE %s%s REVOKE ALL ON TABLES', relowner::regrole,
-                                      ' IN SCHEMA ' || nullif(defaclnamespace, 0)::regnamespace::text) AS statement
-      FROM home
+    SELECT a.grantee FROM home
       JOIN pg_default_acl ON defaclrole = relowner AND defaclnamespace IN (0, relnamespace) AND defaclobjtype = 'r',
            aclexplode(defaclacl) AS a
 )
-SELECT role,
-       concat((SELECT string_agg(format('%s FROM %s; ', statement, role), '') FROM defaults AS d
-                WHERE d.grantee = g.grantee),
-              format('REVOKE ALL ON %s FROM %s;', string_agg(name, ', ' ORDER BY name), role))
+SELECT role, format('REVOKE ALL ON %s FROM %s;', string_agg(name, ', ' ORDER BY name), role)
   FROM granted AS g, LATERAL (SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS role) AS r
  GROUP BY grantee, role
 -- An application may have been granted the outbox's tables on purpose. So a role counts only if it is PUBLIC, if it can
