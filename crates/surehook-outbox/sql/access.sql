@@ -159,6 +159,20 @@ AS $$
       FROM (SELECT 'partitions of ' || parent FROM secured_partitions WHERE NOT relrowsecurity
              UNION SELECT 'the view ' || outbox_list_unsecured_views()) AS unsecured (name)
     HAVING count(*) > 0
+    UNION ALL
+    -- A service that upgrades only logs this, so `doctor` repeats it for a week.
+    SELECT format('these alert endpoints no longer get the notices about customers'' endpoints, unless they name their types: %s',
+                  string_agg(e.name, ', ' ORDER BY e.name)),
+           'To keep them, add an endpoint with the scope * and the event types ' || array_to_string(notices.types, ', ') || '.',
+           false
+      FROM (SELECT '{surehook.endpoint.failing, surehook.endpoint.dead_letters, surehook.endpoint.disabled, surehook.endpoint.recovered}'::text[])
+           AS notices (types), surehook_migrations AS m JOIN endpoints AS e ON e.created_at < m.applied_at
+     WHERE m.component = 'outbox' AND m.name = 'm0340_named_notices' AND m.applied_at > now() - interval '7 days'
+       AND e.state <> 'removed' AND e.owner IS NULL AND e.format = 'native'
+       AND 'surehook.alert' = ANY (e.event_types) AND NOT e.event_types @> notices.types
+       AND EXISTS (SELECT FROM endpoints WHERE owner IS NOT NULL AND state <> 'removed')
+     GROUP BY notices.types
 $$;
 COMMENT ON FUNCTION outbox_list_access_notices IS
-    'Internal. What an administrator should know about the access of other roles. With is_exposure, they can read too much.';
+    'Internal. What an administrator should know about the access of other roles and of receivers. With is_exposure, they '
+    'can read too much.';

@@ -73,7 +73,7 @@ BEGIN
         keys := keys || '{>push,>tag_push,>create,>delete}'::text[];
     ELSIF starts_with($1, 'surehook.relay.') THEN
         keys := keys || ('>' || left(split_part($1, '.', 4), 64));
-    ELSIF starts_with($1, 'surehook.endpoint.') OR $1 = 'surehook.alert.follow_up' THEN
+    ELSIF $1 = 'surehook.alert.follow_up' THEN
         keys := keys || '>surehook.alert'::text;
     END IF;
     -- Without OFFSET, the planner could read all endpoints through an index of their scopes.
@@ -292,7 +292,7 @@ AS $$
                 WHEN $3 = ANY ($1) THEN true
                 WHEN $3 = 'surehook.alert.follow_up' THEN ($2 = 'slack' AND 'surehook.alert' = ANY ($1)) IS TRUE
                 WHEN $3 = 'surehook.alert.update' THEN ($2 IN ('slack', 'pagerduty') AND 'surehook.alert' = ANY ($1)) IS TRUE
-                WHEN starts_with($3, 'surehook.') THEN (starts_with($3, 'surehook.endpoint.') AND $2 = 'native' AND 'surehook.alert' = ANY ($1)) IS TRUE
+                WHEN starts_with($3, 'surehook.') THEN false
                 WHEN '*' = ANY ($1) THEN true
                 WHEN $3 <> 'RepositoryPushed' THEN array_to_string($1, '') ~ '[*?[{]' AND outbox_matches_type_glob($1, $3)
                 WHEN $2 IN ('github', 'gitea', 'gitlab') THEN $1 && '{push,tag_push,create,delete}'::text[]
@@ -301,7 +301,7 @@ $$;
 COMMENT ON FUNCTION outbox_subscribes_to IS
     'Whether an endpoint''s event types include this one. push and the ref events of the forge formats are aliases of'
     ' RepositoryPushed. NAME selects surehook.relay.FORMAT.NAME, in that format only. surehook.alert also selects '
-    'surehook.endpoint.* events in the native format, surehook.alert.follow_up in the slack format, and '
+    'surehook.alert.follow_up in the slack format, and '
     'surehook.alert.update in the slack and pagerduty formats. No glob selects surehook.* events, and only * selects '
     'RepositoryPushed.';
 

@@ -126,7 +126,7 @@ pub async fn rolling_upgrade_warnings(database: &Database, role: Role, migration
     }
 }
 
-/// Names the roles that lack access after a migration, and what a role for backups needs.
+/// Names the roles and alert endpoints that lack access after a migration, and what they need.
 pub async fn access_warnings(database: &Database, role: Role) -> Vec<String> {
     if role == Role::Receive {
         return Vec::new();

@@ -176,6 +176,9 @@ async fn each_owner_on_one_host_has_its_own_event_and_gets_no_other() {
     let others = Receiver::accepting().await;
     let pager = Receiver::accepting().await;
     test.add_endpoint("pager", &pager.url("/"), json!({ "alerts": true })).await;
+    let named = Receiver::accepting().await;
+    let types = json!({ "repository": "*", "event_types": ["surehook.alert", DISABLED] });
+    test.add_endpoint("named", &named.url("/"), types).await;
     test.add_endpoint("everything", &others.url("/"), json!({ "repository": "*", "event_types": ["*"] })).await;
     let own_events = json!({ "owner": "acme", "repository": "*", "event_types": [DISABLED] });
     test.add_endpoint("acme-notices", &others.url("/acme"), own_events).await;
@@ -186,7 +189,7 @@ async fn each_owner_on_one_host_has_its_own_event_and_gets_no_other() {
     }
     let _worker = test.start_worker();
 
-    for receiver in [&application, &pager] {
+    for receiver in [&application, &named] {
         let sent = notices(receiver, 2).await;
         let mut owners = Vec::from_iter(sent.iter().map(|notice| notice["owner"].as_str().unwrap()));
         owners.sort_unstable();
@@ -194,6 +197,7 @@ async fn each_owner_on_one_host_has_its_own_event_and_gets_no_other() {
         assert!(sent.iter().all(|notice| notice["event_type"] == DISABLED && notice["cause"] == "http_410"));
     }
     assert_eq!(deliveries_to(&test, "everything").await, 2, "only the two orders");
+    assert_eq!(deliveries_to(&test, "pager").await, 0, "it has not named their types");
     assert_eq!(deliveries_to(&test, "acme-notices").await, 1);
     let own = others.wait_for(3).await.into_iter().find(|request| request.path == "/acme").unwrap();
     assert_eq!(serde_json::from_str::<Value>(own.text()).unwrap()["owner"], "acme");

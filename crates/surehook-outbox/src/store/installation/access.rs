@@ -31,7 +31,8 @@ impl std::fmt::Display for AccessNotice {
     }
 }
 
-/// Names the roles that default privileges or row security lock out, and the objects that still lack row security.
+/// Names the roles that default privileges or row security lock out, the objects that still lack row security, and
+/// the alert endpoints that a recent upgrade has taken the customers' notices from.
 pub async fn access_notices(database: &Database) -> Result<Vec<AccessNotice>, DatabaseError> {
     statement!(LIST_ACCESS_NOTICES = "SELECT problem, remedy, is_exposure FROM outbox_list_access_notices()");
     let rows = database.session().await?.fetch_all(&LIST_ACCESS_NOTICES, &[]).await?;

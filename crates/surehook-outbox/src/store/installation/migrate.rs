@@ -106,4 +106,5 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0280_rotation_deadlines",
     "m0290_unused_objects",
     "m0321_required_statuses",
+    "m0340_named_notices",
 ];

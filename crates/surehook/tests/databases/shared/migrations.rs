@@ -121,3 +121,18 @@ async fn a_missing_current_partition_is_created() {
     assert_eq!(world.json(&["migrate"])["applied"], 0);
     execute(&world, "SELECT hooks.outbox_enqueue('T', 'a', '1')").await;
 }
+
+#[tokio::test]
+async fn an_upgrade_names_the_alert_endpoints_that_lose_the_notices() {
+    let world = super::world_before(empty_world(None).await, "m0340_named_notices").await;
+    let endpoints = "
+        INSERT INTO endpoints (name, url, secret, format, event_types, owner, aggregate_group) VALUES
+            ('native-ops', 'http://127.0.0.1:9/', 's3cret', 'native', '{surehook.alert}', NULL, NULL),
+            ('slack-ops', 'http://127.0.0.1:9/', 's3cret', 'slack', '{surehook.alert}', NULL, NULL),
+            ('customer', 'http://127.0.0.1:9/', 's3cret', 'native', '{order.paid}', 'acme', 'acme')";
+    execute(&world, endpoints).await;
+
+    let output = run(&world, 0, &["migrate"]);
+    assert_mentions(&output, &["native-ops", "surehook.endpoint.disabled"]);
+    assert!(!output.contains("slack-ops"), "{output}");
+}
