@@ -12,7 +12,7 @@ use surehook_core::model::alerts::{ALERT_EVENT, FOLLOW_UP_EVENT, UPDATE_EVENT};
 use surehook_outbox::model::endpoint::PAGERDUTY;
 use surehook_outbox::model::subject::subject_of;
 use surehook_outbox::store::endpoints::{EndpointError, endpoint_rows};
-use surehook_outbox::store::publishing::batch::enqueue_routed;
+use surehook_outbox::store::publishing::batch::RoutedBatch;
 use surehook_outbox::{NewEvent, Rendering};
 use surehook_runtime::{Database, DatabaseError, Transaction};
 use surehook_store::alerts;
@@ -86,8 +86,12 @@ async fn enqueue(
     origin: &Origin,
     render: impl Fn(&PageMessage) -> RenderedAlert,
 ) -> Result<usize, DatabaseError> {
-    // An update is in the lane of its page, and must precede the resolve, or it would open the incident again.
+    // An update is in the lane of its page. It follows the trigger, and must precede the resolve, or it would open the
+    // incident again.
     let mut pages = Vec::new();
+    for trigger in &due.repeated {
+        pages.push((ALERT_EVENT, trigger.message.alert.aggregate_id(), render(&trigger.message)));
+    }
     for update in &due.updates {
         let event_type = if is_for_pagers(transaction, update).await? { UPDATE_EVENT } else { FOLLOW_UP_EVENT };
         pages.push((event_type, update.page.alert.aggregate_id(), updates::render(update, origin)));
@@ -109,9 +113,20 @@ async fn enqueue(
         events.push(NewEvent { event_type: FOLLOW_UP_EVENT, aggregate_id, payload, ..NewEvent::default() });
     }
 
+    let mut routed = RoutedBatch::default();
+    for event in &events {
+        routed.route(transaction, &EventRouter, std::slice::from_ref(event), usize::MAX).await?;
+    }
+    // The repeated triggers are the first events.
+    for (event, trigger) in due.repeated.iter().enumerate() {
+        for endpoint_id in &trigger.earlier_recipients {
+            routed.exclude(event, *endpoint_id, "the endpoint has this page already");
+        }
+    }
+
     // A single call locks all lanes in a consistent order.
     if !events.is_empty() {
-        enqueue_routed(transaction, &EventRouter, &events, &renderings).await?;
+        routed.record(transaction, &events, &renderings).await?;
     }
     Ok(events.len())
 }

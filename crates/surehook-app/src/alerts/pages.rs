@@ -1,4 +1,4 @@
-//! Stores the planner's decisions, and sends a page again if it became a dead letter or reached nobody.
+//! Stores the planner's decisions, and sends a page again if it became a dead letter or an alert endpoint lacks it.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use surehook_core::model::alerts::{FOLLOW_UP_EVENT, UPDATE_EVENT};
 use surehook_outbox::store::installation::clock;
 use surehook_runtime::{DatabaseError, Transaction};
 use surehook_store::alerts::{self, changes};
+use uuid::Uuid;
 
 use super::planner::{self, FLAPPING_QUIET, Facts, HISTORY};
 use super::sql::pagers::{dead_alerts, replay_alert};
@@ -21,12 +22,20 @@ use super::{follow_ups, members};
 /// The messages to send now.
 #[derive(Default)]
 pub(super) struct DueMessages {
+    pub(super) repeated: Vec<RepeatedTrigger>,
     /// Triggers and resolves.
     pub(super) pages: Vec<PageMessage>,
     pub(super) updates: Vec<PageUpdate>,
     pub(super) follow_up: Option<PageMessage>,
     /// Earlier messages may still be waiting, and may have become stale.
     pub(super) is_alert_endpoint_failing: bool,
+}
+
+/// The trigger of an open page, for the alert endpoints that were added after it was sent.
+pub(super) struct RepeatedTrigger {
+    pub(super) message: PageMessage,
+    /// These endpoints have it already.
+    pub(super) earlier_recipients: Vec<Uuid>,
 }
 
 /// Opens and resolves pages. Needs the monitor's lock.
@@ -52,14 +61,18 @@ pub(super) async fn update(transaction: &Transaction<'_>, mute: &[String]) -> Re
         pages::update(transaction, page).await?;
     }
 
-    // An earlier page is among these if it opened before the first alert endpoint was added, or its recipients are gone.
-    let unreceived = pages::address_unreceived(transaction).await?;
-    let repeated = Vec::from_iter(pages.iter().filter(|page| unreceived.contains(&page.id())).cloned());
+    let mut unreceived = pages::address_unreceived(transaction).await?;
+    let mut repeated = Vec::new();
+    for page in &pages {
+        if let Some(earlier_recipients) = unreceived.remove(&page.id()) {
+            repeated.push(RepeatedTrigger { message: page.message.clone(), earlier_recipients });
+        }
+    }
 
     let follow_up = follow_ups::update(transaction, facts, pages, &mut plan).await?;
-    let pages = repeated.into_iter().chain(plan.opened).chain(plan.resolved).map(|page| page.message).collect();
+    let pages = plan.opened.into_iter().chain(plan.resolved).map(|page| page.message).collect();
     let is_alert_endpoint_failing = problems.iter().any(|open| open.problem.kind == Kind::AlertEndpointFailing);
-    Ok(DueMessages { pages, updates: plan.updates, follow_up, is_alert_endpoint_failing })
+    Ok(DueMessages { repeated, pages, updates: plan.updates, follow_up, is_alert_endpoint_failing })
 }
 
 async fn add_early_failures(

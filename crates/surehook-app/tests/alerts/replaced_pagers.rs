@@ -1,4 +1,4 @@
-//! An open page is sent again if no alert endpoint has it. Replacing the last one that has it warns.
+//! An open page is sent to each alert endpoint that lacks it. Replacing the last one that has it warns.
 
 use serde_json::{Value, json};
 use surehook_app::endpoints;
@@ -28,7 +28,7 @@ async fn only_the_last_endpoint_that_has_an_open_page_warns() {
 }
 
 #[tokio::test]
-async fn an_open_page_that_no_present_endpoint_has_is_sent_once() {
+async fn an_open_page_is_sent_once_to_each_new_endpoint() {
     let test = TestApp::new().await;
     let _worker = test.start_worker();
     let host = Receiver::accepting().await;
@@ -56,7 +56,40 @@ async fn an_open_page_that_no_present_endpoint_has_is_sent_once() {
     test.add_endpoint("first", &host.url("/first"), json!({ "alerts": true })).await;
     assert_eq!(received().await, ["/first storage_unavailable open"]);
     test.add_endpoint("second", &host.url("/second"), json!({ "alerts": true })).await;
-    assert_eq!(received().await.len(), 1, "the page has reached somebody");
-    endpoints::remove(&test.app, "first").await.unwrap();
     assert_eq!(received().await[1..], ["/second storage_unavailable open"]);
+    endpoints::remove(&test.app, "first").await.unwrap();
+    assert_eq!(received().await.len(), 2);
+}
+
+#[tokio::test]
+async fn an_endpoint_of_any_format_that_is_added_during_an_alert_gets_the_page_and_its_resolve() {
+    const FORMATS: [&str; 3] = ["native", "slack", "pagerduty"];
+    let test = TestApp::new().await;
+    let _worker = test.start_worker();
+    let host = Receiver::accepting().await;
+    let add_and_send = async |age: &str| {
+        for format in FORMATS {
+            let name = format!("{age}-{format}");
+            let settings = json!({ "alerts": true, "format": format, "secret": "0123456789abcdef0123456789abcdef" });
+            test.add_endpoint(&name, &host.url(&format!("/{name}")), settings).await;
+        }
+        test.send_alerts().await;
+    };
+
+    test.execute("INSERT INTO alerts (kind, subject, details) VALUES ('storage_unavailable', 'disk', 'test')").await;
+    add_and_send("old").await;
+    add_and_send("new").await;
+    test.execute("UPDATE alerts SET resolved_at = now()").await;
+    test.send_alerts().await;
+    test.drained().await;
+
+    let bodies = |name: String| {
+        let requests = host.requests().into_iter().filter(|request| request.path == name);
+        Vec::from_iter(requests.map(|request| request.text().to_owned()))
+    };
+    for format in FORMATS {
+        let of_old = bodies(format!("/old-{format}"));
+        assert_eq!(of_old.len(), 2, "{of_old:?}");
+        assert_eq!(bodies(format!("/new-{format}")), of_old);
+    }
 }

@@ -1,5 +1,7 @@
 //! The tables `alert_pages` and `alert_page_numbers`: what was sent about the alerts.
 
+use std::collections::BTreeMap;
+
 use jiff::SignedDuration;
 use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::problem::page::{Page, PageMessage, PageNumbers};
@@ -99,17 +101,21 @@ pub(crate) async fn update(transaction: &impl Sql, page: &Page) -> Result<(), Da
     transaction.run(&UPDATE_PAGE, &[&page.id(), &named_json(page), &page.message.alert.resolved_at]).await.map(drop)
 }
 
-/// Records the present alert endpoints as the recipients of each open page that none of them has. Returns the ids of those
-/// pages, whose triggers the caller must enqueue in the same transaction.
-pub(crate) async fn address_unreceived(transaction: &Transaction<'_>) -> Result<Vec<Uuid>, DatabaseError> {
+/// Records the present alert endpoints as the recipients of each open page that one of them lacks. Returns the earlier
+/// recipients of those pages, by page. The caller must enqueue their triggers for the others in the same transaction.
+pub(crate) async fn address_unreceived(
+    transaction: &Transaction<'_>,
+) -> Result<BTreeMap<Uuid, Vec<Uuid>>, DatabaseError> {
     statement!(
         ADDRESS_PAGES = "
-        UPDATE alert_pages SET recipients = $1
-         WHERE coalesce(resolved_at, 'infinity') = 'infinity' AND NOT (recipients && $1) AND cardinality($1::uuid[]) > 0
-        RETURNING page_id"
+        UPDATE alert_pages AS p SET recipients = $1
+          FROM (SELECT page_id, recipients FROM alert_pages
+                 WHERE coalesce(resolved_at, 'infinity') = 'infinity' AND NOT recipients @> $1) AS earlier
+         WHERE p.page_id = earlier.page_id
+        RETURNING p.page_id, earlier.recipients"
     );
     let present = alert_endpoint_ids(transaction).await?;
-    transaction.fetch_column(&ADDRESS_PAGES, &[&present]).await
+    transaction.fetch_pairs(&ADDRESS_PAGES, &[&present]).await
 }
 
 /// The recipients of each open page.

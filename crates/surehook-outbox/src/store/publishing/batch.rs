@@ -6,6 +6,7 @@ use std::collections::btree_map::Entry;
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
 use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, statement};
+use uuid::Uuid;
 
 use super::enqueue::{Caller, Enqueued, NewEvent, Rendering, fan_out};
 use super::routing::{COLUMNS, Router, read_subscription};
@@ -66,6 +67,14 @@ impl RoutedBatch {
             self.sizes.push(size);
         }
         Ok(())
+    }
+
+    /// Gives an endpoint no delivery of the routed event at this position, whatever its format and the router's decision.
+    #[doc(hidden)]
+    pub fn exclude(&mut self, event: usize, endpoint_id: Uuid, reason: &str) {
+        if let Some(routes) = self.routes.get_mut(event) {
+            routes.insert(endpoint_id.to_string(), summary(&Decision::Skip(reason.into())));
+        }
     }
 
     /// The bytes that each routed event will store, in all formats.
