@@ -7,6 +7,7 @@ use surehook_test_app::{TestApp, view};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use crate::browser::Browser;
+use crate::problems::{assert_cleared, assert_reported};
 use crate::support::test_app;
 
 const FAILING: &str = "surehook.endpoint.failing";
@@ -202,6 +203,40 @@ async fn each_owner_on_one_host_has_its_own_event_and_gets_no_other() {
     let own = others.wait_for(3).await.into_iter().find(|request| request.path == "/acme").unwrap();
     assert_eq!(serde_json::from_str::<Value>(own.text()).unwrap()["owner"], "acme");
     assert_eq!(open_alerts(&test).await, [] as [Value; 0]);
+}
+
+#[tokio::test]
+async fn the_operator_is_warned_if_no_endpoint_takes_the_notices() {
+    let test = test_app().await;
+    let warnings = async || {
+        let report = view(Box::pin(doctor::check(&test.app)).await);
+        let findings = report["findings"].as_array().unwrap();
+        findings.iter().filter(|finding| finding["check"] == "notices" && finding["result"] == "warn").count()
+    };
+    assert_eq!(warnings().await, 0, "there is no customer");
+    let gone = responding_with(410).await;
+    add_customer(&test, "acme", &gone, json!({})).await;
+    assert_eq!(warnings().await, 1);
+    assert_cleared(&test, "notices_unreceived").await;
+
+    // This customer takes its own notices.
+    let own = Receiver::accepting().await;
+    add_customer(&test, "globex", &gone, json!({})).await;
+    let own_notices = json!({ "owner": "globex", "repository": "globex/*", "event_types": [DISABLED] });
+    test.add_endpoint("globex-notices", &own.url("/"), own_notices).await;
+    let _worker = test.start_worker();
+    publish(&test, "globex", 1).await;
+    own.wait_for(1).await;
+    assert_cleared(&test, "notices_unreceived").await;
+
+    publish(&test, "acme", 1).await;
+    test.until("(SELECT count(disabled_at) FROM endpoints) = 2").await;
+    let alert = assert_reported(&test, "notices_unreceived").await;
+    assert!(alert["details"].as_str().unwrap().contains("endpoint acme was disabled"), "{alert}");
+
+    let _application = add_application(&test).await;
+    assert_cleared(&test, "notices_unreceived").await;
+    assert_eq!(warnings().await, 0);
 }
 
 #[tokio::test]

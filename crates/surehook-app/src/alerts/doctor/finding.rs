@@ -137,6 +137,8 @@ fn level(kind: Kind) -> Level {
         Kind::Drift | Kind::DiskLow | Kind::DatabasePrivileges | Kind::RetentionFailing => Level::Warn,
         // A running server still captures nearly every push.
         Kind::UpdatesUnrecorded => Level::Warn,
+        // A customer's own failure is not the installation's.
+        Kind::NoticesUnreceived => Level::Warn,
         // No build is known to be lost.
         Kind::StatusesUnmatched => Level::Warn,
         _ if kind.severity().is_none() => Level::Warn,
@@ -150,6 +152,7 @@ fn check_name(kind: Kind) -> &'static str {
         Kind::EndpointFailing | Kind::EndpointUnmatched | Kind::EndpointInvalid => "endpoint",
         Kind::EndpointPaused | Kind::EndpointUnused => "endpoint",
         Kind::NoAlertEndpoint | Kind::AlertEndpointFailing => "alerts",
+        Kind::NoticesUnreceived => "notices",
         Kind::DatabasePrivileges => "privileges",
         Kind::PartitionsMissing => "partitions",
         Kind::RetentionFailing => "retention",

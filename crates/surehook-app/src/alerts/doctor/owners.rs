@@ -1,4 +1,5 @@
-//! Makes the problems of endpoints with an owner notices, and reports shared failures and overlapping scopes.
+//! Makes the problems of endpoints with an owner notices, and reports shared failures, overlapping scopes, and notices
+//! that reach nobody.
 
 use std::collections::HashSet;
 
@@ -9,13 +10,37 @@ use surehook_outbox::store::endpoints::overlaps::{self, ScopeOverlap};
 use surehook_runtime::Database;
 use uuid::Uuid;
 
-use super::Finding;
+use super::{Finding, Purpose};
 use crate::AppError;
 use crate::alerts::members::in_parentheses;
 use crate::alerts::sql::failures;
+use crate::alerts::sql::notices::{self, UnheardEndpoints};
 
 /// The subject of a failure that many owners share.
 const OWNERS_SUBJECT: &str = "owners";
+
+/// Customers' failures open no alerts of their own, so without a receiver of the notices nobody would hear of them. That is
+/// a warning in a report, and an alert once an endpoint is disabled.
+pub(super) async fn unreceived_notices(database: &Database, purpose: Purpose) -> Result<Option<Finding>, AppError> {
+    let session = database.session().await?;
+    if let Some(UnheardEndpoints { count, first_name }) = notices::unheard_and_disabled(&session).await? {
+        let details = match count {
+            1 => format!("no endpoint receives the notice that the customer's endpoint {first_name} was disabled"),
+            _ => format!(
+                "no endpoint receives the notice that {count} endpoints of customers were disabled, such as {first_name}"
+            ),
+        };
+        return Ok(Some(Finding::problem(Problem::new(Kind::NoticesUnreceived, OWNERS_SUBJECT, "", details))));
+    }
+    if purpose == Purpose::Alerts {
+        return Ok(None);
+    }
+
+    let Some(UnheardEndpoints { first_name, .. }) = notices::unheard(&session).await? else { return Ok(None) };
+    let found = format!("no endpoint receives the notice if a customer's endpoint, such as {first_name}, is disabled");
+    let advice = "Add one: surehook endpoint add notices --repo '*' --event-type surehook.endpoint.disabled --url URL";
+    Ok(Some(Finding::warn("notices", found, advice)))
+}
 
 /// Turns the findings whose subject is an endpoint with an owner into notices.
 pub(super) async fn demote(database: &Database, findings: Vec<Finding>) -> Result<Vec<Finding>, AppError> {

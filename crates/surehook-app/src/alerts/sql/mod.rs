@@ -7,6 +7,7 @@ pub mod diagnostics;
 pub mod duplicate_ids;
 pub mod failures;
 pub mod jobs;
+pub(super) mod notices;
 pub mod outages;
 pub mod pagers;
 pub mod pages;

@@ -104,6 +104,12 @@ kinds! {
         "Store a renewed one: surehook endpoint set {name} --client-cert-file FILE --client-key-file FILE",
         "Then check it, unless it is a deploy hook: surehook endpoint test {name}",
     ];
+    /// A customer's endpoint was disabled, and no endpoint receives the notice about that.
+    NoticesUnreceived = "notices_unreceived", "A customer has not been told that its webhooks have stopped",
+    Some(Warning), explained_by: [], remedy: [
+        "Tell the customers whose endpoints are paused: surehook endpoint list",
+        "Then receive the notices: surehook endpoint add notices --repo '*' --event-type surehook.endpoint.disabled --url URL",
+    ];
     /// The stored filter or templates of an endpoint cannot be read, so it receives no pushes.
     EndpointInvalid = "endpoint_invalid", "Settings are unreadable, so no push is sent",
     Some(Error), explained_by: [], remedy: [
