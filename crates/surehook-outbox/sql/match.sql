@@ -270,6 +270,29 @@ END $$;
 COMMENT ON FUNCTION outbox_scope_omits_pushes IS
     'Internal. Whether an endpoint has its owner''s default scope, and no setting that asks for pushes.';
 
+-- `*` also matches a slash, so a glob with a wildcard before its first slash can reach any group.
+CREATE OR REPLACE FUNCTION outbox_scope_groups(aggregate_id text, aggregate_group text, scopes jsonb)
+RETURNS TABLE(scope text, group_name text)
+LANGUAGE sql IMMUTABLE PARALLEL SAFE ROWS 1
+SET search_path FROM CURRENT
+AS $$
+    SELECT '*', NULL WHERE $1 IS NULL AND $2 IS NULL
+    UNION ALL
+    SELECT $1, split_part($1, '/', 1) WHERE strpos($1, '/') > 0
+    UNION ALL
+    SELECT $2 || '/*', split_part($2, '/', 1) WHERE $2 <> '(multiple)' OR $2 IS NOT NULL AND $3 IS NULL
+    UNION ALL
+    SELECT coalesce(l.glob, l.aggregate_id), CASE WHEN NOT x.has_early_wildcard THEN split_part(x.unescaped, '/', 1) END
+      FROM jsonb_to_recordset($3) AS l (glob text, aggregate_id text),
+           LATERAL (SELECT (l.glob ~ '^(\\.|[^\\/*?[{])*[*?[{]') IS TRUE,
+                           coalesce(regexp_replace(l.glob, '\\(.)', '\1', 'g'), l.aggregate_id))
+           AS x (has_early_wildcard, unescaped)
+     WHERE $2 = '(multiple)' AND (x.has_early_wildcard OR strpos(x.unescaped, '/') > 0)
+$$;
+COMMENT ON FUNCTION outbox_scope_groups IS
+    'For each scope of an endpoint that can select a name with a slash, the text before that slash, or NULL if the '
+    'scope does not spell it out. Internal.';
+
 CREATE OR REPLACE FUNCTION outbox_is_excluded(exclusions jsonb, aggregate_id text, aggregate_name text)
 RETURNS boolean
 LANGUAGE plpgsql STABLE

@@ -171,6 +171,9 @@ async fn an_owned_endpoint_gets_its_owners_group_and_replaces_nobody_elses() {
     endpoint("hook").owner("acme").save().await.unwrap();
     endpoint("hook").owner("acme").save().await.unwrap();
     endpoint("hook").save().await.unwrap();
+    for scope in [Scope::All, Scope::Group("acme".into())] {
+        assert_eq!(invalid_setting(endpoint("wide").owner("globex").scope(scope).save().await), "scopes");
+    }
     endpoint("billing").save().await.unwrap();
     for name in ["hook", "billing"] {
         assert_eq!(invalid_setting(owned(name, "globex").save().await), "name");

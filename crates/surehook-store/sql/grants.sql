@@ -1,4 +1,4 @@
--- Functions that tie the grants of one exact name to the hosted repository with that name.
+-- Functions about tokens. Two tie the grants of one exact name to the hosted repository with that name.
 
 CREATE OR REPLACE FUNCTION surehook_end_grants()
 RETURNS trigger
@@ -53,3 +53,19 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION surehook_restore_grants IS 'Internal. Gives an undeleted repository its ended grants, under its new name.';
+
+-- The outbox has no tokens, so its migration defines this function as false, and its source files leave the function to
+-- the server.
+CREATE OR REPLACE FUNCTION outbox_owner_has_token(owner text)
+RETURNS boolean
+LANGUAGE plpgsql STABLE
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    -- A program that embeds the outbox may manage endpoints without access to the tokens.
+    IF NOT has_table_privilege('tokens', 'SELECT') THEN
+        RETURN false;
+    END IF;
+    RETURN EXISTS (SELECT FROM tokens AS t WHERE t.owner = $1 AND t.revoked_at IS NULL);
+END $$;
+COMMENT ON FUNCTION outbox_owner_has_token IS 'Whether an owner has a token that is not revoked. Internal.';

@@ -144,6 +144,7 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "m0311_unstarted_jobs",
     "m0320_deployment_ledgers",
     "m0322_required_status_guard",
+    "m0331_owned_scopes",
 ];
 
 /// The tables of a server or worker. `surehook_server` must stay last: the migrations of the other sets read it to find

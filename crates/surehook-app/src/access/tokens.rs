@@ -216,6 +216,10 @@ impl From<TokenError> for AppError {
             TokenError::Database(error) => error.into(),
             TokenError::Random(_) => Self::unavailable(problem).hint("Try again."),
             TokenError::Pattern(_) => Self::invalid(problem).hint(example),
+            TokenError::Owner(_) => {
+                let hint = Message::command_line_only("List the scopes with: surehook endpoint list");
+                Self::invalid(problem).hint(hint).at("owner")
+            }
             TokenError::NoGrant => {
                 let elsewhere = "Cannot create the token: it needs at least one permission.";
                 Self::invalid(Message::either(problem, elsewhere)).hint(example)

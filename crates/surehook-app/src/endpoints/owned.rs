@@ -6,7 +6,6 @@ use surehook_core::message;
 use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::message::{Setting, Warning};
 use surehook_outbox::model::endpoint::Endpoint;
-use surehook_outbox::model::scope::Selector;
 use surehook_outbox::store::endpoints::overlaps;
 use surehook_store::endpoints::scopes;
 
@@ -45,17 +44,6 @@ fn no_alerts(problems: &str) -> Warning {
     let effect = format!("This endpoint has an owner, so its {problems} open no alert. ");
     message![effect, "An owner cannot be removed: for your own receiver, add an endpoint without ", Setting::Owner, "."]
         .into()
-}
-
-/// Warns if an owned endpoint is not confined to groups or aggregates. That is right only if all events are for everyone.
-pub(super) fn wide_scope_warning(endpoint: &Endpoint) -> Option<Warning> {
-    let owner = endpoint.owner.as_ref()?;
-    let glob = endpoint.scopes.iter().find_map(|scope| match scope {
-        Selector::Pattern(glob) if glob.split('/').next().is_some_and(Selector::is_glob) => Some(glob),
-        _ => None,
-    })?;
-    let problem = format!("The scope {glob} can match other customers' events, because an owner does not limit it. ");
-    Some(message![problem, "Use a group in ", Setting::Repositories, format!(", such as {owner}/*.")].into())
 }
 
 /// Warns if two owners select the same events. It does not name the other owner, because a customer may read it.

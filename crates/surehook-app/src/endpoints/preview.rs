@@ -27,7 +27,6 @@ pub(crate) async fn preview(
     deploying::check(&endpoint)?;
     deploying::skip_deletions_by_default(&mut routing, &request.settings, endpoint.send, None);
     let mut warnings = configure::save(&transaction, &endpoint, &policy, &routing).await?;
-    warnings.extend(owned::wide_scope_warning(&endpoint));
     warnings.extend(owned::ci_warning(&endpoint, &policy));
     warnings.extend(owned::missing_builds_warning(&endpoint, &policy));
     transaction.rollback().await?;

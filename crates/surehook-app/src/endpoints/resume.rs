@@ -6,7 +6,7 @@ use surehook_capture::routing::Routing;
 use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::routing::HIDDEN_TEMPLATE;
 use surehook_outbox::model::subject::subject_of;
-use surehook_outbox::store::endpoints::endpoint_rows;
+use surehook_outbox::store::endpoints::owned_scopes;
 use surehook_outbox::store::jobs::catch_up::{self, CaughtUp, Resumed};
 use utoipa::ToSchema;
 
@@ -94,9 +94,9 @@ pub async fn catch_up(app: &App, name: &str) -> Result<ResumedEndpoint, AppError
 
 /// Resumes delivery with the pending deliveries and new events, even if the endpoint was disabled. Idempotent.
 pub async fn resume_without_catch_up(app: &App, name: &str) -> Result<ResumedEndpoint, AppError> {
-    let target = find_resumable(app, name).await?.name;
-    let change = endpoint_rows::set_paused(&app.database, name, None);
-    let endpoint = app.audited("endpoint.resume", target, json!({ "catch_up": false }), change).await?;
+    let Endpoint { endpoint_id, name, .. } = find_resumable(app, name).await?;
+    let change = Box::pin(catch_up::resume_without_catch_up(&app.database, endpoint_id));
+    let endpoint = app.audited("endpoint.resume", name, json!({ "catch_up": false }), change).await?;
     app.wake_workers().await;
     Ok(ResumedEndpoint { record: EndpointRecord::read(app, endpoint).await?, catch_up: None })
 }
@@ -120,6 +120,14 @@ async fn find_resumable(app: &App, name: &str) -> Result<Endpoint, AppError> {
     if endpoint.url.ends_with(HIDDEN) || template.path.as_deref() == Some(HIDDEN_TEMPLATE) {
         return Err(AppError::conflict(format!("The URL of endpoint {} was discarded by a key reset.", endpoint.name))
             .hint("Set its URL and secret again, then resume it."));
+    }
+    // The outbox refuses it too, but as an invalid setting. An owner first learns that only an administrator can resume it.
+    if app.actor().is_admin
+        && let Some(refusal) = owned_scopes::refusal(&app.database.session().await?, &endpoint).await?
+    {
+        let name = &endpoint.name;
+        return Err(AppError::conflict(format!("Cannot resume endpoint {name}: {}.", refusal.problem))
+            .hint(format!("First correct its scope with: surehook endpoint set {name} --repo 'OWNER/*'")));
     }
     Ok(endpoint)
 }

@@ -90,7 +90,6 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     deploying::skip_deletions_by_default(&mut routing, &request.settings, endpoint.send, None);
     kinds::check(&transaction, &endpoint).await?;
     let mut warnings = configure::save(&transaction, &endpoint, &policy, &routing).await?;
-    warnings.extend(owned::wide_scope_warning(&endpoint));
     warnings.extend(context_glob::warning(&policy));
     warnings.extend(owned::ci_warning(&endpoint, &policy));
     warnings.extend(sending::format_warning(&transaction, &endpoint).await?);
@@ -185,7 +184,6 @@ async fn apply(
     if !had_owner {
         warnings.extend(owned::lost_alerts_warning(&endpoint, &policy));
     }
-    warnings.extend(owned::wide_scope_warning(&endpoint));
     warnings.extend(context_glob::warning(&policy));
     warnings.extend(sending::shared_build_warning(Some(&before), &endpoint));
     if is_repaired && !configure::is_for_alerts(&endpoint) {

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use surehook_outbox::store::endpoints::owned_scopes;
 use surehook_outbox::store::installation::access;
 use surehook_receiver::store::INBOX;
 use surehook_runtime::migrate::{self, Component, Migrated};
@@ -135,6 +136,15 @@ pub async fn access_warnings(database: &Database, role: Role) -> Vec<String> {
         Ok(notices) => notices.iter().map(ToString::to_string).collect(),
         Err(error) => vec![format!("cannot check the privileges of other roles: {error}")],
     }
+}
+
+/// Names the owned endpoints that a migration has disabled because of their scopes.
+pub async fn scope_warnings(database: &Database, role: Role) -> Vec<String> {
+    if role == Role::Receive {
+        return Vec::new();
+    }
+    let find = async { owned_scopes::upgrade_warnings(&database.session().await?).await };
+    find.await.unwrap_or_else(|error| vec![format!("cannot check the scopes of owned endpoints: {error}")])
 }
 
 /// Whether migrating would create an installation. Fails where that looks like a mistake.

@@ -280,6 +280,7 @@ pub(super) async fn check(
     if may_imply_pushes && trial.implies_pushes() {
         trial.default_to_pushes();
     }
+    let any_repository = trial.settings.owner.as_ref().map_or("*".to_owned(), |owner| format!("{owner}/*"));
     let mut repositories = BTreeSet::new();
     match &mut trial.settings.repositories {
         Some(scopes) => {
@@ -290,7 +291,7 @@ pub(super) async fn check(
                 let warning = super::scopes::check(app, &repository, stored, allow_missing, plan).await?;
                 if warning.is_some() || plan.new_repositories.contains(&repository) {
                     // The trial needs a glob, because no repository has the name yet.
-                    *scope = if sign.is_empty() { "*".into() } else { format!("!{{{repository}}}") };
+                    *scope = if sign.is_empty() { any_repository.clone() } else { format!("!{{{repository}}}") };
                 }
                 plan.omissions.extend(warning.map(|text| format!("endpoint {name}: {text}")));
                 repositories.insert(format!("{sign}{repository}"));

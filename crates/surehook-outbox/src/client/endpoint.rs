@@ -57,6 +57,8 @@ impl EndpointBuilder {
 
     /// Delivers only the events of one aggregate or group. Default: the owner's group, or else [`Scope::All`].
     ///
+    /// An owned endpoint cannot have [`Scope::All`], or a scope in the group of another owner.
+    ///
     /// An aggregate's id is never a glob. One that looks like a glob is saved, and a warning is logged.
     pub fn scope(mut self, scope: Scope) -> Self {
         if let Scope::Aggregate(id) = &scope

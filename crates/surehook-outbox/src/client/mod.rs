@@ -6,6 +6,7 @@ mod error;
 mod event;
 pub(crate) mod worker;
 
+use crate::store::endpoints::owned_scopes;
 use crate::store::lanes;
 use surehook_runtime::{Database, migrate};
 use uuid::Uuid;
@@ -45,6 +46,9 @@ impl Outbox {
         if migrate::migrate(&self.database, "outbox", OUTBOX).await? != migrate::Migrated::UpToDate {
             for notice in access::access_notices(&self.database).await? {
                 tracing::warn!("{notice}");
+            }
+            for warning in owned_scopes::upgrade_warnings(&self.database.session().await?).await? {
+                tracing::warn!("{warning}");
             }
         }
         Ok(())

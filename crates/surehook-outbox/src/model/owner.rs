@@ -1,7 +1,7 @@
 //! The owner of an endpoint, and the rules that make it safe to fill an owned endpoint with a customer's input.
 //!
 //! An owner is set once, because the endpoint's log, secret and pending deliveries would pass to the next one. An owner
-//! selects no events; scopes do.
+//! selects no events; scopes do, within the limits of the store's `owned_scopes`.
 //!
 //! An owner's own events are those whose aggregate name begins with `OWNER/`. A column for that would change every
 //! producer function, and would be empty in stored events.

@@ -2,6 +2,8 @@
 
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
+use surehook_outbox::InvalidSetting;
+use surehook_outbox::store::endpoints::owned_scopes;
 use surehook_runtime::{Database, DatabaseError, Fragment, RunStatement as _, Sql, fragment, read_row, statement};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -101,6 +103,9 @@ pub enum TokenError {
     /// The token would have no permissions.
     #[error("a token needs at least one of --push, --read, --view, --status, --owner and --admin")]
     NoGrant,
+    /// The owner cannot have this name.
+    #[error("{}", .0.problem)]
+    Owner(InvalidSetting),
     /// The system's random number generator failed.
     #[error("cannot generate random bytes: {0}")]
     Random(getrandom::Error),
@@ -151,6 +156,11 @@ pub async fn create(database: &Database, new: NewToken) -> Result<(Token, String
     let text = new_text(if owner.is_some() { OWNER_PREFIX } else { PREFIX })?;
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
+    if let Some(owner) = &owner
+        && let Some(refusal) = owned_scopes::refusal_of_owner(&transaction, owner).await?
+    {
+        return Err(TokenError::Owner(refusal));
+    }
     statement!(
         INSERT_TOKEN = "
         INSERT INTO tokens (token_hash, note, is_admin, expires_at, owner, manage, event_types)

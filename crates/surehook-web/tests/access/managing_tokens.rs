@@ -39,12 +39,12 @@ impl Shop {
         let url = receiver.url(&format!("/hook?key={CREDENTIAL}"));
         for (name, owner) in [("acme-hook", Some("acme")), ("globex-hook", Some("globex")), ("audit", None)] {
             let settings = json!({
-                "owner": owner, "repositories": ["*", "!globex/*"], "event_types": ["order.*"],
+                "owner": owner, "repositories": ["orders/*", "!globex/*"], "event_types": ["order.*"],
                 "headers": { "X-Tenant": CREDENTIAL },
             });
             test.add_endpoint(name, &url, settings).await;
         }
-        test.execute("SELECT outbox_enqueue('order.paid', 'order-1', '{}')").await;
+        test.execute("SELECT outbox_enqueue('order.paid', 'orders/1', '{}')").await;
         let worker = test.start_worker();
         test.drained().await;
         worker.stop().await;
@@ -306,7 +306,7 @@ async fn after_an_administrators_setting_only_the_secret_can_change() {
     for (number, setting) in [
         json!({ "allow_private": true }),
         json!({ "allowed_ranges": ["127.0.0.1/32"] }),
-        json!({ "repository": "*" }),
+        json!({ "repository": "orders/*" }),
         json!({ "repository": "acme/*" }),
         json!({ "event_types": ["invoice.*"] }),
         json!({ "event_types": null }),
@@ -394,7 +394,7 @@ async fn an_owner_ends_its_own_pause_and_a_disabling_but_no_other() {
     };
     let disable = async || {
         shop.receiver.respond_to_all(MockResponse::status(410));
-        shop.test.execute("SELECT outbox_enqueue('order.paid', 'order-1', '{}')").await;
+        shop.test.execute("SELECT outbox_enqueue('order.paid', 'orders/1', '{}')").await;
         let worker = shop.test.start_worker();
         shop.test.until("(SELECT disabled_at IS NOT NULL FROM endpoints WHERE name = 'acme-hook')").await;
         worker.stop().await;

@@ -37,13 +37,13 @@ impl Shop {
         let url = receiver.url(&format!("/hook?key={CREDENTIAL}"));
         for (name, owner) in [("acme-hook", Some("acme")), ("globex-hook", Some("globex")), ("audit", None)] {
             let settings = json!({
-                "owner": owner, "repositories": ["*", "!globex/*"], "event_types": ["order.*"], "max_attempts": 1,
+                "owner": owner, "repositories": ["orders/*", "!globex/*"], "event_types": ["order.*"], "max_attempts": 1,
                 "headers": { "X-Tenant": CREDENTIAL },
             });
             test.add_endpoint(name, &url, settings).await;
         }
-        test.execute("SELECT outbox_enqueue('order.paid', 'order-1', '{\"total\":42}')").await;
-        test.execute("SELECT outbox_enqueue('order.sent', 'order-1', '{}')").await;
+        test.execute("SELECT outbox_enqueue('order.paid', 'orders/1', '{\"total\":42}')").await;
+        test.execute("SELECT outbox_enqueue('order.sent', 'orders/1', '{}')").await;
         let _worker = test.start_worker();
         test.drained().await;
         let admin = test.token(json!({ "is_admin": true })).await;

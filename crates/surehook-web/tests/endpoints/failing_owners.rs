@@ -181,7 +181,7 @@ async fn each_owner_on_one_host_has_its_own_event_and_gets_no_other() {
     let types = json!({ "repository": "*", "event_types": ["surehook.alert", DISABLED] });
     test.add_endpoint("named", &named.url("/"), types).await;
     test.add_endpoint("everything", &others.url("/"), json!({ "repository": "*", "event_types": ["*"] })).await;
-    let own_events = json!({ "owner": "acme", "repository": "*", "event_types": [DISABLED] });
+    let own_events = json!({ "owner": "acme", "repository": "surehook.alerts/*", "event_types": [DISABLED] });
     test.add_endpoint("acme-notices", &others.url("/acme"), own_events).await;
     let gone = responding_with(410).await;
     for owner in ["acme", "globex"] {

@@ -150,7 +150,7 @@ async fn an_owner_can_be_set_once_and_never_changes() {
 #[tokio::test]
 async fn a_name_cannot_stand_for_the_id_of_another_endpoint() {
     let app = Application::new().await;
-    let other = succeeded(app.add("globex-hook", json!({ "owner": "globex" })).await);
+    let other = succeeded(app.add("globex-hook", json!({ "owner": "globex", "repository": null })).await);
     let id = other["endpoint_id"].as_str().unwrap();
     for name in [id.to_owned(), id.replace('-', "")] {
         assert_eq!(app.add(&name, json!({})).await.json()["code"], "name_taken");
@@ -176,13 +176,53 @@ async fn errors_name_nothing_of_other_customers() {
 }
 
 #[tokio::test]
-async fn a_scope_that_can_match_other_customers_causes_a_warning() {
+async fn a_scope_that_can_select_other_customers_is_refused() {
+    let app = Application::new().await;
+    app.test.create_repository("globex/app").await;
+    succeeded(app.add("hook", json!({})).await);
+    succeeded(app.add("other", json!({ "owner": "globex", "repository": null })).await);
+    app.test.token(json!({ "owner": "initech" })).await;
+
+    let wide = ["*", "acme*", "order-*", "*/orders", "**/acme/*", "acm?/*", "[a-z]cme/*", "{acme,news}/*"];
+    let of_others = ["globex/*", "globex/eu/*", "globex/order-*", r"\globex/order-*", "initech/*"];
+    let mut refused: Vec<Value> = wide.iter().chain(&of_others).map(|scope| json!({ "repository": scope })).collect();
+    refused.push(json!({ "repository": null, "repositories": ["*", "!globex/*"] }));
+    refused.push(json!({ "repository": null, "repositories": ["acme/*", "globex/*"] }));
+    refused.push(json!({ "repository": null, "aggregate_id": "globex/1" }));
+    for input in refused {
+        assert_rejected(&app.add("new", input.clone()).await, "repositories");
+        assert_rejected(&app.set("hook", input).await, "repositories");
+    }
+    succeeded(app.add("operator", json!({ "owner": null, "repository": "*", "event_types": ["?*"] })).await);
+    assert_rejected(&app.set("operator", json!({ "owner": "acme" })).await, "repositories");
+
+    for scope in ["acme/order-*", "acme/*/eu/*", "news/*", "globex-news/*", r"a\*b/c*", "globex/app"] {
+        succeeded(app.set("hook", json!({ "repositories": [scope, "!*-test"] })).await);
+    }
+    succeeded(app.set("hook", json!({ "aggregate_id": "order-1" })).await);
+}
+
+#[tokio::test]
+async fn a_new_owner_cannot_have_the_name_of_a_group_that_another_owner_selects() {
     let app = Application::new().await;
     succeeded(app.add("hook", json!({})).await);
-    for (scope, is_wide) in [("*", true), ("acme*", true), ("*/orders", true), ("acme/*", false), ("acme/a*", false)] {
-        let warnings = succeeded(app.set("hook", json!({ "repository": scope })).await)["warnings"].to_string();
-        assert_eq!(warnings.contains("other customers"), is_wide, "{scope}: {warnings}");
+    let of_news = json!({ "owner": "news", "repository": null });
+    for scope in [
+        json!({ "repository": "news/*" }),
+        json!({ "repository": "news/eu/*" }),
+        json!({ "repositories": ["acme/*", "news/item-*"] }),
+        json!({ "aggregate_id": "news/1" }),
+    ] {
+        succeeded(app.set("hook", scope).await);
+        assert_rejected(&app.add("new", of_news.clone()).await, "owner");
+        let token = app.call("POST", "tokens", json!({ "owner": "news" })).await;
+        assert!(token.json()["detail"].as_str().unwrap().contains("selects the events under news/"), "{token:?}");
     }
+
+    succeeded(app.add("similar", json!({ "owner": "new", "repository": null })).await);
+    succeeded(app.set("hook", json!({ "repositories": ["acme/*", "!news/*"] })).await);
+    succeeded(app.add("audit", json!({ "owner": null, "repository": "news/*" })).await);
+    succeeded(app.add("new", of_news).await);
 }
 
 #[tokio::test]
@@ -191,7 +231,7 @@ async fn scopes_of_two_owners_that_overlap_cause_a_warning_for_either() {
     let added = succeeded(app.add("hook", json!({ "repository": null })).await);
     assert_eq!((&added["repositories"], &added["warnings"]), (&json!(["acme/*"]), &json!([])));
     succeeded(app.add("other", json!({ "owner": "globex", "repository": null })).await);
-    let cases: [(&[&str], &str, bool); 9] = [
+    let cases: [(&[&str], &str, bool); 7] = [
         (&["acme/*"], "globex/*", false),
         (&["tenants/7/*"], "tenants/70/*", false),
         (&["tenants/*/7/*"], "tenants/*/8/*", false),
@@ -199,8 +239,6 @@ async fn scopes_of_two_owners_that_overlap_cause_a_warning_for_either() {
         (&["tenants/7*"], "tenants/70/*", true),
         (&["tenants/{7,8}/*"], "tenants/[89]/*", true),
         (&["acme/*", "news/*"], "news/*", true),
-        (&["*"], "globex/*", true),
-        (&["globex/*"], "globex/*", true),
     ];
     for (own, other, overlaps) in cases {
         succeeded(app.set("other", json!({ "repository": other })).await);
@@ -210,7 +248,7 @@ async fn scopes_of_two_owners_that_overlap_cause_a_warning_for_either() {
         }
     }
     let report = json!(surehook_app::alerts::doctor::check(&app.test.app).await).to_string();
-    assert!(report.contains("endpoint hook of acme overlaps globex/* of globex"), "{report}");
+    assert!(report.contains("endpoint hook of acme overlaps news/* of globex"), "{report}");
 }
 
 #[tokio::test]

@@ -75,7 +75,7 @@ impl Shop {
             json!({ "ordered": false }),
             json!({ "on_dead": "block" }),
             json!({ "body_template": r#"{"text": "{{ text }}"}"#, "event_types": ["order.paid", "user.seen"] }),
-            json!({ "repository": "customer-4*", "event_types": ["order.*", "user.*"] }),
+            json!({ "repositories": [format!("{owner}/*"), "news/*"], "event_types": ["order.*", "user.*"] }),
         ]);
         settings["owner"] = owner.into();
         settings["max_attempts"] = 1.into();

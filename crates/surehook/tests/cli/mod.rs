@@ -82,10 +82,10 @@ async fn tokens_and_lists_take_an_owner() {
     assert!(managing.contains("owner acme, manage order.*"), "{managing}");
     for owner in ["acme", "globex"] {
         let receiver = ["--url", "http://127.0.0.1:1/", "--allow-private"];
-        let add = ["endpoint", "add", owner, "--owner", owner, "--repo", "*", "--event-type", "order.*"];
+        let add = ["endpoint", "add", owner, "--owner", owner, "--repo", "orders/*", "--event-type", "order.*"];
         assert!(world.run(&[&add[..], &receiver[..]].concat()).status.success());
     }
-    let events = "SELECT outbox_enqueue(name, 'order-1', '{}') FROM unnest(ARRAY['order.paid', 'order.sent']) AS name";
+    let events = "SELECT outbox_enqueue(name, 'orders/1', '{}') FROM unnest(ARRAY['order.paid', 'order.sent']) AS name";
     world.client.batch_execute(events).await.unwrap();
 
     let endpoints = world.json(&["endpoint", "list", "--owner", "globex"]);

@@ -131,6 +131,13 @@ pub(super) const CASES: &[Case] = &[
         repair: "surehook endpoint remove team",
     },
     Case {
+        kind: "scope_too_wide",
+        details: "endpoint erp can select",
+        provoke: r#"surehook endpoint add erp --owner acme --url $RECEIVER/200 --allow-private
+                  sql "UPDATE endpoints SET aggregate_group = NULL WHERE name = 'erp'""#,
+        repair: "surehook endpoint set erp --repo 'acme/*'; surehook endpoint remove erp",
+    },
+    Case {
         kind: "alert_endpoint_failing",
         details: "is paused",
         provoke: "add_endpoint ops --alerts --url $RECEIVER/200; surehook endpoint pause ops",

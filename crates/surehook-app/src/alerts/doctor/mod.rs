@@ -123,6 +123,7 @@ impl Check {
                     findings.extend(owners::overlaps(database).await?);
                     findings.extend(selections::check(database).await?);
                 }
+                findings.extend(owners::wide_scopes(database).await?);
                 owners::demote(database, findings).await
             }
             Self::Builds => owners::demote(database, builds::check(database).await?).await,

@@ -1,22 +1,23 @@
-//! Makes the problems of endpoints with an owner notices, and reports shared failures, overlapping scopes, and notices
-//! that reach nobody.
+//! Makes the problems of endpoints with an owner notices. Reports shared failures, scopes that are too wide or overlap,
+//! and notices that reach nobody.
 
 use std::collections::HashSet;
 
-use surehook_core::model::alerts::problem::{Cause, Kind, Problem, subject_id};
+use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem, subject_id};
 use surehook_outbox::model::shared_failure::SharedFailure;
-use surehook_outbox::store::endpoints::endpoint_failures;
 use surehook_outbox::store::endpoints::overlaps::{self, ScopeOverlap};
+use surehook_outbox::store::endpoints::{endpoint_failures, owned_scopes};
 use surehook_runtime::Database;
 use uuid::Uuid;
 
+use super::selections::endpoints_text;
 use super::{Finding, Purpose};
 use crate::AppError;
 use crate::alerts::members::in_parentheses;
 use crate::alerts::sql::failures;
 use crate::alerts::sql::notices::{self, UnheardEndpoints};
 
-/// The subject of a failure that many owners share.
+/// The subject of a problem that is the operator's, although it concerns owned endpoints.
 const OWNERS_SUBJECT: &str = "owners";
 
 /// Customers' failures open no alerts of their own, so without a receiver of the notices nobody would hear of them. That is
@@ -63,7 +64,19 @@ pub(super) async fn shared_failure(database: &Database) -> Result<Option<Finding
     Ok(found.map(|shared| Finding::problem(problem(shared))))
 }
 
-/// Warns about endpoints that select another owner's events. That can be intended, so it opens no alert.
+/// The finding about the owned endpoints whose scopes an earlier release has accepted, if there are any. One script has
+/// usually added them all, so they share an alert.
+pub(super) async fn wide_scopes(database: &Database) -> Result<Option<Finding>, AppError> {
+    let refused = owned_scopes::list_refused(&database.session().await?).await?;
+    let names: Vec<String> = refused.iter().map(|(_, name)| name.clone()).collect();
+    let Some(first) = names.first() else { return Ok(None) };
+
+    let details = format!("{} can select the events of other customers", endpoints_text(&names));
+    let members = refused.iter().map(|(endpoint_id, name)| Member::new(endpoint_id, name));
+    Ok(Some(Finding::problem(Problem::new(Kind::ScopeTooWide, OWNERS_SUBJECT, first, details).with_members(members))))
+}
+
+/// Warns about owners that select the same events, such as `news/*`. That can be intended, so it opens no alert.
 pub(super) async fn overlaps(database: &Database) -> Result<Vec<Finding>, AppError> {
     let Some(overlaps) = overlaps::overlaps(database).await? else {
         let found = "comparing the scopes of all owners took too long";

@@ -70,7 +70,7 @@ async fn lost_review_refs(database: &Database) -> Result<Option<Finding>, AppErr
     Ok(Some(Finding::warn("endpoint", found, advice)))
 }
 
-fn endpoints_text(names: &[String]) -> String {
+pub(super) fn endpoints_text(names: &[String]) -> String {
     let noun = if names.len() == 1 { "endpoint" } else { "endpoints" };
     format!("{noun} {}", list(names, NAMES_MAX))
 }

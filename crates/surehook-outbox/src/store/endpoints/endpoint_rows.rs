@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::cancellation::{self, Cancelled};
 use super::endpoint_columns::SETTINGS_COLUMNS;
-use super::purge_conditions;
+use super::{owned_scopes, purge_conditions};
 use crate::model::client_identity::ClientIdentity;
 use crate::model::delivery::parse_headers;
 use crate::model::delivery_options::delivery_options;
@@ -210,14 +210,21 @@ async fn hide_url_tokens(client: &impl Sql, endpoint_id: Uuid, hide: fn(&str) ->
     client.run(&REPLACE_URLS, &[&endpoint_id, &urls, &hidden]).await.map(drop)
 }
 
-/// A removed endpoint can only be removed again.
+/// A removed endpoint can only be removed again, and one that selects another owner's events cannot become active.
 pub(crate) async fn set_state(
     client: &impl Sql,
     name_or_id: &str,
     state: EndpointState,
     reason: Option<&str>,
 ) -> Result<Endpoint, EndpointError> {
-    let endpoint_id = find(client, name_or_id).await?.endpoint_id;
+    let endpoint = find(client, name_or_id).await?;
+    if state == EndpointState::Active
+        && let Some(refusal) = owned_scopes::refusal(client, &endpoint).await?
+    {
+        return Err(refusal.into());
+    }
+
+    let endpoint_id = endpoint.endpoint_id;
     statement!(
         SET_STATE = "
         UPDATE endpoints AS e SET state = $2, state_reason = $3, updated_at = clock_timestamp()
@@ -244,8 +251,14 @@ async fn select(client: &impl Sql, name_or_id: &str, statement: &Statement) -> R
 async fn save(client: &impl Sql, mut endpoint: Endpoint, change: EndpointChange) -> Result<Endpoint, EndpointError> {
     let old_url = endpoint.url.clone();
     let starts_rotation = matches!(&change.secret_next, Some(Some(secret)) if !endpoint.signs_with(secret));
+    // Other changes, such as the end of a rotation, must also work while a stored scope is refused.
+    let gets_owner = endpoint.owner.is_none() && matches!(change.owner, Some(Some(_)));
+    let needs_scope_check = gets_owner || change.scope.is_some() || change.scopes.is_some();
     change.apply(&mut endpoint)?;
     endpoint.check()?;
+    if needs_scope_check && let Some(refusal) = owned_scopes::refusal_before_saving(client, &endpoint).await? {
+        return Err(refusal.into());
+    }
     if endpoint.secret_next.is_none() {
         endpoint.rotation_ends_at = None;
     } else if starts_rotation && endpoint.owner.is_some() {

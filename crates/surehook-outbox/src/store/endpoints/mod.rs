@@ -3,7 +3,7 @@
 //! - `endpoint_rows` reads and writes them, with the `endpoint_columns`. `endpoint_lists` reads many at once.
 //! - `undelivered` applies a changed setting to pending work, and `cancellation` ends the work of a removed endpoint.
 //! - `endpoint_failures` tracks failing endpoints, and can disable them. `owner_pauses` has an owner's own pause.
-//! - `rotations` finishes the rotation of a secret.
+//! - `rotations` finishes the rotation of a secret. `owned_scopes` keeps an owner from selecting another's events.
 //! - `scoped_events` finds the events in an endpoint's scopes, `overlaps` the scopes that two owners share, and
 //!   `purge_conditions` the events that a purge may erase.
 //!
@@ -21,6 +21,8 @@ pub mod endpoint_rows;
 pub mod event_kinds;
 #[doc(hidden)]
 pub mod overlaps;
+#[doc(hidden)]
+pub mod owned_scopes;
 #[doc(hidden)]
 pub mod owner_pauses;
 pub(super) mod purge_conditions;
@@ -56,7 +58,11 @@ pub async fn add(
     format: &str,
     settings: EndpointChange,
 ) -> Result<Endpoint, EndpointError> {
-    rows::add(&database.session().await?, name, format, settings).await
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    let endpoint = rows::add(&transaction, name, format, settings).await?;
+    transaction.commit().await?;
+    Ok(endpoint)
 }
 
 /// Creates the endpoint of an in-process subscriber if it is missing. Its events are queued until a worker with that

@@ -106,5 +106,6 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0280_rotation_deadlines",
     "m0290_unused_objects",
     "m0321_required_statuses",
+    "m0330_owned_scopes",
     "m0340_named_notices",
 ];

@@ -11,7 +11,7 @@ use surehook_runtime::{Database, DatabaseError, RunStatement as _, Transaction, 
 use uuid::Uuid;
 
 use super::outdated::OutdatedPushes;
-use super::{Backfill, BackfillError, DEFAULT_RATE, Job, backfill};
+use super::{Backfill, BackfillError, DEFAULT_RATE, Job, backfill, foreign_events};
 use crate::model::endpoint::{Endpoint, EndpointState};
 use crate::model::subject::subject_of;
 use crate::store::column;
@@ -117,6 +117,17 @@ pub async fn catch_up(
     Ok(caught_up)
 }
 
+/// Resumes an endpoint with its pending deliveries and new events, even if it was disabled. Atomic, and may be repeated.
+#[doc(hidden)]
+pub async fn resume_without_catch_up(database: &Database, endpoint_id: Uuid) -> Result<Endpoint, BackfillError> {
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    lock_endpoint(&transaction, endpoint_id).await?;
+    let endpoint = activate(&transaction, endpoint_id).await?;
+    transaction.commit().await?;
+    Ok(endpoint)
+}
+
 // A trigger adds the time of being disabled to `missed_since` when the endpoint is resumed. A catch-up takes it out again.
 statement!(SET_MISSED_SINCE = "UPDATE endpoints SET missed_since = $2 WHERE endpoint_id = $1");
 
@@ -133,6 +144,7 @@ async fn lock_endpoint(transaction: &Transaction<'_>, endpoint_id: Uuid) -> Resu
 }
 
 async fn activate(transaction: &Transaction<'_>, endpoint_id: Uuid) -> Result<Endpoint, BackfillError> {
+    foreign_events::withdraw(transaction, endpoint_id).await?;
     Ok(endpoint_rows::set_state(transaction, &endpoint_id.to_string(), EndpointState::Active, None).await?)
 }
 

@@ -6,7 +6,8 @@
 //! - `backfill` creates a backfill, and `backfill_step` is its work: `scan` reads events, and `fill` or `routed` appends
 //!   their deliveries. `hold`, `held_lanes`, `older_transactions` and `outdated` protect their order. `late` predicts
 //!   which events will arrive out of order, and `fragments` has the shared SQL.
-//! - `catch_up` resumes an endpoint with both a replay and a backfill.
+//! - `catch_up` resumes an endpoint with both a replay and a backfill. `foreign_events` first cleans the queue of an
+//!   owned one.
 //! - `purges` creates the jobs that erase history, and has their work.
 //!
 //! The rows of purges are in `outbox_purges`, and the others in `outbox_jobs`. One statement serves both tables. They
@@ -17,6 +18,7 @@ pub mod backfill;
 mod backfill_step;
 pub mod catch_up;
 mod fill;
+mod foreign_events;
 mod fragments;
 mod held_lanes;
 mod hold;

@@ -230,6 +230,7 @@ async fn open(
         let mut upgrade_warnings = Vec::new();
         if migrated.applied > 0 && !is_new {
             upgrade_warnings = migrations::rolling_upgrade_warnings(database, role, started.elapsed()).await;
+            upgrade_warnings.extend(migrations::scope_warnings(database, role).await);
         }
         if migrated.applied > 0 {
             upgrade_warnings.extend(migrations::access_warnings(database, role).await);

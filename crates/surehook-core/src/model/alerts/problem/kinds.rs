@@ -116,6 +116,12 @@ kinds! {
         "Set its whole filter again, such as: surehook endpoint set {name} --branch main",
         "Then send the pushes that it missed, such as: surehook endpoint backfill {name} --since 7d",
     ];
+    /// The scope of an owned endpoint can select the events of other customers. An upgrade disables such an endpoint.
+    ScopeTooWide = "scope_too_wide", "A customer's scope is too wide",
+    Some(Error), explained_by: [], remedy: [
+        "Limit it to the events of its owner: surehook endpoint set {name} --repo 'OWNER/*'",
+        "Then send the events that it has missed: surehook endpoint resume {name}",
+    ];
     /// A push or pull request was delivered, but the expected commit status did not arrive in time.
     BuildMissing = "build_missing", "Missing builds",
     Some(Error), explained_by: [], remedy: [

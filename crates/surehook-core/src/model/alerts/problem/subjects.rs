@@ -48,6 +48,7 @@ impl Kind {
             | Self::OldestPending
             | Self::EndpointUnmatched
             | Self::EndpointInvalid
+            | Self::ScopeTooWide
             | Self::ClientCertificateExpiring
             | Self::AlertEndpointFailing
             | Self::EndpointPaused
