@@ -17,7 +17,14 @@ import rows
 import scenario_1
 from comparison import differences
 from conversions import CONVERSIONS
-from corrections import NEW_DOCTOR_FAILURE, corrected, corrected_listings, current_command, in_order_of_delivery
+from corrections import (
+    NEW_ALERT,
+    NEW_DOCTOR_FAILURE,
+    corrected,
+    corrected_listings,
+    current_command,
+    in_order_of_delivery,
+)
 from fixture import Fixture
 from installation import Installation, concurrently, http, wait_for
 from scenario_1 import git_url
@@ -247,6 +254,9 @@ class SinceFormat1:
         current = behavior.observe(self.fixture, released["root"])
         if self.number < formats.numbers()[-1]:
             current = behavior.without_alerts(current)
+        else:
+            self.assertEqual(sum(cause.startswith(f"open {NEW_ALERT}") for cause in current), 1)
+            current = {cause: requests for cause, requests in current.items() if NEW_ALERT not in cause}
         changes = behavior.changes(corrected(self.number, released["results"]), current)
         self.assertEqual(len(changes), 0, "\n" + "\n".join(changes))
 

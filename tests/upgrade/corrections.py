@@ -13,7 +13,9 @@ from typing import Any
 from scenario_4 import PUSHER
 
 # Every fixture has endpoints with the scope * and no event types. They keep both kinds of events, which doctor reports.
-NEW_DOCTOR_FAILURE = r"\Aevery repository's pushes and every event of your application go to .*\bhealthy\b.*\Z"
+NEW_DOCTOR_FAILURE = r"\Aboth pushes and your application's events go to .*\bhealthy\b.*\Z"
+# They also open this alert, of which no release has a recording.
+NEW_ALERT = "alert event_kinds_mixed of "
 
 
 def requests_of(results, cause_pattern):

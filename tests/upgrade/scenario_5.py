@@ -44,7 +44,7 @@ def push_installed(site):
 def serve(site, _address):
     add_app(site)
     add_owners(site)
-    add_endpoint(site, "excluding", "--repo acme/* --repo !acme/next --expect-build-per commit")
+    add_endpoint(site, "excluding", "--repo acme/* --repo !acme/next --event-type push --expect-build-per commit")
 
 
 def add_app(site):

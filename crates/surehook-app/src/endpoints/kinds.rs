@@ -1,7 +1,9 @@
 //! Keeps the two kinds of events apart: Git pushes, and the events that an application publishes.
 //!
 //! An endpoint without event types receives both. A new one therefore gets the kind that its settings imply, or must
-//! name one if it could receive both. A stored endpoint is never narrowed: `doctor` reports it instead.
+//! name one if it could receive both. A stored endpoint is never narrowed: it opens an alert instead.
+
+use std::collections::BTreeSet;
 
 use surehook_capture::payload::formats::Format;
 use surehook_core::message;
@@ -12,7 +14,7 @@ use surehook_outbox::model::scope::Selector;
 use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::store::endpoints::event_kinds;
 use surehook_runtime::{DatabaseError, Sql};
-use surehook_store::endpoints::routes;
+use surehook_store::endpoints::{routes, scopes};
 
 use super::CreateEndpoint;
 use crate::AppError;
@@ -50,26 +52,46 @@ pub(super) fn carries_both(format: Option<Format>) -> bool {
     matches!(format, Some(Format::Native | Format::Slack | Format::Template))
 }
 
-/// Whether the endpoint is sent both kinds from every source, without having asked for both.
-pub(crate) fn is_undecided(endpoint: &Endpoint) -> bool {
-    endpoint.selects_everything_by_default()
-        && endpoint.send != SendMode::Never
-        && carries_both(Format::parse(&endpoint.format))
-}
-
-/// Whether the installation has repositories and an application's events.
-pub(crate) async fn has_both(client: &impl Sql) -> Result<bool, DatabaseError> {
-    Ok(routes::has_repositories(client).await? && event_kinds::event_kinds(client).await?.has_application_events)
-}
-
-/// Fails if an endpoint that is new, or has just become undecided, would receive both kinds.
-pub(crate) async fn check(client: &impl Sql, endpoint: &Endpoint) -> Result<(), AppError> {
-    if is_undecided(endpoint) && has_both(client).await? {
-        let problem = "With the scope * and no event types, the endpoint would receive every repository's pushes and \
-                       every event of your application.";
-        return Err(AppError::missing(Setting::EventTypes, problem).hint(message!["Choose ", choices(), "."]));
+/// The globs through which the endpoint would be sent both kinds, without having asked for both.
+pub(crate) fn undecided_globs(endpoint: &Endpoint) -> BTreeSet<&str> {
+    if endpoint.send == SendMode::Never || !carries_both(Format::parse(&endpoint.format)) {
+        return BTreeSet::new();
     }
-    Ok(())
+    endpoint.undecided_globs()
+}
+
+/// Those of `globs` that match a repository, or one of the `planned` names.
+pub(crate) async fn matching_repositories<'a>(
+    client: &impl Sql,
+    mut globs: BTreeSet<&'a str>,
+    planned: &BTreeSet<String>,
+) -> Result<BTreeSet<&'a str>, DatabaseError> {
+    for unmatched in scopes::unmatched_globs(client, &globs, planned).await? {
+        globs.remove(unmatched.as_str());
+    }
+    Ok(globs)
+}
+
+/// Fails if one of the [`undecided_globs`] that an endpoint gains could select both kinds. Any group can be the name of
+/// the next customer, so it is enough that the installation has customers or an application's events at all.
+pub(crate) async fn check(
+    client: &impl Sql,
+    new_globs: BTreeSet<&str>,
+    planned_repositories: &BTreeSet<String>,
+) -> Result<(), AppError> {
+    if new_globs.is_empty() {
+        return Ok(());
+    }
+    if !routes::has_owners(client).await? && !event_kinds::event_kinds(client).await?.has_application_events {
+        return Ok(());
+    }
+    let matching = matching_repositories(client, new_globs, planned_repositories).await?;
+    let Some(glob) = matching.first() else { return Ok(()) };
+    let problem = format!(
+        "With the scope {glob} and no event types, the endpoint would receive both the pushes and the events of your \
+         application whose names match."
+    );
+    Err(AppError::missing(Setting::EventTypes, problem).hint(message!["Choose ", choices(), "."]))
 }
 
 /// The settings that decide which kind an endpoint receives.

@@ -1,5 +1,7 @@
 //! Creates and updates endpoints, and rotates their secrets.
 
+use std::collections::BTreeSet;
+
 use secrecy::ExposeSecret as _;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -88,7 +90,7 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     deploying::check(&endpoint)?;
     deploying::require_refs(endpoint.send, &routing)?;
     deploying::skip_deletions_by_default(&mut routing, &request.settings, endpoint.send, None);
-    kinds::check(&transaction, &endpoint).await?;
+    kinds::check(&transaction, kinds::undecided_globs(&endpoint), &BTreeSet::new()).await?;
     let mut warnings = configure::save(&transaction, &endpoint, &policy, &routing).await?;
     warnings.extend(context_glob::warning(&policy));
     warnings.extend(owned::ci_warning(&endpoint, &policy));
@@ -159,9 +161,8 @@ async fn apply(
     let mut endpoint = endpoint_rows::update(&transaction, &endpoint_id.to_string(), change).await?;
     let policy = build_policies::update(&transaction, endpoint_id, settings.policy_change()?).await?;
     deploying::check(&endpoint)?;
-    if !kinds::is_undecided(&before) {
-        kinds::check(&transaction, &endpoint).await?;
-    }
+    let new_globs = &kinds::undecided_globs(&endpoint) - &kinds::undecided_globs(&before);
+    kinds::check(&transaction, new_globs, &BTreeSet::new()).await?;
     if sets_scopes {
         departures::forget(&transaction, endpoint_id).await?;
     }

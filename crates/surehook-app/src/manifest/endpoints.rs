@@ -307,10 +307,10 @@ pub(super) async fn check(
     if !stored.is_some_and(deploys_every_ref) {
         endpoints::require_refs(endpoint.send, &routing)?;
     }
-    // The trial's own scope * may stand for a repository that does not exist yet.
-    if repositories.contains("*") && !stored.is_some_and(is_sent_everything_by_default) {
-        kinds::check(&app.database.session().await?, &endpoint).await?;
-    }
+    // A glob of the trial may stand for a repository that does not exist yet.
+    let mut new_globs = kinds::undecided_globs(&endpoint);
+    new_globs.retain(|glob| repositories.contains(*glob) && !stored.is_some_and(|stored| is_undecided(stored, glob)));
+    kinds::check(&app.database.session().await?, new_globs, &plan.new_repositories).await?;
     warnings.extend(routing.filter.warnings());
     // The branches of a repository that the plan adds are unknown.
     let knows_branches = plan.new_repositories.is_empty() && repositories.is_disjoint(&plan.missing_repositories);
@@ -337,10 +337,11 @@ pub(super) async fn check(
     Ok(wanted)
 }
 
-fn is_sent_everything_by_default(values: &Values) -> bool {
-    let scopes = values.get("repositories").and_then(Value::as_array);
-    let is_sent = values.get("send").and_then(Value::as_str) != Some(SendMode::Never.as_str());
-    is_sent && !values.contains_key("event_types") && scopes.is_some_and(|scopes| scopes.contains(&json!("*")))
+/// Whether a stored endpoint is already sent both kinds of events under this glob, without having asked for both.
+fn is_undecided(stored: &Values, glob: &str) -> bool {
+    let scopes = stored.get("repositories").and_then(Value::as_array);
+    let is_sent = stored.get("send").and_then(Value::as_str) != Some(SendMode::Never.as_str());
+    is_sent && !stored.contains_key("event_types") && scopes.is_some_and(|scopes| scopes.contains(&json!(glob)))
 }
 
 fn withholds_webhooks(values: &Values) -> bool {

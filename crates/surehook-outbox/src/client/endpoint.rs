@@ -11,7 +11,7 @@ use crate::model::endpoint_url::subscriber_name;
 use crate::model::invalid_setting::invalid;
 use crate::model::scope::{Scope, Selector};
 use crate::store::endpoints::endpoint_rows::{self, EndpointError};
-use crate::store::endpoints::event_kinds::event_kinds;
+use crate::store::endpoints::event_kinds::{event_kinds, kinds_in_scopes};
 use crate::store::endpoints::overlaps::has_overlap;
 
 /// An endpoint's settings, created by [`Outbox::endpoint`](crate::Outbox::endpoint) or
@@ -110,7 +110,7 @@ impl EndpointBuilder {
     /// Every process may call it at every start.
     ///
     /// Fails without a change if a setting is invalid, or if it would turn an HTTP endpoint into a subscriber or the reverse.
-    /// If the installation also has Git pushes, a new endpoint for all aggregates needs [`event_types`](Self::event_types).
+    /// A new endpoint without an owner needs [`event_types`](Self::event_types) if its scope also has Git pushes.
     pub async fn save(self) -> Result<Endpoint, Error> {
         match self.create_or_update().await {
             // Another process created it first.
@@ -124,19 +124,22 @@ impl EndpointBuilder {
         let change = EndpointChange { url: Some(url.clone()), ..settings.clone() };
         let mut session = database.session().await?;
         let transaction = session.transaction().await?;
-        let (endpoint, was_undecided) = match endpoint_rows::find(&transaction, name).await {
-            Ok(stored) if self.declares(&stored) => {
-                let updated = endpoint_rows::update(&transaction, name, change).await?;
-                (updated, stored.selects_everything_by_default())
-            }
+        let (endpoint, before) = match endpoint_rows::find(&transaction, name).await {
+            Ok(stored) if self.declares(&stored) => (endpoint_rows::update(&transaction, name, change).await?, stored),
             Ok(_) => return Err(EndpointError::NameTaken(name.clone())),
-            Err(EndpointError::NotFound(_)) => (endpoint_rows::add(&transaction, name, NATIVE, change).await?, false),
+            Err(EndpointError::NotFound(_)) => {
+                (endpoint_rows::add(&transaction, name, NATIVE, change).await?, Endpoint::default())
+            }
             Err(error) => return Err(error),
         };
-        let is_newly_undecided = endpoint.selects_everything_by_default() && !was_undecided;
-        if is_newly_undecided && event_kinds(&transaction).await?.has_pushes {
+        let is_newly_undecided = !endpoint.undecided_globs().is_subset(&before.undecided_globs());
+        // Without any push, the server's indexes may not exist.
+        if is_newly_undecided
+            && event_kinds(&transaction).await?.has_pushes
+            && kinds_in_scopes(&transaction, &endpoint).await?.has_pushes
+        {
             let problem = format!(
-                "without them, the endpoint would also receive every repository's pushes; \
+                "without them, the endpoint would also receive the pushes to the repositories in its scope; \
                  choose \"{APPLICATION_TYPES}\" for the application's events, \"push\" for pushes, or \"*\" for both"
             );
             return Err(invalid("event_types", problem).into());

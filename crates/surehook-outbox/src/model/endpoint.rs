@@ -2,7 +2,7 @@
 //!
 //! Its row has two more groups of settings, which belong to the server: the routing, and the policy about builds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -235,10 +235,18 @@ impl Endpoint {
         Self { max_attempts: 11, retry_max_delay_ms: 36_000_000, disable_after_s: Some(432_000), ..Self::default() }
     }
 
-    /// Whether it has the scope `*` and no event types, and so chooses neither pushes nor an application's events.
+    /// The globs among its scopes, if it has neither event types nor an owner. Each can select both pushes and an
+    /// application's events, although nobody has chosen that.
     #[doc(hidden)]
-    pub fn selects_everything_by_default(&self) -> bool {
-        self.event_types.is_none() && self.scopes.contains(&Scope::All.into())
+    pub fn undecided_globs(&self) -> BTreeSet<&str> {
+        if self.event_types.is_some() || self.owner.is_some() {
+            return BTreeSet::new();
+        }
+        let globs = self.scopes.iter().filter_map(|scope| match scope {
+            Selector::Pattern(glob) if Selector::is_glob(glob) => Some(glob.as_str()),
+            _ => None,
+        });
+        globs.collect()
     }
 
     /// The subjects of the certificates that are trusted in addition to the system roots.

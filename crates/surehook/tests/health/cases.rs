@@ -138,6 +138,12 @@ pub(super) const CASES: &[Case] = &[
         repair: "surehook endpoint set erp --repo 'acme/*'; surehook endpoint remove erp",
     },
     Case {
+        kind: "event_kinds_mixed",
+        details: "go to endpoint mixed",
+        provoke: r#"add_endpoint mixed --repo '*' --url $RECEIVER/200; sql "SELECT outbox_enqueue('Paid', 'order-1', '1')""#,
+        repair: "surehook endpoint set mixed --event-type push; drained; surehook endpoint remove mixed",
+    },
+    Case {
         kind: "alert_endpoint_failing",
         details: "is paused",
         provoke: "add_endpoint ops --alerts --url $RECEIVER/200; surehook endpoint pause ops",

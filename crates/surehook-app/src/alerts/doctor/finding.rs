@@ -150,7 +150,7 @@ fn level(kind: Kind) -> Level {
 fn check_name(kind: Kind) -> &'static str {
     match kind {
         Kind::EndpointFailing | Kind::EndpointUnmatched | Kind::EndpointInvalid => "endpoint",
-        Kind::EndpointPaused | Kind::EndpointUnused | Kind::ScopeTooWide => "endpoint",
+        Kind::EndpointPaused | Kind::EndpointUnused | Kind::ScopeTooWide | Kind::EventKindsMixed => "endpoint",
         Kind::NoAlertEndpoint | Kind::AlertEndpointFailing => "alerts",
         Kind::NoticesUnreceived => "notices",
         Kind::DatabasePrivileges => "privileges",

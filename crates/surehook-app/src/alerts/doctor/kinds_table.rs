@@ -76,7 +76,7 @@ impl Waits {
             Kind::EndpointUnmatched | Kind::ClientCertificateExpiring | Kind::EndpointInvalid | Kind::JobFailed => {
                 (RECEIVER, health, "")
             }
-            Kind::NoticesUnreceived | Kind::ScopeTooWide => (RECEIVER, health, ""),
+            Kind::NoticesUnreceived | Kind::ScopeTooWide | Kind::EventKindsMixed => (RECEIVER, health, ""),
             Kind::BuildMissing => (RECEIVER, health, "the build is marked as missing"),
             Kind::WorkflowStopped => (RECEIVER, poll + MINUTE_S + health, "the deadline of the deciding update"),
             Kind::DeploymentHeld => (RECEIVER, health, "the build's deadline"),

@@ -121,9 +121,10 @@ impl Check {
                 findings.extend(owners::unreceived_notices(database, purpose).await?);
                 if purpose == Purpose::Report {
                     findings.extend(owners::overlaps(database).await?);
-                    findings.extend(selections::check(database).await?);
+                    findings.extend(selections::lost_review_refs(database).await?);
                 }
                 findings.extend(owners::wide_scopes(database).await?);
+                findings.extend(selections::mixed_kinds(database).await?);
                 owners::demote(database, findings).await
             }
             Self::Builds => owners::demote(database, builds::check(database).await?).await,

@@ -1,9 +1,12 @@
-//! Reports the endpoints that receive more than they have asked for, or less than before an upgrade. Neither delays or
-//! loses a webhook that was asked for, so they open no alert.
+//! Reports the endpoints that receive more than they have asked for, or less than before an upgrade.
+
+use std::collections::BTreeSet;
 
 use surehook_capture::routing::Routing;
-use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
-use surehook_runtime::{Database, admission};
+use surehook_core::model::alerts::problem::{Kind, Member, Problem};
+use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns};
+use surehook_outbox::store::endpoints::event_kinds;
+use surehook_runtime::{Database, DatabaseError, admission};
 use surehook_store::endpoints::routes;
 
 use super::Finding;
@@ -15,30 +18,55 @@ use crate::wording::list;
 /// The most endpoints that one finding names.
 const NAMES_MAX: usize = 50;
 
-pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
-    let findings = [mixed_kinds(database).await?, lost_review_refs(database).await?];
-    Ok(findings.into_iter().flatten().collect())
-}
+/// The subject of the alert that all endpoints with both kinds of events share.
+const MIXED_KINDS_SUBJECT: &str = "event types";
 
-async fn mixed_kinds(database: &Database) -> Result<Option<Finding>, AppError> {
-    if !kinds::has_both(&database.session().await?).await? {
+/// The finding about the endpoints that get both pushes and an application's events, and name neither.
+pub(super) async fn mixed_kinds(database: &Database) -> Result<Option<Finding>, AppError> {
+    let session = database.session().await?;
+    if !routes::has_repositories(&session).await? || !event_kinds::event_kinds(&session).await?.has_application_events {
         return Ok(None);
     }
-    let mut names = Vec::new();
+    drop(session);
+
+    let mut members = Vec::new();
     for batch in endpoint_lists::all_batches(database, false).await? {
-        let all = admission::transient(batch.read(database, EndpointColumns::Subscription)).await?;
-        names.extend(all.into_iter().filter(kinds::is_undecided).map(|endpoint| endpoint.name));
+        members.extend(admission::transient(with_both_kinds(database, &batch)).await?);
     }
-    if names.is_empty() {
-        return Ok(None);
-    }
-    let found =
-        format!("every repository's pushes and every event of your application go to {}", endpoints_text(&names));
+    let names: Vec<String> = members.iter().map(|member| member.name.clone()).collect();
+    let Some(first) = names.first() else { return Ok(None) };
+
+    let details = format!("both pushes and your application's events go to {}", endpoints_text(&names));
+    let problem = Problem::new(Kind::EventKindsMixed, MIXED_KINDS_SUBJECT, first, details).with_members(members);
     let advice = format!("Run surehook endpoint set NAME with {}.", kinds::choices());
-    Ok(Some(Finding::fail("endpoint", found, advice)))
+    Ok(Some(Finding::problem(problem).with_advice(advice)))
 }
 
-async fn lost_review_refs(database: &Database) -> Result<Option<Finding>, AppError> {
+/// The endpoints of a batch that have no event types, a glob that matches a repository, and an application's events in
+/// their scopes.
+async fn with_both_kinds(database: &Database, batch: &EndpointBatch) -> Result<Vec<Member>, DatabaseError> {
+    let endpoints = batch.read(database, EndpointColumns::Subscription).await?;
+    let globs: BTreeSet<&str> = endpoints.iter().flat_map(kinds::undecided_globs).collect();
+    if globs.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    let for_repositories = kinds::matching_repositories(&transaction, globs, &BTreeSet::new()).await?;
+    let mut members = Vec::new();
+    for endpoint in &endpoints {
+        let gets_pushes = !kinds::undecided_globs(endpoint).is_disjoint(&for_repositories);
+        if gets_pushes && event_kinds::kinds_in_scopes(&transaction, endpoint).await?.has_application_events {
+            members.push(Member::new(endpoint.endpoint_id, &endpoint.name));
+        }
+    }
+    transaction.rollback().await?;
+    Ok(members)
+}
+
+/// No webhook that was asked for is lost, so this opens no alert.
+pub(super) async fn lost_review_refs(database: &Database) -> Result<Option<Finding>, AppError> {
     let session = database.session().await?;
     let candidates = diagnostics::with_former_review_refs(&session).await?;
     if candidates.is_empty() {

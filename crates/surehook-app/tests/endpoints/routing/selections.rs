@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use surehook_app::alerts::doctor;
 use surehook_core::model::endpoints::filter::REVIEW_PREFIXES;
 use surehook_outbox::Outbox;
+use surehook_outbox::model::scope::Scope;
 use surehook_test_app::view;
 
 use super::Site;
@@ -157,6 +158,54 @@ async fn with_both_kinds_a_new_endpoint_for_everything_must_choose() {
 }
 
 #[tokio::test]
+async fn beside_customers_or_their_events_a_glob_that_matches_a_repository_must_choose() {
+    for evidence in ["event", "endpoint", "token"] {
+        let site = Site::new().await;
+        site.add("earlier", json!({ "repository": "team/*" })).await;
+        match evidence {
+            "event" => site.app.execute("SELECT outbox_enqueue('order.paid', 'globex/1', '1')").await,
+            "endpoint" => drop(site.add("customer", json!({ "owner": "globex", "repository": null })).await),
+            _ => drop(site.app.token(json!({ "owner": "globex" })).await),
+        }
+
+        for glob in ["team/*", "t*", "*"] {
+            let error = site.try_add("ci", &site.receiver.url("/"), json!({ "repository": glob })).await.unwrap_err();
+            assert!(error.contains("--event-type push for pushes"), "{evidence} {glob}: {error}");
+        }
+        site.try_set("earlier", json!({ "repository": "*" })).await.unwrap_err();
+
+        site.set("earlier", json!({ "repositories": ["team/*", "!team/old-*"] })).await;
+        site.add("one-repository", json!({})).await;
+        site.add("no-repository", json!({ "repository": "globex/*" })).await;
+        site.add("forge", json!({ "repository": "team/*", "format": "github" })).await;
+        site.add("owned", json!({ "repository": "team/*", "owner": "team" })).await;
+        site.add("ci", json!({ "repository": "team/*", "event_types": ["push"] })).await;
+    }
+}
+
+#[tokio::test]
+async fn a_stored_glob_alerts_only_once_it_gets_both_kinds() {
+    let site = Site::new().await;
+    site.add("ci", json!({ "repository": "team/*" })).await;
+    site.add("services", json!({ "repository": "team/a*" })).await;
+    site.add("billing", json!({ "repository": "globex/*" })).await;
+    let alerts = async || {
+        site.app.check_health().await;
+        let open = site.app.open_alerts().await;
+        open.iter().map(|alert| format!("{} {}", alert["kind"], alert["details"])).collect::<Vec<_>>().join("\n")
+    };
+    site.push_file(&site.checkout().await, "a").await;
+    site.app.execute("SELECT outbox_enqueue('order.paid', 'globex/1', '1')").await;
+    assert_eq!(alerts().await, "");
+
+    site.app.execute(ORDER).await;
+    assert_eq!(alerts().await, r#""event_kinds_mixed" "both pushes and your application's events go to endpoint ci""#);
+    assert!(site.endpoint_findings().await.contains("fail: both pushes"));
+    site.set("ci", json!({ "event_types": ["push"] })).await;
+    assert_eq!(alerts().await, "");
+}
+
+#[tokio::test]
 async fn a_stored_endpoint_keeps_both_kinds_and_fails_doctor_until_it_chooses() {
     let site = Site::new().await;
     site.add("ci", json!({ "repository": "*" })).await;
@@ -190,7 +239,10 @@ async fn beside_pushes_the_library_keeps_a_stored_endpoint_and_refuses_a_new_one
 
     assert_eq!(endpoint("stored").save().await.unwrap().event_types, None);
     let error = endpoint("new").save().await.unwrap_err().to_string();
-    assert!(error.contains("would also receive every repository's pushes"), "{error}");
+    assert!(error.contains("would also receive the pushes"), "{error}");
+    let error = endpoint("new").scope(Scope::Group("team".into())).save().await.unwrap_err().to_string();
+    assert!(error.contains("would also receive the pushes"), "{error}");
+    endpoint("orders").scope(Scope::Group("orders".into())).save().await.unwrap();
     let error = endpoint("new").event_types(Vec::<String>::new()).save().await.unwrap_err().to_string();
     assert!(error.contains("name at least one type"), "{error}");
     endpoint("new").event_types(["?*"]).save().await.unwrap();

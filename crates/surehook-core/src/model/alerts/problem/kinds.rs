@@ -122,6 +122,12 @@ kinds! {
         "Limit it to the events of its owner: surehook endpoint set {name} --repo 'OWNER/*'",
         "Then send the events that it has missed: surehook endpoint resume {name}",
     ];
+    /// An endpoint without event types gets both pushes and an application's events.
+    EventKindsMixed = "event_kinds_mixed", "Events may reach the wrong receiver",
+    Some(Error), explained_by: [], remedy: [
+        "If it is for pushes: surehook endpoint set {name} --event-type push",
+        "For the application's events, give '?*' instead. For both, give '*'.",
+    ];
     /// A push or pull request was delivered, but the expected commit status did not arrive in time.
     BuildMissing = "build_missing", "Missing builds",
     Some(Error), explained_by: [], remedy: [

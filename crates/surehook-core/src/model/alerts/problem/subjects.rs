@@ -49,6 +49,7 @@ impl Kind {
             | Self::EndpointUnmatched
             | Self::EndpointInvalid
             | Self::ScopeTooWide
+            | Self::EventKindsMixed
             | Self::ClientCertificateExpiring
             | Self::AlertEndpointFailing
             | Self::EndpointPaused
