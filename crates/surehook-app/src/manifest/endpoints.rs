@@ -11,6 +11,7 @@ use surehook_core::model::builds::{BuildPolicy, build_options, default_result_wi
 use surehook_core::model::message::{Warning, WarningCode};
 use surehook_outbox::model::delivery_options::delivery_options;
 use surehook_outbox::model::endpoint::Endpoint;
+use surehook_outbox::model::event_types::is_list;
 use surehook_outbox::model::scope::Selector;
 use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns};
@@ -303,7 +304,11 @@ pub(super) async fn check(
                 .hint("For example: repositories = [\"team/app\", \"web/*\"], or alerts = true."));
         }
     }
-    let (endpoint, policy, routing, mut warnings) = endpoints::preview(app, &trial).await?;
+    let event_types_with_commas = hide_stored_commas(&mut trial, stored);
+    let (mut endpoint, policy, routing, mut warnings) = endpoints::preview(app, &trial).await?;
+    if event_types_with_commas.is_some() {
+        endpoint.event_types = event_types_with_commas;
+    }
     if !stored.is_some_and(deploys_every_ref) {
         endpoints::require_refs(endpoint.send, &routing)?;
     }
@@ -335,6 +340,20 @@ pub(super) async fn check(
     wanted.extend(stored_secrets);
     plan.warnings.extend(warnings.iter().map(|warning| warning_text(Kind::Endpoint, name, warning)));
     Ok(wanted)
+}
+
+/// An update accepts a stored event type with a comma, but the trial is a new endpoint. Returns the trial's real event
+/// types if it has changed any.
+fn hide_stored_commas(trial: &mut CreateEndpoint, stored: Option<&Values>) -> Option<Vec<String>> {
+    let stored_types = stored?.get("event_types")?.as_array()?;
+    let entered = trial.settings.event_types.as_mut()?;
+    let real = entered.clone();
+    for name in entered.iter_mut() {
+        if is_list(name) && stored_types.contains(&json!(name)) {
+            *name = name.replace(',', ".");
+        }
+    }
+    if *entered == real { None } else { Some(real) }
 }
 
 /// Whether a stored endpoint is already sent both kinds of events under this glob, without having asked for both.

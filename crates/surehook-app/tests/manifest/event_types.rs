@@ -69,3 +69,15 @@ async fn a_dry_run_asks_for_a_kind_when_a_stored_endpoint_starts_to_send() {
         assert!(error.contains(r#"event_types = ["push"] for pushes"#), "{error}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_stored_event_type_can_have_a_comma() {
+    let site = Site::new().await;
+    let error = site.failure(&table("shop", "event_types = ['a,b']"), json!({ "dry_run": true })).await;
+    assert!(error.contains("is not a list"), "{error}");
+
+    site.apply(&table("shop", "event_types = ['c']"), json!({})).await;
+    site.app.execute(r#"UPDATE endpoints SET event_types = '{"a,b"}'"#).await;
+    site.apply(&table("shop", "event_types = ['a,b', 'c']"), json!({})).await;
+    assert_eq!(site.event_types("shop").await, json!(["a,b", "c"]));
+}

@@ -21,11 +21,11 @@ use super::delivery_options::{
 use super::endpoint_url::{check_name, parse_url, subscriber_name};
 use super::invalid_setting::{InvalidReason, InvalidSetting, invalid};
 use super::option_value::{UnknownOptions, between, optional_limit, parsed};
-use super::owner;
 use super::ranges::AddressRanges;
 use super::scope::{self, MULTIPLE, Scope, Selector};
 use super::send_mode::SendMode;
 use super::sql_enum::impl_sql_enum;
+use super::{event_types, owner};
 
 /// The format whose body is the event's payload. Other formats are rendered and stored separately.
 pub const NATIVE: &str = "native";
@@ -394,6 +394,10 @@ impl EndpointChange {
             for (setting, secret) in [("secret", self.secret.as_ref()), ("secret_next", next)] {
                 parsed(setting, secret.filter(|secret| !endpoint.signs_with(secret)), owner::check_new_secret)?;
             }
+        }
+        if let Some(Some(entered)) = &self.event_types {
+            let stored = endpoint.event_types.as_deref().unwrap_or_default();
+            event_types::check_new(entered, stored).map_err(|problem| invalid("event_types", problem))?;
         }
         set(&mut endpoint.event_types, self.event_types);
         set(&mut endpoint.headers, self.headers);

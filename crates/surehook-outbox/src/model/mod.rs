@@ -8,6 +8,8 @@ pub mod delivery;
 pub mod delivery_options;
 pub mod endpoint;
 pub mod endpoint_url;
+#[doc(hidden)]
+pub mod event_types;
 pub mod failure;
 pub mod invalid_setting;
 pub mod mask;

@@ -12,6 +12,7 @@ use surehook_webhook::secret::STANDARD_PREFIX;
 
 use super::endpoint::APPLICATION_TYPES;
 use super::endpoint_url::subscriber_name;
+use super::event_types::check_new;
 use super::invalid_setting::{InvalidSetting, invalid};
 use super::scope::Selector;
 
@@ -104,6 +105,7 @@ pub fn check_selectable(event_types: &[String]) -> Result<(), String> {
     if event_types.iter().any(String::is_empty) {
         return Err("one is empty".into());
     }
+    check_new(event_types, &[])?;
     check_settings("", event_types, &[]).map_err(|error| error.problem)
 }
 

@@ -59,6 +59,15 @@ async fn an_endpoint_retry_prints_its_result() {
 }
 
 #[tokio::test]
+async fn only_none_ends_the_check_of_builds() {
+    let world = World::new().await;
+    world.run(&["endpoint", "add", "ci", "--repo=*", "--url", URL, "--allow-private", "--expect-status=ci/*"]);
+    assert!(failure(&world, &["endpoint", "set", "ci", "--expect-status="]).contains("it is empty"));
+    assert_eq!(world.json(&["endpoint", "show", "ci"])["expect_status"], "ci/*");
+    assert_eq!(world.json(&["endpoint", "set", "ci", "--expect-status=none"])["expect_status"], json!(null));
+}
+
+#[tokio::test]
 async fn required_statuses_are_repeated_flags_and_a_list_in_a_manifest() {
     let world = World::new().await;
     let required = ["--require-status=test (a, b)", "--require-status=deploy/staging"];

@@ -1,11 +1,12 @@
 //! An endpoint receives only what it has asked for: the refs of reviews, and the two kinds of events.
 
 use serde_json::{Value, json};
+use surehook_app::access::tokens;
 use surehook_app::alerts::doctor;
 use surehook_core::model::endpoints::filter::REVIEW_PREFIXES;
 use surehook_outbox::Outbox;
 use surehook_outbox::model::scope::Scope;
-use surehook_test_app::view;
+use surehook_test_app::{request, view};
 
 use super::Site;
 use crate::operations::{HOUR_AGO, show_endpoint};
@@ -111,6 +112,29 @@ async fn an_empty_list_of_event_types_is_refused_but_clears_a_filter() {
     site.app.execute(ORDER).await;
     site.settled(2).await;
     assert_eq!(site.types("customer"), "RepositoryPushed order.paid");
+}
+
+#[tokio::test]
+async fn a_list_in_one_event_type_is_refused_unless_it_is_stored() {
+    let site = Site::new().await;
+    let of_type = |name: &str| json!({ "repository": "team/*", "event_types": [name] });
+    let error = site.try_add("list", &site.receiver.url("/"), of_type("a,b")).await.unwrap_err();
+    assert!(error.contains(r#""a,b" is not a list"#), "{error}");
+    let token = request(json!({ "owner": "acme", "manage": true, "event_types": ["a,b"] }));
+    assert!(tokens::create(&site.app.app, token).await.is_err());
+
+    site.add("stored", of_type("c")).await;
+    site.try_set("stored", of_type("a,b")).await.unwrap_err();
+    site.app.execute(r#"UPDATE endpoints SET event_types = '{"a,b"}'"#).await;
+    site.set("stored", json!({ "event_types": ["a,b", "c"] })).await;
+    site.add("escaped", of_type("a[,]b")).await;
+    site.add("alternatives", of_type("{a,b}")).await;
+
+    for name in ["a,b", "a"] {
+        site.app.execute(&format!(r#"SELECT outbox_enqueue('{name}', 'team/1', '{{"event_type": "{name}"}}')"#)).await;
+    }
+    site.settled(2).await;
+    assert_eq!(["stored", "escaped", "alternatives"].map(|name| site.types(name)), ["a,b", "a,b", "a"]);
 }
 
 #[tokio::test]

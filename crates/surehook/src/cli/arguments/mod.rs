@@ -5,4 +5,6 @@ pub(super) mod help;
 pub(super) mod hints;
 pub(super) mod inline_values;
 pub(super) mod revisions;
+#[cfg(test)]
+mod selections_test;
 pub(super) mod values;

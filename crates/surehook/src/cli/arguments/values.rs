@@ -13,6 +13,14 @@ use uuid::Uuid;
 use super::inline_values;
 use crate::cli::output::CliError;
 
+/// Parses the value of an option that selects something. An unset variable must select neither everything nor nothing.
+pub(crate) fn parse_selection(text: &str) -> Result<String, String> {
+    if text.trim().is_empty() {
+        return Err("it is empty".into());
+    }
+    Ok(text.to_owned())
+}
+
 /// Parses a duration such as `500ms`, `5 min`, `1h30m` or `3 days` into milliseconds, rounding up.
 pub(crate) fn parse_duration_ms(text: &str) -> Result<i64, String> {
     let nanoseconds = u128::try_from(input::duration(text)?.as_nanos()).map_err(|_| "a duration cannot be negative")?;

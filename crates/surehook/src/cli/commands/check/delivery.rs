@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::dlq::replay::queued_text;
 use crate::cli::arguments::revisions::resolve_commit_option;
-use crate::cli::arguments::values::{parse_id, state_choices};
+use crate::cli::arguments::values::{parse_id, parse_selection, state_choices};
 use crate::cli::client::{Client, all_pages, with_client};
 use crate::cli::commands::history::event::OfArgs;
 use crate::cli::globals::Globals;
@@ -49,7 +49,7 @@ pub(crate) enum DeliveryCommand {
         #[arg(long, value_name = "OWNER")]
         owner: Option<String>,
         /// Only for events of exactly this type
-        #[arg(long, value_name = "TYPE")]
+        #[arg(long, value_name = "TYPE", value_parser = parse_selection)]
         event_type: Option<String>,
         /// The repository or aggregate.
         #[command(flatten)]

@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use surehook_app::access::audit::{AuditEntry, AuditQuery};
 use surehook_app::time::TimeSpec;
 
+use crate::cli::arguments::values::parse_selection;
 use crate::cli::client::with_client;
 use crate::cli::globals::Globals;
 use crate::cli::output::{CliError, Out, Row, cell, page_request, when};
@@ -18,10 +19,10 @@ pub(crate) enum AuditCommand {
         surehook audit list --action endpoint --target ci --json")]
     List {
         /// Only this action, such as endpoint.pause, or all actions of a noun, such as endpoint
-        #[arg(long)]
+        #[arg(long, value_parser = parse_selection)]
         action: Option<String>,
         /// Only actions on the record with this name or id
-        #[arg(long, value_name = "NAME")]
+        #[arg(long, value_name = "NAME", value_parser = parse_selection)]
         target: Option<String>,
         /// Only since this time: a date, a timestamp, or an age such as 2h or 3d
         #[arg(long, value_name = "TIME", value_parser = TimeSpec::parse)]

@@ -8,7 +8,7 @@ use surehook_core::model::state::delivery_word;
 use uuid::Uuid;
 
 use crate::cli::arguments::revisions::resolve_commit_option;
-use crate::cli::arguments::values::parse_id;
+use crate::cli::arguments::values::{parse_id, parse_selection};
 use crate::cli::client::with_client;
 use crate::cli::globals::Globals;
 use crate::cli::output::explain::{LINE_CHARS_MAX, commit_cell, ref_cell, source_text};
@@ -28,12 +28,13 @@ pub(crate) enum EventCommand {
         of: OfArgs,
         /// Only events of exactly this type, such as order.paid
         #[arg(long, value_name = "TYPE", conflicts_with_all = ["commit", "ref_name"])]
+        #[arg(value_parser = parse_selection)]
         event_type: Option<String>,
         /// Only pushes that contain this commit: at least 7 digits of its id, or any revision of the current clone
         #[arg(long, value_name = "COMMIT")]
         commit: Option<String>,
         /// Only pushes to this branch, tag or full ref
-        #[arg(long = "ref", value_name = "NAME")]
+        #[arg(long = "ref", value_name = "NAME", value_parser = parse_selection)]
         ref_name: Option<String>,
         /// Only since this time: a date, a timestamp, or an age such as 2h or 3d
         #[arg(long, value_name = "TIME", value_parser = TimeSpec::parse)]
@@ -67,7 +68,7 @@ pub(crate) struct OfArgs {
     #[arg(long, value_name = "REPO")]
     pub(crate) repo: Option<String>,
     /// Only for this aggregate id, as given when the event was published
-    #[arg(long, value_name = "ID", conflicts_with = "repo")]
+    #[arg(long, value_name = "ID", conflicts_with = "repo", value_parser = parse_selection)]
     pub(crate) aggregate: Option<String>,
 }
 

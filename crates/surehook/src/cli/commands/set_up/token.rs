@@ -4,7 +4,7 @@ use clap::Subcommand;
 use surehook_app::access::tokens::{CreateToken, CreatedToken, TokenView, parse_expiry};
 use uuid::Uuid;
 
-use crate::cli::arguments::values::parse_id;
+use crate::cli::arguments::values::{parse_id, parse_selection};
 use crate::cli::client::with_client;
 use crate::cli::globals::Globals;
 use crate::cli::output::{CliError, Out, Row, cell, properties, tabulate, warn, when, when_or};
@@ -42,7 +42,7 @@ pub(crate) enum TokenCommand {
         #[arg(long, requires = "owner")]
         manage: bool,
         /// An event type or PREFIX* that --manage may select. May be repeated [default: all of an application's]
-        #[arg(long = "event-type", value_name = "TYPE", requires = "manage")]
+        #[arg(long = "event-type", value_name = "TYPE", requires = "manage", value_parser = parse_selection)]
         event_types: Option<Vec<String>>,
         /// Grant every permission
         #[arg(long)]

@@ -15,7 +15,7 @@ use surehook_core::model::state::StateWord as _;
 
 use self::locate::Origin;
 use crate::cli::arguments::revisions::resolve_revision;
-use crate::cli::arguments::values::parse_ms;
+use crate::cli::arguments::values::{parse_ms, parse_selection};
 use crate::cli::client::connect::connect_existing;
 use crate::cli::client::{Client, with_client};
 use crate::cli::globals::Globals;
@@ -47,7 +47,7 @@ pub(crate) struct StatusArgs {
     #[arg(long, value_name = "REPO")]
     repo: Option<String>,
     /// Only the push to this branch, tag or full ref [default: every ref that has the commit]
-    #[arg(long = "ref", value_name = "NAME")]
+    #[arg(long = "ref", value_name = "NAME", value_parser = parse_selection)]
     ref_name: Option<String>,
     /// Show progress until the build has passed, or something has failed
     #[arg(long, value_name = "FOR", value_enum, num_args = 0..=1, require_equals = true, default_missing_value = "build")]

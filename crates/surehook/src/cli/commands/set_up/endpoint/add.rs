@@ -6,7 +6,7 @@ use surehook_app::time::TimeSpec;
 use surehook_capture::payload::formats::Format;
 
 use super::{OptionArgs, SecretSource, read_secret};
-use crate::cli::arguments::values::SecretArgs;
+use crate::cli::arguments::values::{SecretArgs, parse_selection};
 use crate::cli::globals::Globals;
 use crate::cli::output::CliError;
 
@@ -21,7 +21,7 @@ pub(crate) struct AddArgs {
     #[arg(long, value_name = "REPO", required_unless_present_any = ["aggregate", "alerts", "owner"])]
     repo: Vec<String>,
     /// Subscribe to the events that your application publishes under this aggregate id, such as an order id
-    #[arg(long, value_name = "ID", conflicts_with = "repo")]
+    #[arg(long, value_name = "ID", conflicts_with = "repo", value_parser = parse_selection)]
     aggregate: Option<String>,
     /// Subscribe to alerts, such as dead letters and overdue deliveries, instead of a repository
     #[arg(long, conflicts_with_all = ["repo", "aggregate", "event_types"])]

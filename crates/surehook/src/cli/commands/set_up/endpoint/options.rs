@@ -15,7 +15,7 @@ use surehook_outbox::model::send_mode::SendMode;
 
 use crate::cli::arguments::filter::RefFilterArgs;
 use crate::cli::arguments::inline_values;
-use crate::cli::arguments::values::{parse_header, parse_ms, parse_s};
+use crate::cli::arguments::values::{parse_header, parse_ms, parse_s, parse_selection};
 use crate::cli::output::{CliError, cell, span_words};
 
 /// Retry limits, request options, filters and templates.
@@ -64,7 +64,7 @@ pub(crate) struct OptionArgs {
     /// Only events of this type or glob, such as 'order.*'. May be repeated
     ///
     /// For Git: push; also create and delete (github, gitea) or tag_push (gitlab); or one that a forge connection relays, such as pull_request. '?*' selects all of an application's events. It replaces the list
-    #[arg(long = "event-type", value_name = "TYPE", help_heading = "Filters")]
+    #[arg(long = "event-type", value_name = "TYPE", help_heading = "Filters", value_parser = parse_selection)]
     event_types: Vec<String>,
     /// Allow only these private addresses, such as 10.1.0.0/16, instead of --allow-private. Replaces the list; none clears it
     #[arg(long, value_name = "CIDR", value_delimiter = ',', help_heading = "Network and TLS")]
@@ -104,7 +104,7 @@ pub(crate) struct OptionArgs {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Filters")]
     skip_deletions: Option<bool>,
     /// Alert if a push gets no commit status whose context matches this glob; '*' for any, none to stop
-    #[arg(long, value_name = "CONTEXT", help_heading = "Builds")]
+    #[arg(long, value_name = "CONTEXT", help_heading = "Builds", value_parser = parse_selection)]
     expect_status: Option<String>,
     /// The updates that need that status; usual: only the kinds that a repository's CI is known to build [default: all]
     ///

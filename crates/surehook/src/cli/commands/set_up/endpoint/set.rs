@@ -9,7 +9,7 @@ use surehook_app::time::TimeSpec;
 use surehook_capture::payload::formats::Format;
 
 use super::{OptionArgs, read_secret};
-use crate::cli::arguments::values::SecretArgs;
+use crate::cli::arguments::values::{SecretArgs, parse_selection};
 use crate::cli::client::Client;
 use crate::cli::output::CliError;
 
@@ -22,7 +22,7 @@ pub(crate) struct SetArgs {
     #[arg(long, value_name = "REPO")]
     repo: Vec<String>,
     /// Subscribe to the events that your application publishes under this aggregate id, such as an order id
-    #[arg(long, value_name = "ID", conflicts_with = "repo")]
+    #[arg(long, value_name = "ID", conflicts_with = "repo", value_parser = parse_selection)]
     aggregate: Option<String>,
     /// The URL that webhooks are sent to. Waiting deliveries are retried immediately
     #[arg(long, value_name = "URL")]

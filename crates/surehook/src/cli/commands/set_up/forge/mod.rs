@@ -13,7 +13,7 @@ use surehook_core::model::forges::{CloneUrlFrom, ForgeKind};
 use self::fetches::WaitArgs;
 pub(crate) use self::fetches::wait_for_fetches;
 use super::repo::follow::{read_credential, read_file};
-use crate::cli::arguments::values::parse_s;
+use crate::cli::arguments::values::{parse_s, parse_selection};
 use crate::cli::client::with_client;
 use crate::cli::globals::Globals;
 use crate::cli::output::{CliError, Out, tabulate};
@@ -132,8 +132,8 @@ struct SettingsArgs {
     /// organization]
     #[arg(long, value_name = "DURATION", value_parser = parse_interval)]
     interval: Option<i32>,
-    /// Follow only the repositories that match; can be repeated. Replaces the earlier list, and '' selects all
-    #[arg(long, value_name = "GLOB")]
+    /// Follow only the repositories that match; can be repeated. Replaces the earlier list, and '*' selects all
+    #[arg(long, value_name = "GLOB", value_parser = parse_selection)]
     include: Option<Vec<String>>,
     /// Leave out the repositories that match; can be repeated. Replaces the earlier list, and '' empties it
     #[arg(long, value_name = "GLOB")]
