@@ -221,7 +221,10 @@ def test_a_customer_of_the_example_has_several_endpoints_retries_and_rotates(sit
         ada.wait_for_log([(order, "delivered")] * 2)
 
         ada.submit(f"/endpoints/{erp}/rotate")
-        page = ada.submit(f"/endpoints/{erp}/rotate")
+        question = ada.submit(f"/endpoints/{erp}/rotate")
+        assert "Finish the rotation" in question and "whsec_" not in question
+        page = ada.submit(f"/endpoints/{erp}/replace-secret")
+        assert "no longer signs" in page
         assert re.search(r"The old secret also signs until \d{4}-", page)
         secrets = (old_secret, secret_in(page))
         retry = f"/deliveries/{erp_requests[0].headers['webhook-id']}/retry"

@@ -20,6 +20,7 @@ BUTTONS: dict[str, tuple[str, str, dict[str, Any] | None]] = {
     "pause": ("POST", "/pause", None),
     "resume": ("POST", "/resume", None),
     "rotate": ("POST", "/rotate-secret", None),
+    "replace-secret": ("POST", "/rotate-secret", None),
     "finish-rotation": ("PATCH", "", {"end_rotation": True}),
     "remove": ("DELETE", "", None),
 }
@@ -86,10 +87,18 @@ def set_url(request: HttpRequest, endpoint_id: UUID) -> HttpResponse:
     return change(request, "PATCH", f"endpoints/{endpoint_id}", {"url": request.POST.get("url", "")})
 
 
+def is_rotating(customer: Customer, endpoint_id: UUID) -> bool:
+    endpoints = webhooks.call(customer, "GET", "endpoints")["items"]
+    return any(each["endpoint_id"] == str(endpoint_id) and each["rotating_secret"] for each in endpoints)
+
+
 @require_POST
 def press_button(request: HttpRequest, endpoint_id: UUID, action: str) -> HttpResponse:
     if action not in BUTTONS:
         raise Http404
+    # A second rotation drops the secret of the first, which the customer may have installed.
+    if action == "rotate" and is_rotating(current_customer(request), endpoint_id):
+        return render(request, "rotate_again.html", {"id": endpoint_id})
     method, ending, body = BUTTONS[action]
     return change(request, method, f"endpoints/{endpoint_id}{ending}", body)
 

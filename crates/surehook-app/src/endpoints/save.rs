@@ -10,7 +10,7 @@ use surehook_capture::payload::formats::template::Template;
 use surehook_capture::routing::{Routing, configure};
 use surehook_core::message;
 use surehook_core::model::alerts::{ALERT_EVENT, PAGERDUTY_URL};
-use surehook_core::model::message::{Message, Part, Setting, Warning};
+use surehook_core::model::message::{Message, Part, Setting, Warning, WarningCode};
 use surehook_outbox::model::endpoint::{Endpoint, EndpointChange, PAGERDUTY};
 use surehook_outbox::model::scope::{Scope, Selector};
 use surehook_outbox::model::send_mode::SendMode;
@@ -187,6 +187,7 @@ async fn apply(
     }
     warnings.extend(context_glob::warning(&policy));
     warnings.extend(sending::shared_build_warning(Some(&before), &endpoint));
+    warnings.extend(replaced_secret_warning(&before, &endpoint));
     if is_repaired && !configure::is_for_alerts(&endpoint) {
         warnings.push(format!(
             "No pushes were sent while the settings were invalid. Backfill that period, such as: surehook endpoint backfill {name} --since 7d"
@@ -234,16 +235,27 @@ async fn add_secret(app: &App, stored: &Endpoint) -> Result<SavedEndpoint, AppEr
             message!["Enter the new key in ", Setting::Secret, "."],
         )));
     }
-    let mut warnings = Vec::new();
-    if current.secret_next.is_some() {
-        warnings.push(format!("Endpoint {name} already had a second secret, which no longer signs.").into());
-    }
     let secret = surehook_outbox::model::random::generate_secret()?.expose_text().to_owned();
     let change = EndpointChange { secret_next: Some(Some(secret.clone().into())), ..EndpointChange::default() };
     let endpoint = endpoint_rows::update(&transaction, &id, change).await?;
     transaction.commit().await?;
     drop(session);
+
+    let warnings = replaced_secret_warning(&current, &endpoint).into_iter().collect();
     Ok(SavedEndpoint { secret: Some(secret), ..saved(app, endpoint, warnings).await? })
+}
+
+/// Warns if a change has dropped the second secret of a rotation, which the receiver may already use.
+fn replaced_secret_warning(before: &Endpoint, after: &Endpoint) -> Option<Warning> {
+    if after.signs_with(before.secret_next.as_ref()?) {
+        return None;
+    }
+    let text = format!(
+        "Endpoint {} already had a second secret, which no longer signs. A receiver that has only that secret rejects \
+         webhooks until it gets the new one.",
+        after.name
+    );
+    Some(Warning { code: WarningCode::ReplacedSecret, message: text.into() })
 }
 
 impl CreateEndpoint {

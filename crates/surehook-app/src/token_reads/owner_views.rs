@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 
 use jiff::Timestamp;
-use surehook_core::model::message::{Interface, Setting};
+use surehook_core::model::message::{Interface, Setting, WarningCode};
 use surehook_outbox::model::scope::MULTIPLE;
 use surehook_outbox::store::endpoints::owner_pauses::OWNER_REASON;
 use uuid::Uuid;
@@ -59,7 +59,7 @@ pub(crate) fn endpoint_detail(detail: EndpointDetail) -> EndpointDetail {
         reported_contexts: Vec::new(),
         excused_updates: Vec::new(),
         deployed_refs: Vec::new(),
-        warnings: Vec::new(),
+        warnings: detail.warnings.into_iter().filter(|warning| warning.code == WarningCode::ReplacedSecret).collect(),
     }
 }
 

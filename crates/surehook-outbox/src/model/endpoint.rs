@@ -224,7 +224,8 @@ impl Endpoint {
     }
 
     /// Whether this is its secret or its second secret.
-    pub(crate) fn signs_with(&self, secret: &SecretString) -> bool {
+    #[doc(hidden)]
+    pub fn signs_with(&self, secret: &SecretString) -> bool {
         let mut stored = std::iter::once(&self.secret).chain(&self.secret_next);
         stored.any(|stored| stored.expose_secret() == secret.expose_secret())
     }

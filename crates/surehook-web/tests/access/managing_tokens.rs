@@ -490,3 +490,22 @@ async fn a_managing_token_needs_an_owner_and_cannot_carry_pushes_or_alerts() {
         assert_eq!(test.call(&admin, "POST", "/api/v1/tokens", Some(&request)).await.status, 422, "{request}");
     }
 }
+
+#[tokio::test]
+async fn an_owner_is_warned_when_a_change_drops_the_secret_of_a_running_rotation() {
+    let shop = Shop::new().await;
+    let own = shop.create("own").await;
+    let rotate = format!("{own}/rotate-secret");
+    for (method, route, body, is_dropped) in [
+        ("POST", &rotate, json!({}), false),
+        ("POST", &rotate, json!({}), true),
+        ("PATCH", &own, json!({ "secret_next": OWNED_SECRET }), true),
+        ("PATCH", &own, json!({ "secret_next": OWNED_SECRET }), false),
+        ("PATCH", &own, json!({ "end_rotation": true }), false),
+        ("POST", &rotate, json!({}), false),
+    ] {
+        let (status, saved) = shop.as_acme(method, route, body.clone()).await;
+        let is_warned = saved["warnings"].to_string().contains("no longer signs");
+        assert_eq!((status, is_warned), (200, is_dropped), "{method} {body}: {saved}");
+    }
+}

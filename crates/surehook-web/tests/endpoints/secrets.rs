@@ -10,6 +10,7 @@ use surehook_outbox::maintenance::sweep::sweep;
 use surehook_test_app::{OWNED_SECRET, TestApp};
 use surehook_testkit::receiver::Receiver;
 
+use crate::browser::Browser;
 use crate::support::test_app;
 
 /// A key in base64, without the prefix.
@@ -74,6 +75,29 @@ async fn rotating_again_replaces_the_lost_secret() {
         assert_eq!(finished["rotation_ends_at"], Value::Null);
         assert_eq!(site.verifies(name, secrets).await, [false, false, true]);
     }
+}
+
+#[tokio::test]
+async fn the_dashboard_asks_before_it_replaces_the_secret_of_a_running_rotation() {
+    let site = Site::new().await;
+    let browser = Browser::sign_in(&site.test).await;
+    let page = browser.page("/-/endpoints/own").await;
+    let csrf = page.split("name=\"csrf\" value=\"").nth(1).unwrap().split('"').next().unwrap();
+    let press = async |action: &str| {
+        let response = browser.submit(&format!("/-/endpoints/own/{action}"), &format!("csrf={csrf}")).await;
+        String::from_utf8(response.body.to_vec()).unwrap()
+    };
+    let secret_in = |page: &str| {
+        let (_, rest) = page.split_once("whsec_").unwrap();
+        json!(rest.split(['<', '"']).next().unwrap())
+    };
+    let installed = secret_in(&press("rotate").await);
+
+    let question = press("rotate").await;
+    assert!(question.contains("/end-rotation") && question.contains("/rotate?replace=on"), "{question}");
+    assert_eq!(site.verifies("own", [&installed]).await, [true]);
+    let replacement = secret_in(&press("rotate?replace=on").await);
+    assert_eq!(site.verifies("own", [&installed, &replacement]).await, [false, true]);
 }
 
 #[tokio::test]

@@ -22,6 +22,8 @@ pub enum WarningCode {
     DroppedEntry,
     /// An endpoint has its first URL, and a secret that may never have been shown.
     UnshownSecret,
+    /// The second secret of a running rotation was replaced. An endpoint's owner sees this too.
+    ReplacedSecret,
     /// No caller acts on it, or it was read from JSON.
     Other,
 }

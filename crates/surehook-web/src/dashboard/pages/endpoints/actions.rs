@@ -12,6 +12,8 @@ use super::{check, fields};
 use crate::dashboard::pages::{PageResult, Reply, Screen, Visit, links};
 use crate::dashboard::ui::{self, Tone};
 
+pub(super) const FINISH_QUESTION: &str = "Stop signing with the old secret? The receiver must have the new one.";
+
 pub(super) async fn create(visit: Visit) -> PageResult {
     let app = visit.admin()?;
     let form = visit.params();
@@ -91,7 +93,21 @@ pub(super) async fn retry(visit: Visit) -> PageResult {
     Ok(visit.done(endpoints::retry(visit.admin()?, visit.params().text("id")).await?.message()))
 }
 
+/// Asks first if a rotation is running. The button may be on an old page, and a reload repeats the request.
 pub(super) async fn rotate(visit: Visit) -> PageResult {
+    let record = endpoints::show(visit.admin()?, visit.params().text("id")).await?.endpoint.record;
+    if record.rotating_secret && !visit.params().has("replace") {
+        let path = links::endpoint(record.endpoint_id);
+        return Ok(Screen::new("Replace the new secret?").parent(&path, &record.name).show(html! {
+            p { "A rotation is in progress. If the receiver already has its new secret, finish that rotation first." }
+            p { "Replace the new secret only if it is lost. It stops signing at once." }
+            div.row {
+                (visit.danger_button(&format!("{path}/end-rotation"), "Finish rotation", FINISH_QUESTION))
+                (visit.form(&format!("{path}/rotate?replace=on"), html! { button.bad { "Replace the new secret" } }))
+            }
+        }));
+    }
+
     let saved = endpoints::rotate_secret(visit.admin()?, visit.params().text("id")).await?;
     let instructions = "Add it to the receiver beside the old one, then finish the rotation. If the receiver takes \
                         only one secret, pause the endpoint until you have done both.";

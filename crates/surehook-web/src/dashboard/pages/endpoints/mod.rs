@@ -318,14 +318,13 @@ fn settings(endpoint: &EndpointView) -> Html {
 
 fn rotation(visit: &Visit, EndpointView { record, .. }: &EndpointView) -> Html {
     let path = links::endpoint(record.endpoint_id);
-    let question = "Stop signing with the old secret? The receiver must have the new one.";
     html! {
         @if record.rotating_secret {
             p { "A rotation is in progress. Finish it once the receiver has the new secret." }
             @if let Some(ends_at) = record.rotation_ends_at { p { "It finishes by itself " (ui::time(ends_at)) "." } }
             div.row {
-                (visit.danger_button(&format!("{path}/end-rotation"), "Finish rotation", question))
-                (visit.danger_button(&format!("{path}/rotate"), "Rotate again", "Replace the new secret with another?"))
+                (visit.danger_button(&format!("{path}/end-rotation"), "Finish rotation", actions::FINISH_QUESTION))
+                (visit.button(&format!("{path}/rotate"), "Rotate again"))
             }
         } @else {
             p.muted { "A rotation generates a new secret. The old one stays in use until you finish the rotation." }
