@@ -2,13 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_outbox::model::endpoint::Endpoint;
+use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::store::endpoints::{EndpointError, endpoint_lists, endpoint_rows};
 use surehook_outbox::store::jobs::purges;
 use surehook_store::access::audit;
+use surehook_store::endpoints::owner_changes::OwnerChange;
 use utoipa::ToSchema;
 
-use super::{EndpointRecord, find, pagers};
+use super::{EndpointRecord, find, pagers, self_service};
 use crate::jobs::{self, StartedJob};
 use crate::{App, AppError};
 
@@ -64,8 +65,13 @@ pub struct StartedPurge {
 pub async fn remove(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
     let stored = find(app, name).await?;
     let warning = pagers::replacement_warning(app, &stored).await?;
-    let (endpoint, cancelled) =
-        app.audited("endpoint.remove", stored.name, json!({}), endpoint_rows::remove(&app.database, name)).await?;
+    let change = async {
+        if stored.state != EndpointState::Removed {
+            self_service::record_changes(app, &app.database.session().await?, &stored, &[OwnerChange::Removal]).await?;
+        }
+        Ok::<_, AppError>(endpoint_rows::remove(&app.database, name).await?)
+    };
+    let (endpoint, cancelled) = app.audited("endpoint.remove", &stored.name, json!({}), change).await?;
     Ok(RemovedEndpoint { record: EndpointRecord::read(app, endpoint).await?, cancelled, purge: None, warning })
 }
 

@@ -20,6 +20,7 @@ use surehook_outbox::store::jobs::backfill::create_in;
 use surehook_outbox::store::jobs::outdated::OutdatedPushes;
 use surehook_runtime::Transaction;
 use surehook_store::endpoints::build_policies;
+use surehook_store::endpoints::owner_changes::OwnerChange;
 use surehook_store::repositories::departures;
 use utoipa::ToSchema;
 
@@ -163,6 +164,7 @@ async fn apply(
     deploying::check(&endpoint)?;
     let new_globs = &kinds::undecided_globs(&endpoint) - &kinds::undecided_globs(&before);
     kinds::check(&transaction, new_globs, &BTreeSet::new()).await?;
+    self_service::record_changes(app, &transaction, &endpoint, &self_service::changed_parts(settings)).await?;
     if sets_scopes {
         departures::forget(&transaction, endpoint_id).await?;
     }
@@ -238,6 +240,7 @@ async fn add_secret(app: &App, stored: &Endpoint) -> Result<SavedEndpoint, AppEr
     let secret = surehook_outbox::model::random::generate_secret()?.expose_text().to_owned();
     let change = EndpointChange { secret_next: Some(Some(secret.clone().into())), ..EndpointChange::default() };
     let endpoint = endpoint_rows::update(&transaction, &id, change).await?;
+    self_service::record_changes(app, &transaction, &endpoint, &[OwnerChange::Secret]).await?;
     transaction.commit().await?;
     drop(session);
 

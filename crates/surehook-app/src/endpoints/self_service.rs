@@ -2,6 +2,7 @@
 //! and passes for an administrator. `token_reads::owner_changes` has the rules that depend only on the request.
 
 use serde_json::json;
+use sha2::{Digest as _, Sha256};
 use surehook_capture::routing::Routing;
 use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::message::Setting;
@@ -11,6 +12,7 @@ use surehook_outbox::store::endpoints::{endpoint_rows, owner_pauses};
 use surehook_runtime::{Sql, Transaction};
 use surehook_store::access::owner_limits;
 use surehook_store::endpoints::build_policies;
+use surehook_store::endpoints::owner_changes::{self, OwnerChange};
 use url::Url;
 use uuid::Uuid;
 
@@ -22,6 +24,39 @@ const ENDPOINTS_MAX: i64 = 20;
 
 /// The settings that an owner can change at any of its endpoints. They affect neither what is sent nor where.
 pub(crate) const SECRET_SETTINGS: [&str; 3] = ["secret", "secret_next", "end_rotation"];
+
+/// The part of the owner's hash that ends the names of the endpoints that its tokens add.
+const SUFFIX_BYTES: usize = 6;
+
+/// The end of the name of each endpoint that this owner's tokens add.
+pub(crate) fn name_suffix(owner: &str) -> String {
+    format!(".{}", hex::encode(&Sha256::digest(owner.as_bytes())[..SUFFIX_BYTES]))
+}
+
+/// Records whether the caller is the endpoint's owner, so that no manifest undoes an owner's changes.
+pub(super) async fn record_changes(
+    app: &App,
+    client: &impl Sql,
+    endpoint: &Endpoint,
+    changes: &[OwnerChange],
+) -> Result<(), AppError> {
+    if endpoint.owner.is_some() && !changes.is_empty() {
+        owner_changes::record(client, endpoint.endpoint_id, changes, app.actor().owner.is_some()).await?;
+    }
+    Ok(())
+}
+
+/// The parts that an update sets, of those that an owner can change.
+pub(super) fn changed_parts(settings: &EndpointPatch) -> Vec<OwnerChange> {
+    let sets_secret = settings.secret.is_some() || settings.secret_next.is_some() || settings.end_rotation;
+    let parts = [
+        (OwnerChange::Url, settings.url.is_some()),
+        (OwnerChange::Headers, settings.headers.is_some()),
+        (OwnerChange::EventTypes, settings.event_types.is_some()),
+        (OwnerChange::Secret, sets_secret),
+    ];
+    parts.into_iter().filter(|(_, is_set)| *is_set).map(|(part, _)| part).collect()
+}
 
 /// Pauses an endpoint so that its owner can resume it. Idempotent, and an earlier pause stays as it is.
 pub(crate) async fn pause(app: &App, endpoint: &Endpoint) -> Result<EndpointRecord, AppError> {

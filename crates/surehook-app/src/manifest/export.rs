@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use super::references::is_optional;
 use super::scopes::{self, ALLOW_MISSING};
 use super::values::{is_secret, key_text, name_text, value_text};
-use super::{Kind, MANIFEST_BYTES_MAX, endpoints, read_installation, repositories};
+use super::{Kind, MANIFEST_BYTES_MAX, customers, endpoints, read_installation, repositories};
 use crate::views::mask::Mask;
 use crate::{App, AppError};
 
@@ -31,7 +31,8 @@ pub struct Exported {
 
 /// The same settings always give the same text.
 pub async fn export(app: &App) -> Result<Exported, AppError> {
-    let installation = read_installation(app, None).await?;
+    let mut installation = read_installation(app, None).await?;
+    let omission = customers::omit_from_export(&mut installation);
     let mut uses = BTreeMap::<String, usize>::new();
     for ((kind, name), values) in &installation {
         for (key, _) in values.iter().filter(|(key, value)| is_secret(*kind, key, value)) {
@@ -61,6 +62,7 @@ pub async fn export(app: &App) -> Result<Exported, AppError> {
         }
     }
     let mut warnings = repositories::export_warnings(app, &installation).await?;
+    warnings.extend(omission);
     if manifest.len() > MANIFEST_BYTES_MAX {
         warnings.push(format!(
             "The export is larger than {MANIFEST_BYTES_MAX} bytes, which apply rejects. \

@@ -3,6 +3,7 @@
 //! Each kind of resource has a module that describes it as keys and values, validates such values, and saves them
 //! through the ordinary use cases. Parsing, comparing and hiding secrets are the same for all kinds.
 
+mod customers;
 mod document;
 mod endpoints;
 mod export;
@@ -30,12 +31,13 @@ use serde_json::Value;
 use surehook_core::model::message::{Interface, Warning};
 use utoipa::ToSchema;
 
+use self::document::Entry;
 pub use self::document::{Source, references};
 pub use self::export::{Exported, export};
 use self::plan::Step;
 pub use self::run::{apply, apply_until};
 use self::values::{Values, is_secret, key_text, value_text};
-use super::{App, AppError, ErrorCode};
+use super::{App, AppError, ErrorCode, ErrorKind};
 use crate::views::mask::{HIDDEN, Mask};
 
 /// The largest manifest, without the values of its references.
@@ -271,6 +273,12 @@ impl Problems {
         if self.found.len() > PROBLEMS_SHOWN_MAX {
             self.found.pop_last();
         }
+    }
+
+    fn add_error(&mut self, entry: &Entry, error: &AppError) {
+        let (line, text) = entry.locate(error);
+        self.add(line, text);
+        self.is_transient |= error.kind == ErrorKind::Unavailable;
     }
 
     /// The error's message has one line for each problem.

@@ -11,8 +11,10 @@ use super::plan::{Plan, Step};
 use super::retained::RetainedSettings;
 use super::scopes::{self, ALLOW_MISSING};
 use super::values::{Values, at_key};
-use super::{Installation, Kind, Problems, endpoints, forges, owned_secrets, references, remotes, repositories};
-use crate::{App, AppError, ErrorKind};
+use super::{
+    Installation, Kind, Problems, customers, endpoints, forges, owned_secrets, references, remotes, repositories,
+};
+use crate::{App, AppError};
 
 impl Plan {
     /// A plan without steps.
@@ -70,11 +72,13 @@ impl Plan {
                         self.steps.push(Step { entry, stored: stored.cloned(), wanted });
                     }
                 }
-                Err(error) => {
-                    let (line, text) = entry.locate(&error);
-                    problems.add(line, text);
-                    problems.is_transient |= error.kind == ErrorKind::Unavailable;
-                }
+                Err(error) => problems.add_error(&entry, &error),
+            }
+        }
+
+        for step in &self.steps {
+            if let Err(error) = customers::check(app, step).await {
+                problems.add_error(&step.entry, &error);
             }
         }
         problems.into_result(self)

@@ -12,8 +12,8 @@ use super::lock::ApplyLock;
 use super::plan::{Plan, Step};
 use super::recipients::Recipients;
 use super::{
-    Action, Applied, ApplyManifest, Installation, Kind, ResourceChange, endpoints, forges, read_installation, remotes,
-    renames, repositories, resource_id, size, warning_text,
+    Action, Applied, ApplyManifest, Installation, Kind, ResourceChange, customers, endpoints, forges,
+    read_installation, remotes, renames, repositories, resource_id, size, warning_text,
 };
 use crate::endpoints::pagers::open_pages_warning;
 use crate::forges::SyncForge;
@@ -80,6 +80,7 @@ impl Validated {
         let mut installation = read_installation(app, Some(&declared)).await?;
         let mut plan = Plan::start(app, &installation).await?;
         plan.omissions = renames::follow(&mut entries, &installation, &plan.former_names);
+        plan.omissions.extend(customers::skip_tables(&mut entries, &installation));
         let connections = stored_connections(&entries, &installation);
         if request.prune {
             forges::match_renamed(app, &entries, &request.references, &mut installation);
@@ -236,7 +237,11 @@ async fn save(app: &App, plan: &Plan, step: &Step, change: &mut ResourceChange) 
         Kind::Repository => repositories::save(app, step).await,
         Kind::Remote => remotes::save(app, step, change).await,
         Kind::Forge => forges::save(app, step, change).await,
-        Kind::Endpoint => endpoints::save(app, step, plan, change).await,
+        Kind::Endpoint => {
+            // The owner may have made a change since the validation.
+            customers::check(app, step).await?;
+            endpoints::save(app, step, plan, change).await
+        }
     }
 }
 

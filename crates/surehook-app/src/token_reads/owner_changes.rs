@@ -4,7 +4,6 @@
 //! compile until it is allowed or refused. An endpoint's owner never changes, so a check of the owner holds for a later
 //! change by id. `endpoints::self_service` has the rules that depend on other stored state.
 
-use sha2::{Digest as _, Sha256};
 use surehook_core::model::message::Setting;
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::model::endpoint_url::check_name;
@@ -32,8 +31,6 @@ const CHANGES_PER_MINUTE_MAX: i32 = 60;
 
 /// The longest name that an owner can choose. It leaves room for the suffix.
 const NAME_BYTES_MAX: usize = 80;
-/// The part of the owner's hash that ends the names of its endpoints.
-const SUFFIX_BYTES: usize = 6;
 
 /// A client of the routes that also accept an owner's managing token.
 pub struct Manager(Holder);
@@ -226,8 +223,7 @@ impl OwnerCaller {
             );
             return Err(AppError::invalid(problem).about(Setting::Name));
         }
-        let hash = Sha256::digest(self.owner.as_bytes());
-        Ok(format!("{name}.{}", hex::encode(&hash[..SUFFIX_BYTES])))
+        Ok(format!("{name}{}", self_service::name_suffix(&self.owner)))
     }
 }
 
