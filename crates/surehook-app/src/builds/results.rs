@@ -24,7 +24,8 @@ pub(crate) async fn read_pushes(
     // The times of the reads come before the statuses, so that a read which ends in between cannot hide one.
     let mut builds = expected::of_events(database, event_ids).await?;
     builds.retain(|build| build.endpoint_id == policy.endpoint_id);
-    let commits = Vec::from_iter(targets.iter().map(|push| push.commit_sha.as_str()));
+    let combined = updates.iter().flat_map(Update::combined_heads);
+    let commits: Vec<&str> = targets.iter().map(|push| &push.commit_sha).chain(combined).map(String::as_str).collect();
     let extra_reads = status_reads::last_stored(database, repository_id, &commits).await?;
     let last_expected = builds.iter().map(|build| build.push.sequence).max();
 
@@ -48,7 +49,9 @@ pub(crate) async fn read_pushes(
         });
 
         let is_missing = state == Some(ExpectationState::Missing);
-        readings.push(PushReading { push: push.clone(), results, known_until, is_missing });
+        let is_unread = |commit: &&String| extra_reads.get(*commit).is_some_and(Option::is_none);
+        let unread_heads = update.combined_heads().iter().filter(is_unread).cloned().collect();
+        readings.push(PushReading { push: push.clone(), results, known_until, unread_heads, is_missing });
     }
     Ok(readings)
 }
@@ -61,7 +64,10 @@ pub(crate) async fn read_history(
 ) -> Result<Vec<CheckResult>, DatabaseError> {
     let repository_id = update.target.repository_id;
     let reports = facts::latest_statuses(database, repository_id).await?;
-    let commits: Vec<&str> = reports.iter().map(|report| report.status.sha.as_str()).collect();
+    let mut commits: Vec<&str> = reports.iter().map(|report| report.status.sha.as_str()).collect();
+    commits.sort_unstable();
+    commits.dedup();
+    let sightings = facts::sightings(database, repository_id, &commits).await?;
     let deployed = facts::deployed_commits(database, repository_id, &commits).await?;
-    Ok(CheckResult::of_history(update, policy, &reports, &deployed))
+    Ok(CheckResult::of_history(update, policy, &reports, &deployed, &sightings))
 }

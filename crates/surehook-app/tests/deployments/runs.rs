@@ -166,6 +166,32 @@ async fn a_job_that_a_failure_has_kept_from_starting_is_owed() {
 }
 
 #[tokio::test]
+async fn a_failed_push_holds_the_next_one_if_one_poll_finds_both() {
+    const API: Run<'_> = Run { workflow: "API", ..CI };
+    let site = after_builds(Dialect::Github, |_, _, _| {}).await;
+    let mut stage = prod(&site, "*").await;
+    let _worker = site.test.start_worker();
+
+    // The failure of a branch that was merged owes nothing.
+    let merged = site.mock.commit(APP, "main");
+    site.mock.add_run(APP, &merged, Run { branch: "topic", ..API }, RunOutcome::Failed);
+    let commit = push(&site).await;
+    site.mock.add_run(APP, &commit, CI, RunOutcome::Passed);
+    assert_eq!(sent_after_read(&mut stage).await, [commit]);
+
+    let broken = site.mock.commit(APP, "main");
+    let failed_run = site.mock.add_run(APP, &broken, API, RunOutcome::Failed);
+    let commit = push(&site).await;
+    site.mock.add_run(APP, &commit, CI, RunOutcome::Passed);
+    assert_eq!(sent_after_read(&mut stage).await, NOTHING);
+    let shown = stage.shown(&commit).await;
+    assert!(shown.contains(&format!("has failed on the earlier commit {broken:.7}")), "{shown}");
+
+    site.mock.rerun(APP, failed_run, RunOutcome::Passed);
+    assert_eq!(sent_after_read(&mut stage).await, [commit]);
+}
+
+#[tokio::test]
 async fn a_workflow_that_follows_the_tests_holds_the_deployment() {
     const IMAGE: Run<'_> = Run { workflow: "Image", event: "workflow_run", branch: "main" };
     let site = after_builds(Dialect::Github, |site, commit, _| {

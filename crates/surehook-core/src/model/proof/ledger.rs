@@ -18,6 +18,8 @@
 //! A run that was cut short or is unfinished has not shown which jobs its push needs. It owes each one that has no result
 //! there, has ever succeeded in a good run, and is still listed by that run or a later one.
 //!
+//! A poll can see several pushes as one. That push then also owes the checks of the others, and can hold itself.
+//!
 //! The ledger outlives events and statuses. It keeps the latest pushes, whose statuses are read for each decision, and of
 //! the older ones only the newest debt of each check. So its size follows the number of checks, and not that of pushes.
 
@@ -68,6 +70,8 @@ pub struct PushReading {
     pub results: UpdateResults,
     /// The time up to which its statuses are known. `None` unless they are read from a forge.
     pub known_until: Option<Timestamp>,
+    /// Those of its [combined heads](crate::model::builds::Update::combined_heads) that its forge has yet to be asked about.
+    pub unread_heads: Vec<String>,
     /// Its build is missing, which has its own alert.
     pub is_missing: bool,
 }
@@ -88,6 +92,8 @@ struct Entry {
     reported_at: Option<Timestamp>,
     /// It had no check when its forge was read at this time, before its deadline.
     unbuilt_as_of: Option<Timestamp>,
+    /// See [`PushReading::unread_heads`].
+    unread_heads: Vec<String>,
     is_missing: bool,
     /// It owes nothing, and can still pay for earlier pushes.
     is_dismissed: bool,
@@ -134,6 +140,7 @@ impl Ledger {
             entry.debts.clear();
             entry.open_runs.clear();
             entry.unbuilt_as_of = None;
+            entry.unread_heads.clear();
         }
     }
 
@@ -179,7 +186,7 @@ impl Ledger {
     pub fn watched(&self) -> Vec<(Uuid, String)> {
         let (older, latest) = self.pushes.split_at(self.older_count());
         let mut older = Vec::from_iter(older.iter().rev());
-        older.sort_by_key(|entry| (!self.is_unread(entry), entry.debts.is_empty()));
+        older.sort_by_key(|entry| (self.unread(entry).is_empty(), entry.debts.is_empty()));
         let watched = older.into_iter().take(PUSHES_READ_MAX).chain(latest);
         watched.map(|entry| (entry.event_id, entry.commit.clone())).collect()
     }
@@ -188,6 +195,7 @@ impl Ledger {
     pub fn enter(&mut self, readings: Vec<PushReading>, policy: &BuildPolicy) {
         for reading in readings {
             self.note_results(reading.push.sequence, &reading.results.checks);
+            self.note_results(reading.push.sequence, &reading.results.inner_checks);
 
             let position = self.pushes.binary_search_by_key(&reading.push.sequence, |entry| entry.sequence);
             let position = position.unwrap_or_else(|position| {
@@ -210,16 +218,16 @@ impl Ledger {
         self.note_results(0, results);
     }
 
-    /// The newest commits before the candidate with this number that have a debt. [`Self::hold`] needs their changes.
+    /// The newest commits whose debts can hold the candidate with this number. [`Self::hold`] needs their changes.
     pub fn owing_before(&self, candidate: i64) -> Vec<String> {
-        let owing = self.before(candidate).rev().filter(|entry| !self.unpaid(entry).is_empty());
+        let owing = self.up_to(candidate).rev().filter(|entry| !self.holding(entry, candidate).is_empty());
         owing.take(COMPARED_MAX).map(|entry| entry.commit.clone()).collect()
     }
 
     /// The commits before the candidate that must be read from the forge before it is sent.
     pub fn unread_before(&self, candidate: i64) -> Vec<String> {
-        let unread = self.before(candidate).rev().filter(|entry| self.is_unread(entry));
-        unread.take(PUSHES_READ_MAX).map(|entry| entry.commit.clone()).collect()
+        let unread = self.up_to(candidate).rev().flat_map(|entry| self.unread(entry));
+        unread.take(PUSHES_READ_MAX).cloned().collect()
     }
 
     /// What holds the candidate with this number, whose own build has passed. Of several debts, it names the newest
@@ -229,18 +237,22 @@ impl Ledger {
         let passed_at = own.map_or(Timestamp::UNIX_EPOCH, Entry::last_news_at);
         let grace_ends_at = seconds_after(passed_at, policy.within_s());
         let glob = policy.glob();
-        let is_tolerated = |debt: &CheckResult| own.is_some_and(|entry| entry.has_passed_despite(debt));
+        // The candidate needs its own success of a required status, which then pays.
+        let is_required =
+            |debt: &CheckResult| policy.require_status.iter().any(|name| name.eq_ignore_ascii_case(&debt.name));
+        let is_tolerated =
+            |debt: &CheckResult| is_required(debt) || own.is_some_and(|entry| entry.has_passed_despite(debt));
 
         let mut holds = Vec::new();
-        for entry in self.before(candidate).rev() {
-            for debt in &self.unpaid(entry) {
+        for entry in self.up_to(candidate).rev() {
+            for debt in &self.holding(entry, candidate) {
                 let is_selected = debt.outcome == CheckOutcome::Absent || glob.matches(&debt.name);
                 if is_selected && !is_tolerated(debt) && !self.is_removed(debt, entry, candidate, changes) {
                     holds.push(entry.hold_for(debt, grace_ends_at, policy));
                 }
             }
-            if self.is_unread(entry) {
-                let commit = entry.commit.clone();
+            if let Some(&commit) = self.unread(entry).first() {
+                let commit = commit.clone();
                 holds.push(Hold { reason: HoldReason::Unread, commit, deadline: Some(grace_ends_at) });
             }
         }
@@ -254,6 +266,17 @@ impl Ledger {
 
     fn before(&self, sequence: i64) -> impl DoubleEndedIterator<Item = &Entry> {
         self.pushes.iter().filter(move |entry| entry.sequence < sequence)
+    }
+
+    fn up_to(&self, sequence: i64) -> impl DoubleEndedIterator<Item = &Entry> {
+        self.pushes.iter().filter(move |entry| entry.sequence <= sequence)
+    }
+
+    /// The unpaid debts that can hold a candidate. Its own build has passed, but not those of the pushes that it combines.
+    fn holding(&self, entry: &Entry, candidate: i64) -> Vec<CheckResult> {
+        let mut debts = self.unpaid(entry);
+        debts.retain(|debt| entry.sequence < candidate || debt.inner_commit.is_some());
+        debts
     }
 
     fn keep_released(&mut self, released: Vec<Entry>) {
@@ -270,10 +293,15 @@ impl Ledger {
         self.pushes.len().saturating_sub(PUSHES_READ_MAX)
     }
 
-    /// Whether its build may have started between the last read of its forge and the newest push's result.
-    fn is_unread(&self, entry: &Entry) -> bool {
+    /// The commits of a push that must be read from the forge. Its head is one if its build may have started between the
+    /// last read and the newest push's result.
+    fn unread<'e>(&self, entry: &'e Entry) -> Vec<&'e String> {
+        let mut commits: Vec<&String> = entry.unread_heads.iter().collect();
         let newest = self.pushes.iter().rev().find_map(|entry| entry.reported_at);
-        entry.unbuilt_as_of.is_some_and(|read_at| Some(read_at) < newest)
+        if entry.unbuilt_as_of.is_some_and(|read_at| Some(read_at) < newest) {
+            commits.push(&entry.commit);
+        }
+        commits
     }
 
     fn note_results(&mut self, sequence: i64, results: &[CheckResult]) {
@@ -326,7 +354,8 @@ impl Ledger {
                 !is_listed && newer_runs.insert(workflow.clone())
             });
 
-            if !debts.is_empty() || !open_runs.is_empty() || entry.unbuilt_as_of.is_some() {
+            let may_be_unread = entry.unbuilt_as_of.is_some() || !entry.unread_heads.is_empty();
+            if !debts.is_empty() || !open_runs.is_empty() || may_be_unread {
                 kept.push(Entry { debts, open_runs, ..entry.clone() });
             }
         }
@@ -415,13 +444,23 @@ impl Entry {
     }
 
     fn update(&mut self, reading: PushReading, policy: &BuildPolicy) {
-        let UpdateResults { checks, open_runs, idle_jobs, first_status_id, reported_at, .. } = reading.results;
+        let UpdateResults { checks, inner_checks, open_runs, idle_jobs, first_status_id, reported_at, .. } =
+            reading.results;
         self.reported_at = reported_at.or(self.reported_at);
         self.is_missing = reading.is_missing;
         self.idle_jobs = idle_jobs.iter().map(key).collect();
         if self.is_dismissed {
             return;
         }
+
+        // The statuses of the pushes that it combines expire before its own, so only a result ends their debts.
+        self.unread_heads = reading.unread_heads;
+        let has_result = |debt: &CheckResult| {
+            let mut results = checks.iter().chain(&inner_checks).filter(|check| key(check) == key(debt));
+            results.any(|check| !matches!(check.outcome, CheckOutcome::Skipped | CheckOutcome::Absent))
+        };
+        self.debts.retain(|debt| debt.inner_commit.is_none() || !has_result(debt));
+        self.debts.extend(inner_checks.iter().filter(|check| check.outcome.is_owed()).cloned());
 
         // Once its statuses expire, the lack of one proves nothing, and only those that remain count.
         if self.first_status_id.is_some() && first_status_id != self.first_status_id {
@@ -448,12 +487,14 @@ impl Entry {
 
         self.first_status_id = first_status_id;
         self.open_runs = open_runs;
-        self.debts = checks.into_iter().filter(|check| check.outcome.is_owed()).collect();
+        self.debts.retain(|debt| debt.inner_commit.is_some());
+        self.debts.extend(checks.into_iter().filter(|check| check.outcome.is_owed()));
     }
 
     /// For a candidate: whether its build shows that no later push would pay an earlier one's debt either.
     fn has_passed_despite(&self, debt: &CheckResult) -> bool {
-        let has_same_debt = self.debts.iter().any(|own| own.outcome == debt.outcome && key(own) == key(debt));
+        let mut own_debts = self.debts.iter().filter(|own| own.inner_commit.is_none());
+        let has_same_debt = own_debts.any(|own| own.outcome == debt.outcome && key(own) == key(debt));
         let was_cut_off = matches!(debt.outcome, CheckOutcome::Prevented | CheckOutcome::Cancelled);
         has_same_debt || (was_cut_off && self.idle_jobs.contains(&key(debt)))
     }
@@ -469,7 +510,7 @@ impl Entry {
             _ => Some(grace_ends_at),
         };
         let reason = HoldReason::Owed { check: debt.name.clone(), outcome: debt.outcome, event_id: self.event_id };
-        Hold { reason, commit: self.commit.clone(), deadline }
+        Hold { reason, commit: debt.inner_commit.as_ref().unwrap_or(&self.commit).clone(), deadline }
     }
 }
 

@@ -48,6 +48,13 @@ pub struct SharedPush {
 }
 
 impl Sighting {
+    pub(crate) fn pushed_ref(&self) -> Option<&str> {
+        match &self.kind {
+            SightingKind::Pushed { ref_name } => Some(ref_name),
+            SightingKind::PullRequest { .. } | SightingKind::Present => None,
+        }
+    }
+
     pub(crate) fn is_tag(&self) -> bool {
         matches!(&self.kind, SightingKind::Pushed { ref_name } if ref_name.starts_with("refs/tags/"))
     }

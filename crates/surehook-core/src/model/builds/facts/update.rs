@@ -257,6 +257,14 @@ impl Update {
         started_at.duration_since(self.target.pushed_at) <= REPORT_DELAY_MAX
     }
 
+    /// The commits that may have been the heads of earlier pushes which its event combines, newest first.
+    pub fn combined_heads(&self) -> &[String] {
+        if !self.may_be_combined || self.previous_head.is_none() {
+            return &[];
+        }
+        &self.inner_heads[..self.inner_heads.len().min(INNER_HEADS_MAX)]
+    }
+
     /// Its commit, and the others that a CI server can have built for it.
     pub fn possible_heads(&self) -> impl Iterator<Item = &str> {
         [&self.target.commit_sha].into_iter().chain(&self.inner_heads).map(String::as_str)

@@ -3,7 +3,7 @@
 //! Bots and the runs that accompany a pull request are no checks. An unknown service is one, because it may be the
 //! team's real CI server.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,7 @@ use crate::model::builds::facts::ending::Ending;
 use crate::model::builds::facts::gathered::BuildFacts;
 use crate::model::builds::facts::reporter::{CiKind, Reporter};
 use crate::model::builds::facts::runs::latest_attempts;
+use crate::model::builds::facts::sightings::Sighting;
 use crate::model::builds::facts::status::{Report, StatusState, Trigger};
 use crate::model::builds::facts::update::{SkipRequest, Update};
 use crate::model::builds::policy::BuildPolicy;
@@ -60,7 +61,11 @@ pub struct CheckResult {
     pub(crate) since: Timestamp,
     /// It may not run in a good build: it started after another job of its run had failed, or a cancellation reached
     /// it before it could be skipped.
+    /// For a success, it may also have run only for another ref.
     pub(crate) may_be_side_effect: bool,
+    /// Its commit, if that is not the head of its update, but of an earlier push that the update combines.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) inner_commit: Option<String>,
 }
 
 /// A run that has not shown which of its jobs the update needs: it was cut short, is unfinished, or never started. It is
@@ -77,6 +82,8 @@ pub(crate) struct OpenRun {
 #[derive(Clone, Debug, Default)]
 pub struct UpdateResults {
     pub(crate) checks: Vec<CheckResult>,
+    /// The last result of each other check on the earlier pushes that the update combines.
+    pub(crate) inner_checks: Vec<CheckResult>,
     pub(crate) open_runs: Vec<OpenRun>,
     /// The jobs that its pipelines have, and will not start without a person or a failure.
     pub(crate) idle_jobs: Vec<CheckResult>,
@@ -114,6 +121,7 @@ impl CheckResult {
         policy: &BuildPolicy,
         reports: &[Report],
         deployed: &[DeployedCommit],
+        sightings: &HashMap<String, Vec<Sighting>>,
     ) -> Vec<Self> {
         let follows_request = |report: &Report| {
             let mut requests = deployed.iter().filter(|request| request.sha == report.status.sha);
@@ -121,7 +129,13 @@ impl CheckResult {
                 policy.ignores_statuses_after(request) && report.status.status_id > request.last_status_id
             })
         };
-        let similar: Vec<&Report> = reports.iter().filter(|report| may_be_for(update, report)).collect();
+        let is_of_other_ref = |report: &Report| {
+            let seen = sightings.get(&report.status.sha).map_or(&[][..], Vec::as_slice);
+            let mut refs = seen.iter().filter_map(Sighting::pushed_ref).peekable();
+            report.origin.branch.is_none() && refs.peek().is_some() && refs.all(|name| name != update.target.ref_name)
+        };
+        let similar: Vec<&Report> =
+            reports.iter().filter(|report| may_be_for(update, report) && !is_of_other_ref(report)).collect();
         let failures: Vec<&Report> = similar.iter().copied().filter(|report| report.status.has_failed()).collect();
 
         let mut results = Vec::new();
@@ -130,7 +144,8 @@ impl CheckResult {
             let job = Dated { report, started_at: report.origin.started_at.unwrap_or(report.status.created_at) };
             let is_cause =
                 |failed: &&Report| failed.status.sha == report.status.sha && may_follow_failure(&job, failed);
-            let may_be_side_effect = is_job_of_run(report) && failures.iter().any(is_cause);
+            let is_doubtful = failures.iter().any(is_cause) || may_be_of_other_run(report, reports);
+            let may_be_side_effect = is_job_of_run(report) && is_doubtful;
             results.push(Self { may_be_side_effect, ..Self::of(report) });
         }
         results
@@ -193,6 +208,7 @@ impl CheckResult {
             outcome: CheckOutcome::of(report),
             since: report.status.created_at,
             may_be_side_effect: false,
+            inner_commit: None,
         }
     }
 }
@@ -204,17 +220,44 @@ impl LabeledFacts {
         let current = current(&statuses);
 
         let all = self.facts.statuses.get(&update.target.commit_sha).map_or(&[][..], Vec::as_slice);
+        let mut checks = self.results_of_statuses(&current, all);
+
+        let ending = ending.or(self.facts.exemption(update.target.event_id, self.policy.endpoint_id));
+        if !statuses.is_empty() || starts_workflows(update, ending) {
+            checks.extend(self.absent_checks(update, due.clone()));
+        }
+        let open_runs = open_runs(update, all, &current, &checks);
+        checks.extend(self.ended_followers(update));
+
+        let unstarted = self.unstarted_jobs(update, all, due, &checks);
+        checks.extend(unstarted.owed);
+
+        let counted = self.statuses_of_head(update).into_iter().chain(statuses);
+        UpdateResults {
+            inner_checks: self.inner_checks(update, &checks),
+            checks,
+            open_runs,
+            idle_jobs: unstarted.idle,
+            first_status_id: all.first().map(|report| report.status.status_id),
+            reported_at: counted.map(|dated| dated.report.status.created_at).max(),
+            is_accepted: self.build_of(update).is_some_and(|build| build.is_accepted),
+        }
+    }
+
+    /// `current` are among `all` statuses of one commit.
+    fn results_of_statuses(&self, current: &[Dated<'_>], all: &[Report]) -> Vec<CheckResult> {
         let runs = latest_attempts(all);
         let mut checks = Vec::new();
-        for dated in &current {
+        for dated in current {
             // Its jobs carry the debt. Pipelines that always end at a manual job could never pay for it.
-            if dated.report.origin.is_pipeline() && has_failed_job(dated.report, &current) {
+            if dated.report.origin.is_pipeline() && has_failed_job(dated.report, current) {
                 continue;
             }
 
             let follows_failure = current.iter().any(|other| may_follow_failure(dated, other.report));
-            let may_be_side_effect =
-                is_job_of_run(dated.report) && (follows_failure || dated.report.status.is_cancelled());
+            let is_doubtful =
+                follows_failure || dated.report.status.is_cancelled() || may_be_of_other_run(dated.report, all);
+            let may_be_side_effect = is_job_of_run(dated.report) && is_doubtful;
             let mut check =
                 CheckResult { since: dated.started_at, may_be_side_effect, ..CheckResult::of(dated.report) };
 
@@ -230,26 +273,33 @@ impl LabeledFacts {
             }
             checks.push(check);
         }
+        checks
+    }
 
-        let ending = ending.or(self.facts.exemption(update.target.event_id, self.policy.endpoint_id));
-        if !statuses.is_empty() || starts_workflows(update, ending) {
-            checks.extend(self.absent_checks(update, due.clone()));
+    /// A poll, as after an outage, sees several pushes as one. The forge has still built each.
+    fn inner_checks(&self, update: &Update, own: &[CheckResult]) -> Vec<CheckResult> {
+        let is_for_update = |dated: &Dated<'_>| {
+            let report = dated.report;
+            let is_of_ref =
+                report.origin.branch.is_some() || update.earliest_at.duration_since(dated.started_at) <= TIME_ROUNDING;
+            is_of_ref && is_check(report) && may_be_for(update, report) && !is_on_request(report)
+        };
+        let has_run = |check: &CheckResult| !matches!(check.outcome, CheckOutcome::Skipped | CheckOutcome::Absent);
+
+        let mut inner: Vec<CheckResult> = Vec::new();
+        for commit in update.combined_heads() {
+            let Some(all) = self.facts.statuses.get(commit) else { continue };
+            let mut statuses = self.statuses_of([commit]);
+            statuses.retain(is_for_update);
+            for check in self.results_of_statuses(&current(&statuses), all).into_iter().filter(has_run) {
+                let is_later =
+                    |later: &CheckResult| has_run(later) && later.workflow == check.workflow && later.job == check.job;
+                if !own.iter().chain(&inner).any(is_later) {
+                    inner.push(CheckResult { inner_commit: Some(commit.clone()), ..check });
+                }
+            }
         }
-        let open_runs = open_runs(update, all, &current, &checks);
-        checks.extend(self.ended_followers(update));
-
-        let unstarted = self.unstarted_jobs(update, all, due, &checks);
-        checks.extend(unstarted.owed);
-
-        let counted = self.statuses_of_head(update).into_iter().chain(statuses);
-        UpdateResults {
-            checks,
-            open_runs,
-            idle_jobs: unstarted.idle,
-            first_status_id: all.first().map(|report| report.status.status_id),
-            reported_at: counted.map(|dated| dated.report.status.created_at).max(),
-            is_accepted: self.build_of(update).is_some_and(|build| build.is_accepted),
-        }
+        inner
     }
 
     /// In the order of their ids.
@@ -305,6 +355,7 @@ impl LabeledFacts {
                 outcome: CheckOutcome::Absent,
                 since: update.target.pushed_at,
                 may_be_side_effect: false,
+                inner_commit: None,
             });
         }
         absent
@@ -398,6 +449,15 @@ pub(super) fn may_be_for(update: &Update, report: &Report) -> bool {
 fn is_job_of_run(report: &Report) -> bool {
     let is_grouped = report.ci_kind() == CiKind::Actions || report.origin.suite_id.is_some();
     is_grouped && !report.origin.is_whole_run()
+}
+
+/// Whether it is a success that names no ref, and another run for the same commit has not executed its job. On Gitea, a
+/// job for tags is skipped for the branch, and then succeeds for the tag.
+fn may_be_of_other_run(job: &Report, reports: &[Report]) -> bool {
+    let is_same_job =
+        |other: &&Report| other.status.sha == job.status.sha && other.status.context == job.status.context;
+    let is_unexecuted = |other: &Report| other.origin.is_skipped || other.status.is_cancelled();
+    job.has_succeeded() && job.origin.branch.is_none() && reports.iter().filter(is_same_job).any(is_unexecuted)
 }
 
 /// GitLab dates a job from the creation of its pipeline, so there only the ends can be compared.

@@ -83,5 +83,6 @@ fn result_of(job: &UnstartedJob, pipeline: &Report) -> CheckResult {
         outcome: if pipeline.is_pending() { CheckOutcome::Running } else { CheckOutcome::Prevented },
         since: pipeline.status.created_at,
         may_be_side_effect: true,
+        inner_commit: None,
     }
 }

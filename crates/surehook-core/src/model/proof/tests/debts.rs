@@ -1,10 +1,14 @@
 //! Owed checks. The pushes of a branch are named `a`, `b` and so on, and are 100 seconds apart.
 
+use std::collections::HashMap;
+
+use uuid::Uuid;
+
 use super::{at, policy, push, statuses, workflow_path};
 use crate::model::builds::triggers::{Exclusion, JudgedWorkflow, TriggerVerdict};
 use crate::model::builds::{
-    BuildFacts, BuildPolicy, CheckResult, DeployedCommit, Due, Report, SkipRequest, Update, UsualBuilds,
-    status::Trigger,
+    BuildFacts, BuildPolicy, CheckResult, DeployedCommit, Due, Report, Sighting, SightingKind, SkipRequest, Update,
+    UsualBuilds, status::Trigger,
 };
 use crate::model::deployments::DeploymentState::{Held, Stuck, Waiting};
 use crate::model::proof::{ChangedCiFile, CiChanges, Hold, HoldReason, Ledger, PUSHES_READ_MAX, PushReading};
@@ -69,7 +73,13 @@ impl Branch {
                 let facts = BuildFacts::of_update(update.clone(), reports.clone());
                 let results =
                     facts.label(self.policy.clone(), &UsualBuilds::default()).results_of(update, due.clone(), None);
-                readings.push(PushReading { push, results, known_until: read_at_s.map(at), is_missing: *is_missing });
+                readings.push(PushReading {
+                    push,
+                    results,
+                    known_until: read_at_s.map(at),
+                    unread_heads: Vec::new(),
+                    is_missing: *is_missing,
+                });
             }
         }
         let head = self.pushes.len() as i64;
@@ -226,9 +236,42 @@ fn a_job_that_only_follows_the_deployment_or_a_failure_is_not_owed() {
             &branch.policy,
             &reports,
             &deployed,
+            &HashMap::new(),
         ));
         assert_eq!(branch.verdict(), expected, "{history}, with a request after status {last_status_id}");
     }
+}
+
+#[test]
+fn a_job_on_gitea_that_has_only_succeeded_for_another_ref_is_not_owed() {
+    let cancelled = "CI / test (push)=cancelled; CI / release (push)=cancelled";
+    for (history, ref_name, expected) in [
+        ("CI / release (push)=ok", "refs/heads/main", "CI / release (push) Cancelled on a"),
+        ("CI / release (push)=ok", "refs/tags/v1", SENT),
+        ("CI / release (push)=skipped; CI / release (push)=ok", "refs/heads/main", SENT),
+    ] {
+        let mut branch = Branch::new(&[cancelled, "CI / test (push)=ok; CI / release (push)=skipped"]);
+        let kind = SightingKind::Pushed { ref_name: ref_name.into() };
+        let sighting = Sighting { event_id: Uuid::nil(), at: at(0), kind, expected_by: Vec::new() };
+        let sightings = HashMap::from([("old".to_owned(), vec![sighting])]);
+        let reports = statuses(history, "old", 0);
+        branch.ledger.note_history(&CheckResult::of_history(
+            &branch.pushes[1].update,
+            &branch.policy,
+            &reports,
+            &[],
+            &sightings,
+        ));
+        assert_eq!(branch.verdict(), expected, "{history} for {ref_name}");
+    }
+}
+
+#[test]
+fn a_required_status_is_left_to_the_candidate() {
+    let mut branch = Branch::new(&["ci/test=ok; deploy/staging=failed", "ci/test=ok"]);
+    assert_eq!(branch.verdict(), "deploy/staging Failed on a");
+    branch.policy.require_status = vec!["Deploy/Staging".into()];
+    assert_eq!(branch.verdict(), SENT);
 }
 
 #[test]

@@ -61,7 +61,13 @@ impl Endpoint {
 
         let results = labeled.results_of(candidate, Due::default(), None);
         let known_until = self.read_at_s.map(at);
-        let reading = &PushReading { push: candidate.target.clone(), results, known_until, is_missing: false };
+        let reading = &PushReading {
+            push: candidate.target.clone(),
+            results,
+            known_until,
+            unread_heads: Vec::new(),
+            is_missing: false,
+        };
         let history = CandidateHistory { policy, candidate, reading, record, unsent: unsent.clone() };
 
         [last_s, last_s + 300].map(at).map(|now| match judge(&labeled, candidate, &due, now) {
