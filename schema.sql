@@ -113,6 +113,8 @@
 --  98. crates/surehook-outbox/migrations/m0280_rotation_deadlines.sql
 --  99. crates/surehook-outbox/migrations/m0290_unused_objects.sql
 -- 100. crates/surehook-outbox/migrations/m0321_required_statuses.sql
+-- 101. crates/surehook-outbox/migrations/m0330_owned_scopes.sql
+-- 102. crates/surehook-outbox/migrations/m0340_named_notices.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -195,7 +197,8 @@ CREATE TABLE endpoints (
     -- If set, only aggregate names in this group match (team matches team/app). With neither scope column set, all
     -- aggregates match.
     aggregate_group text,
-    -- The subscribed event types, as names or globs. NULL: all except surehook.* events.
+    -- The subscribed event types, as names or globs. NULL: all except surehook.* events. A surehook.endpoint.* event
+    -- must be named.
     event_types text[],
     -- The payload format. native sends the event's payload unchanged.
     format text NOT NULL DEFAULT 'native'::text,
@@ -322,6 +325,9 @@ CREATE TABLE endpoints (
     rotation_ends_at timestamp with time zone,
     -- With send if-passed, the contexts that must have succeeded on a commit before it is sent.
     require_status text[] NOT NULL DEFAULT '{}'::text[],
+    -- What its owner's token has changed, and no administrator since: url, headers, event_types, secret (either one) or
+    -- removal. apply never overwrites these.
+    changed_by_owner text[] NOT NULL DEFAULT '{}'::text[],
     CONSTRAINT endpoints_pkey PRIMARY KEY (endpoint_id),
     CONSTRAINT endpoints_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT endpoints_accept_statuses_check CHECK ((200 <= ALL (accept_statuses)) AND (599 >= ALL (accept_statuses))
@@ -2662,8 +2668,8 @@ BEGIN
     RETURN least(events_max, ceil(comparisons_max / greatest(endpoints, 1)));
 END $function$;
 
--- Internal. What an administrator should know about the access of other roles. With is_exposure, they can read too
--- much.
+-- Internal. What an administrator should know about the access of other roles and of receivers. With is_exposure, they
+-- can read too much.
 CREATE OR REPLACE FUNCTION outbox_list_access_notices()
  RETURNS TABLE(problem text, remedy text, is_exposure boolean)
  LANGUAGE sql
@@ -2678,9 +2684,9 @@ AS $function$
          WHERE p.oid = ANY ('{outbox_events, outbox_bodies, outbox_deliveries, outbox_attempts}'::regclass[]::oid[])
            AND p.relrowsecurity
     )
-    SELECT format('default privileges do not apply to surehook''s tables with secrets (%s), so these roles have no access to them: %s',
-                  array_to_string(outbox_list_secret_tables(), ', '), string_agg(DISTINCT g.grantee, ', ' ORDER BY g.grantee)),
-           'A role that runs pg_dump needs: GRANT pg_read_all_data TO <role>; One that manages endpoints needs a grant on those tables.',
+    SELECT format('default privileges do not apply to the tables and functions that surehook creates, so these roles need grants of their own: %s',
+                  string_agg(DISTINCT g.grantee, ', ' ORDER BY g.grantee)),
+           'A role that runs pg_dump needs: GRANT pg_read_all_data TO <role>; A producer needs EXECUTE on outbox_publish, and a role that manages endpoints needs the tables.',
            false
       FROM home JOIN pg_default_acl AS d
         ON d.defaclrole = home.relowner AND d.defaclobjtype = 'r' AND d.defaclnamespace IN (0, home.relnamespace),
@@ -2707,6 +2713,19 @@ AS $function$
       FROM (SELECT 'partitions of ' || parent FROM secured_partitions WHERE NOT relrowsecurity
              UNION SELECT 'the view ' || outbox_list_unsecured_views()) AS unsecured (name)
     HAVING count(*) > 0
+    UNION ALL
+    -- A service that upgrades only logs this, so `doctor` repeats it for a week.
+    SELECT format('these alert endpoints no longer get the notices about customers'' endpoints, unless they name their types: %s',
+                  string_agg(e.name, ', ' ORDER BY e.name)),
+           'To keep them, add an endpoint with the scope * and the event types ' || array_to_string(notices.types, ', ') || '.',
+           false
+      FROM (SELECT '{surehook.endpoint.failing, surehook.endpoint.dead_letters, surehook.endpoint.disabled, surehook.endpoint.recovered}'::text[])
+           AS notices (types), surehook_migrations AS m JOIN endpoints AS e ON e.created_at < m.applied_at
+     WHERE m.component = 'outbox' AND m.name = 'm0340_named_notices' AND m.applied_at > now() - interval '7 days'
+       AND e.state <> 'removed' AND e.owner IS NULL AND e.format = 'native'
+       AND 'surehook.alert' = ANY (e.event_types) AND NOT e.event_types @> notices.types
+       AND EXISTS (SELECT FROM endpoints WHERE owner IS NOT NULL AND state <> 'removed')
+     GROUP BY notices.types
 $function$;
 
 -- Internal. The grants in an access control list, except the owner's own.
@@ -3057,6 +3076,21 @@ BEGIN
                 ELSE EXISTS (SELECT FROM jsonb_array_elements(e.scopes) AS s (scope) WHERE outbox_scope_matches_any_case(s.scope, $2)) END
        AND CASE WHEN e.scopes @> '[{"aggregate_id": "(exclusions)"}]'
                 THEN NOT outbox_is_excluded(e.excluded_scopes, $1, $2) ELSE true END;
+END $function$;
+
+-- Whether an owner has a token that is not revoked. Internal.
+CREATE OR REPLACE FUNCTION outbox_owner_has_token(owner text)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+BEGIN
+    -- A program that embeds the outbox may manage endpoints without access to the tokens.
+    IF NOT has_table_privilege('tokens', 'SELECT') THEN
+        RETURN false;
+    END IF;
+    RETURN EXISTS (SELECT FROM tokens AS t WHERE t.owner = $1 AND t.revoked_at IS NULL);
 END $function$;
 
 -- A payload as jsonb, or NULL if it is not JSON. Internal.
@@ -3469,6 +3503,28 @@ BEGIN
     END LOOP;
 END $function$;
 
+-- For each scope of an endpoint that can select a name with a slash, the text before that slash, or NULL if the scope
+-- does not spell it out. Internal.
+CREATE OR REPLACE FUNCTION outbox_scope_groups(aggregate_id text, aggregate_group text, scopes jsonb)
+ RETURNS TABLE(scope text, group_name text)
+ LANGUAGE sql
+ IMMUTABLE PARALLEL SAFE ROWS 1
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+    SELECT '*', NULL WHERE $1 IS NULL AND $2 IS NULL
+    UNION ALL
+    SELECT $1, split_part($1, '/', 1) WHERE strpos($1, '/') > 0
+    UNION ALL
+    SELECT $2 || '/*', split_part($2, '/', 1) WHERE $2 <> '(multiple)' OR $2 IS NOT NULL AND $3 IS NULL
+    UNION ALL
+    SELECT coalesce(l.glob, l.aggregate_id), CASE WHEN NOT x.has_early_wildcard THEN split_part(x.unescaped, '/', 1) END
+      FROM jsonb_to_recordset($3) AS l (glob text, aggregate_id text),
+           LATERAL (SELECT (l.glob ~ '^(\\.|[^\\/*?[{])*[*?[{]') IS TRUE,
+                           coalesce(regexp_replace(l.glob, '\\(.)', '\1', 'g'), l.aggregate_id))
+           AS x (has_early_wildcard, unescaped)
+     WHERE $2 = '(multiple)' AND (x.has_early_wildcard OR strpos(x.unescaped, '/') > 0)
+$function$;
+
 -- The key of an endpoint in endpoints_by_scope_key. Lists have the smallest key. Internal.
 CREATE OR REPLACE FUNCTION outbox_scope_key(state text, aggregate_id text, aggregate_group text, scopes jsonb)
  RETURNS text
@@ -3734,9 +3790,8 @@ $function$;
 
 -- Whether an endpoint's event types include this one. push and the ref events of the forge formats are aliases of
 -- RepositoryPushed. NAME selects surehook.relay.FORMAT.NAME, in that format only. surehook.alert also selects
--- surehook.endpoint.* events in the native format, surehook.alert.follow_up in the slack format, and
--- surehook.alert.update in the slack and pagerduty formats. No glob selects surehook.* events, and only * selects
--- RepositoryPushed.
+-- surehook.alert.follow_up in the slack format, and surehook.alert.update in the slack and pagerduty formats. No glob
+-- selects surehook.* events, and only * selects RepositoryPushed.
 CREATE OR REPLACE FUNCTION outbox_subscribes_to(event_types text[], format text, event_type text)
  RETURNS boolean
  LANGUAGE sql
@@ -3747,7 +3802,7 @@ AS $function$
                 WHEN $3 = ANY ($1) THEN true
                 WHEN $3 = 'surehook.alert.follow_up' THEN ($2 = 'slack' AND 'surehook.alert' = ANY ($1)) IS TRUE
                 WHEN $3 = 'surehook.alert.update' THEN ($2 IN ('slack', 'pagerduty') AND 'surehook.alert' = ANY ($1)) IS TRUE
-                WHEN starts_with($3, 'surehook.') THEN (starts_with($3, 'surehook.endpoint.') AND $2 = 'native' AND 'surehook.alert' = ANY ($1)) IS TRUE
+                WHEN starts_with($3, 'surehook.') THEN false
                 WHEN '*' = ANY ($1) THEN true
                 WHEN $3 <> 'RepositoryPushed' THEN array_to_string($1, '') ~ '[*?[{]' AND outbox_matches_type_glob($1, $3)
                 WHEN $2 IN ('github', 'gitea', 'gitlab') THEN $1 && '{push,tag_push,create,delete}'::text[]
@@ -3883,7 +3938,7 @@ BEGIN
         keys := keys || '{>push,>tag_push,>create,>delete}'::text[];
     ELSIF starts_with($1, 'surehook.relay.') THEN
         keys := keys || ('>' || left(split_part($1, '.', 4), 64));
-    ELSIF starts_with($1, 'surehook.endpoint.') OR $1 = 'surehook.alert.follow_up' THEN
+    ELSIF $1 = 'surehook.alert.follow_up' THEN
         keys := keys || '>surehook.alert'::text;
     END IF;
     -- Without OFFSET, the planner could read all endpoints through an index of their scopes.
@@ -5728,8 +5783,8 @@ CREATE TABLE status_origins (
     parent_run_id bigint,
     -- Why its success neither fails nor passes a build: neutral or allowed_failure. NULL: it is a plain result.
     caveat text,
-    -- For a pipeline that waits for a manual job, the names of the jobs that follow it. NULL: none.
-    blocked_jobs text[],
+    -- For a pipeline, a JSON array of the jobs that must succeed and have not started. NULL: none.
+    unstarted_jobs text,
     CONSTRAINT status_origins_pkey PRIMARY KEY (status_id),
     CONSTRAINT status_origins_status_id_fkey FOREIGN KEY (status_id)
         REFERENCES commit_statuses(status_id) ON DELETE CASCADE
@@ -6226,9 +6281,11 @@ END $function$;
 --  17. crates/surehook-store/migrations/m0300_current_tags.sql
 --  18. crates/surehook-store/migrations/m0301_request_ids.sql
 --  19. crates/surehook-store/migrations/m0310_run_verdicts.sql
---  20. crates/surehook-store/migrations/m0311_blocked_jobs.sql
+--  20. crates/surehook-store/migrations/m0311_unstarted_jobs.sql
 --  21. crates/surehook-store/migrations/m0320_deployment_ledgers.sql
 --  22. crates/surehook-store/migrations/m0322_required_status_guard.sql
+--  23. crates/surehook-store/migrations/m0331_owned_scopes.sql
+--  24. crates/surehook-store/migrations/m0332_owner_changes.sql
 
 -- Internal. The first request for each push that had passed. A context that first reports afterwards is the
 -- deployment's own, and no part of the build.
