@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use surehook_core::model::builds::sample::{
     LATEST_COMMITS_MAX, LISTED_COMMITS_MAX, RepositorySample, SampleFindings, probed_depths, teaching_depths,
 };
-use surehook_core::model::builds::{ContextGlob, UpdateClass, UsualBuilds};
+use surehook_core::model::builds::{ContextGlob, UsualBuilds};
 
 use crate::history::Event;
 
@@ -17,7 +17,7 @@ pub(crate) fn false_findings(repositories: &[Vec<Event>]) -> Vec<String> {
 }
 
 fn sample(events: &[Event], glob: &ContextGlob) -> Option<RepositorySample> {
-    let pushes = events.iter().filter(|event| matches!(event.update.class, UpdateClass::DefaultBranch(_)));
+    let pushes = events.iter().filter(|event| event.is_on_default_branch());
     let lines = Vec::from_iter(pushes.flat_map(|event| &event.lines).rev().take(LISTED_COMMITS_MAX));
     let mut chain = Vec::from_iter(lines.iter().map(|line| line.sampled_head()));
     chain.first_mut()?.due_at = Some(Timestamp::UNIX_EPOCH);

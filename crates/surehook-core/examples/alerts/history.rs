@@ -11,12 +11,12 @@ use surehook_core::model::builds::sample::SampledHead;
 use surehook_core::model::builds::status::{CommitStatus, StatusOrigin, StatusState};
 use surehook_core::model::builds::{
     BuildTarget, CiFile, ExpectationState, QueueEntry, Report, SharedPush, Sighting, SightingKind, SkipRequest, Update,
-    UpdateKind, is_only_documentation, short_ref_name,
+    UpdateClass, UpdateKind, is_only_documentation, short_ref_name,
 };
 use surehook_core::model::pushes::payload::{Commit, Person, PushEvent, Repository};
 use uuid::Uuid;
 
-const POLL_EVERY_S: i64 = 60;
+pub(crate) const POLL_EVERY_S: i64 = 60;
 /// The first pushes of a repository only teach, as its existing heads would.
 const TEACHING_PUSHES: u32 = 8;
 const WORKFLOWS_DIRECTORY: &str = ".github/workflows/";
@@ -186,6 +186,10 @@ impl Line {
 impl Event {
     pub(crate) fn head(&self) -> &Line {
         self.lines.last().expect("an event has a line")
+    }
+
+    pub(crate) fn is_on_default_branch(&self) -> bool {
+        matches!(self.update.class, UpdateClass::DefaultBranch(_))
     }
 
     pub(crate) fn keys(&self, built_head: Option<&str>) -> EventKeys {

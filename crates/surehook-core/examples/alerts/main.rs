@@ -1,15 +1,18 @@
-//! `benches/run alerts`: replays the histories on standard input through the rules about builds, and counts false alerts
-//! and silent losses. `benches/histories/README.md` describes the data and the method.
+//! `benches/run alerts`: replays the histories on standard input through the rules about builds, and counts false alerts,
+//! silent losses and held deployments. `benches/histories/README.md` describes the data and the method.
 
+mod endpoint;
 mod faults;
 mod first_check;
+mod gate;
 mod history;
 mod replay;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use self::faults::{Fault, lines_of};
+use self::gate::{Deployments, Operator};
 use self::history::Event;
 use self::replay::{Learning, Mistakes};
 
@@ -39,6 +42,7 @@ fn measure(repositories: &[Vec<Event>]) -> Result<(), String> {
     }
     println!("{updates} updates of {} repositories.\n", repositories.len());
 
+    print_deployments(repositories);
     print_false_alerts(repositories, updates);
     print_silent_losses(repositories);
     print_stopped_workflows(repositories);
@@ -46,6 +50,36 @@ fn measure(repositories: &[Vec<Event>]) -> Result<(), String> {
     let named = first_check::false_findings(repositories);
     println!("\nA first check falsely names {} of {} default branches: {named:?}", named.len(), repositories.len());
     Ok(())
+}
+
+fn print_deployments(repositories: &[Vec<Event>]) {
+    println!("| Deploy hook | Fully built heads that are held | Causes | In repositories | Only delayed | Causes |");
+    println!("|---|---|---|---|---|---|");
+    let healthy = Fault::default();
+    for (name, operator) in [("Nobody acts", Operator::Absent), ("Each alert is dismissed", Operator::Dismissing)] {
+        let each: Vec<Deployments> = repositories.iter().map(|events| gate::run(events, operator, &healthy)).collect();
+        let heads = each.iter().map(|deployments| deployments.fully_built).sum();
+        let held = totals(each.iter().flat_map(|deployments| &deployments.held));
+        let delayed = totals(each.iter().flat_map(|deployments| &deployments.delayed));
+        println!(
+            "| {name} | {} | {} | {} | {} | {} |",
+            exact_share(held.values().sum(), heads),
+            causes(&held),
+            each.iter().filter(|deployments| !deployments.held.is_empty()).count(),
+            exact_share(delayed.values().sum(), heads),
+            causes(&delayed)
+        );
+    }
+
+    let single = Fault::single_losses(repositories);
+    let each: Vec<Deployments> =
+        repositories.iter().map(|events| gate::run(events, Operator::Absent, &single)).collect();
+    println!(
+        "\nWith single losses, {} deployments bring a push whose build was lost. In {} of them, one of its workflows has \
+         not run since.\n",
+        each.iter().map(|deployments| deployments.with_lost_build).sum::<usize>(),
+        each.iter().map(|deployments| deployments.with_lost_workflow).sum::<usize>()
+    );
 }
 
 fn print_false_alerts(repositories: &[Vec<Event>], updates: usize) {
@@ -61,10 +95,10 @@ fn print_false_alerts(repositories: &[Vec<Event>], updates: usize) {
     println!("|---|---|---|---|---|---|---|");
     for (name, learning, fault) in rows {
         let each = Vec::from_iter(repositories.iter().map(|events| replay::run(events, learning, fault)));
-        let false_alerts: usize = each.iter().flat_map(|mistakes| mistakes.false_alerts.values()).sum();
-        let rate = 1000.0 * false_alerts as f64 / updates as f64;
+        let false_alerts = totals(each.iter().flat_map(|mistakes| &mistakes.false_alerts));
+        let rate = 1000.0 * false_alerts.values().sum::<usize>() as f64 / updates as f64;
         let pages = yearly_pages(repositories, &each);
-        println!("| {name} | {rate:.1} | {pages} | {} | {} |", causes(&each), held_back(&each));
+        println!("| {name} | {rate:.1} | {pages} | {} | {} |", causes(&false_alerts), held_back(&each));
     }
 }
 
@@ -84,13 +118,21 @@ fn yearly_pages(repositories: &[Vec<Event>], each: &[Mistakes]) -> String {
 fn held_back(each: &[Mistakes]) -> String {
     let built: usize = each.iter().map(|mistakes| mistakes.fully_built).sum();
     let held: usize = each.iter().map(|mistakes| mistakes.held_back).sum();
-    format!("{:.2}% ({held} of {built})", 100.0 * held as f64 / built.max(1) as f64)
+    exact_share(held, built)
 }
 
-fn causes(each: &[Mistakes]) -> String {
-    let causes = BTreeSet::from_iter(each.iter().flat_map(|mistakes| mistakes.false_alerts.keys()));
-    let total = |cause: &String| each.iter().filter_map(|mistakes| mistakes.false_alerts.get(cause)).sum::<usize>();
-    Vec::from_iter(causes.into_iter().map(|cause| format!("`{cause}` {}", total(cause)))).join(", ")
+/// Adds up the counts of each cause.
+fn totals<'a>(counts: impl Iterator<Item = (&'a String, &'a usize)>) -> BTreeMap<&'a str, usize> {
+    let mut totals = BTreeMap::new();
+    for (cause, count) in counts {
+        *totals.entry(cause.as_str()).or_default() += count;
+    }
+    totals
+}
+
+fn causes(totals: &BTreeMap<&str, usize>) -> String {
+    let causes: Vec<String> = totals.iter().map(|(cause, count)| format!("`{cause}` {count}")).collect();
+    causes.join(", ")
 }
 
 fn print_silent_losses(repositories: &[Vec<Event>]) {
@@ -144,4 +186,8 @@ fn print_stopped_workflows(repositories: &[Vec<Event>]) {
 
 fn share(part: usize, whole: usize) -> String {
     if whole == 0 { "-".into() } else { format!("{:.1}%", 100.0 * part as f64 / whole as f64) }
+}
+
+fn exact_share(part: usize, whole: usize) -> String {
+    format!("{:.2}% ({part} of {whole})", 100.0 * part as f64 / whole.max(1) as f64)
 }
