@@ -175,20 +175,20 @@ async fn a_failed_push_holds_the_next_one_if_one_poll_finds_both() {
     // The failure of a branch that was merged owes nothing.
     let merged = site.mock.commit(APP, "main");
     site.mock.add_run(APP, &merged, Run { branch: "topic", ..API }, RunOutcome::Failed);
-    let commit = push(&site).await;
-    site.mock.add_run(APP, &commit, CI, RunOutcome::Passed);
-    assert_eq!(sent_after_read(&mut stage).await, [commit]);
+    let first = push(&site).await;
+    site.mock.add_run(APP, &first, CI, RunOutcome::Passed);
+    assert_eq!(sent_after_read(&mut stage).await, [first.as_str()]);
 
     let broken = site.mock.commit(APP, "main");
     let failed_run = site.mock.add_run(APP, &broken, API, RunOutcome::Failed);
     let commit = push(&site).await;
     site.mock.add_run(APP, &commit, CI, RunOutcome::Passed);
-    assert_eq!(sent_after_read(&mut stage).await, NOTHING);
+    assert_eq!(sent_after_read(&mut stage).await, [first.as_str()]);
     let shown = stage.shown(&commit).await;
     assert!(shown.contains(&format!("has failed on the earlier commit {broken:.7}")), "{shown}");
 
     site.mock.rerun(APP, failed_run, RunOutcome::Passed);
-    assert_eq!(sent_after_read(&mut stage).await, [commit]);
+    assert_eq!(sent_after_read(&mut stage).await, [first, commit]);
 }
 
 #[tokio::test]

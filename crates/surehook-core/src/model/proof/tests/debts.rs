@@ -228,7 +228,7 @@ fn a_job_that_only_follows_the_deployment_or_a_failure_is_not_owed() {
         ("CI>test=ok; CI>+smoke=ok", 10, SENT),
         ("CI>test=failed; CI>+smoke=ok", 20, SENT),
     ] {
-        let mut branch = Branch::new(&["CI>test=failed; CI>smoke=skipped; CI>=failed", "CI>test=ok; CI>=running"]);
+        let mut branch = Branch::new(&["CI>test=failed; CI>smoke=skipped; CI>=failed", "CI>test=ok; CI>=ok"]);
         let reports = statuses(history, "old", 0);
         let deployed = [request(last_status_id)];
         branch.ledger.note_history(&CheckResult::of_history(
