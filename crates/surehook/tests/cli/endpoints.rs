@@ -137,7 +137,8 @@ async fn secrets_come_from_files_and_the_environment_too() {
     assert!(world.fails(&["endpoint", "set", "two", "--end-rotation"]).0.contains("no second secret"));
     // Replacing the secret also ends a rotation.
     world.text(&["endpoint", "set", "two", "--secret-next-file", file]);
-    world.text(&["endpoint", "set", "two", "--secret", "the only one"]);
+    let replaced = world.run(&["endpoint", "set", "two", "--secret", "the only one"]);
+    assert!(replaced.status.success() && String::from_utf8_lossy(&replaced.stderr).contains("no longer signs"));
     assert!(world.fails(&["endpoint", "set", "two", "--end-rotation"]).0.contains("no second secret"));
     std::fs::write(directory.join("bad"), "two\nlines\n").unwrap();
     let bad = directory.join("bad");
