@@ -248,7 +248,7 @@ async fn scopes_of_two_owners_that_overlap_cause_a_warning_for_either() {
         }
     }
     let report = json!(surehook_app::alerts::doctor::check(&app.test.app).await).to_string();
-    assert!(report.contains("endpoint hook of acme overlaps news/* of globex"), "{report}");
+    assert!(report.contains("endpoint other of globex overlaps news/* of acme"), "{report}");
 }
 
 #[tokio::test]
