@@ -194,7 +194,7 @@ async fn beside_customers_or_their_events_a_glob_that_matches_a_repository_must_
 
         for glob in ["team/*", "t*", "*"] {
             let error = site.try_add("ci", &site.receiver.url("/"), json!({ "repository": glob })).await.unwrap_err();
-            assert!(error.contains("--event-type push for pushes"), "{evidence} {glob}: {error}");
+            assert!(error.contains("--event-type 'push' for pushes"), "{evidence} {glob}: {error}");
         }
         site.try_set("earlier", json!({ "repository": "*" })).await.unwrap_err();
 
