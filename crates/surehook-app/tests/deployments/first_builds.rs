@@ -132,3 +132,22 @@ async fn a_required_status_holds_also_outside_the_glob_and_against_the_previous_
     stage.set(json!({ "require_status": [] })).await;
     assert_eq!(test.sql.query_one(clear, &[]).await.unwrap().get::<_, &str>(0), "cleared");
 }
+
+#[tokio::test]
+async fn the_fourth_build_does_not_wait_for_a_bot_that_is_green() {
+    let test = TestApp::new().await;
+    let (mut stage, work) = hosted(&test, "if-passed", json!({})).await;
+    stage.assumes_history = false;
+    let _worker = test.start_worker();
+
+    let mut commit = String::new();
+    for _ in 0..4 {
+        pass_deadline(&test).await;
+        stage.sent().await;
+        commit = stage.push(&work, "file").await;
+        stage.report(&commit, "Review", "success").await;
+        stage.report(&commit, "ci/test", "success").await;
+        stage.sent().await;
+    }
+    assert!(stage.sent().await.contains(&commit), "{}", stage.shown(&commit).await);
+}

@@ -11,6 +11,7 @@ mod simulation;
 mod table;
 mod tags;
 mod traps;
+mod verdicts;
 mod views;
 
 use std::time::Duration;
