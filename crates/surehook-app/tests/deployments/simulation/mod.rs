@@ -1,28 +1,45 @@
-//! Seeded stories of a new repository with path filters, stages, matrices, cancellations, reruns and force pushes.
+//! Seeded stories of a repository on GitHub, with workflows, path filters, stages, matrices, allowed failures,
+//! cancellations, reruns and force pushes.
 //!
 //! The oracle is `world`, which has hidden the bugs, and the requests that the hook gets:
 //!
-//! - No commit is sent with a bug that a job has reported or was started to find, or that its own build will find.
-//! - Once the CI server is idle, a clean head on which every job has succeeded has been sent.
+//! - No commit is sent with a bug that a run has reported or was started to find, or that its own build will find.
+//! - Once the CI is idle, a clean head on which every check has succeeded has been sent.
 //!
-//! `SUREHOOK_SEEDS` selects other seeds, such as `0..100` or `17`.
+//! No time is waited for: the forge's clock moves forward, and the stored times move back. `SUREHOOK_SEEDS` selects other
+//! seeds, such as `0..100` or `17`.
 
+mod github;
+mod workflows;
 mod world;
 
-use serde_json::json;
-use surehook_test_app::TestApp;
-use surehook_testkit::git::Checkout;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use surehook_app::builds::read_forges;
+use surehook_test_app::ForgeSite;
+use surehook_testkit::forge::Dialect;
 use surehook_testkit::rng::selected_seeds;
 
+use self::github::{APP, Github};
+use self::workflows::Setup;
 use self::world::{Change, World};
-use super::{Stage, hosted};
+use super::{IS_SETTLED, Stage};
+use crate::forges::new_site;
 
-const DEFAULT_SEEDS: &[u64] = &[0, 1];
-const ROUNDS: usize = 3;
-const PUSHES_PER_ROUND: usize = 3;
-const TICK_S: u32 = 60;
+/// One of each [`Setup`].
+const DEFAULT_SEEDS: &[u64] = &[8, 6, 1];
+const EARLIER_BUILDS: usize = 3;
+const PUSHES: usize = 4;
+const TICK: Duration = Duration::from_mins(1);
 /// Longer than the endpoint's start deadline.
-const QUIET_S: u32 = 600;
+const QUIET: Duration = Duration::from_mins(10);
+
+/// What a webhook about a status or a run does.
+const REQUEST_READ: &str = "
+    INSERT INTO status_reads (repository_id, sha, requested_at) SELECT repository_id, $1, clock_timestamp() FROM repositories
+        ON CONFLICT (repository_id, sha) DO UPDATE SET requested_at = excluded.requested_at, changed_at = excluded.changed_at";
 
 /// Clears every commit whose own build has passed, as release 0.12.0 does.
 const IGNORE_HOLDS: &str = "
@@ -32,21 +49,29 @@ const IGNORE_HOLDS: &str = "
 
 struct Story<'a> {
     world: World,
+    github: Github<'a>,
+    site: &'a ForgeSite,
     stage: Stage<'a>,
-    work: Checkout<'a>,
-    /// By their numbers in the world.
-    commits: Vec<String>,
+    /// The time that has passed in the world, and not yet in the database.
+    clock_lag: Duration,
+    /// The commits with news that surehook has not got.
+    unread: BTreeSet<usize>,
     /// The commits that the hook has got, which have all been judged.
     sent: Vec<String>,
     log: Vec<String>,
+}
+
+#[derive(Debug)]
+enum Violation {
+    BugSent { commit: usize, bug: String },
+    CleanHeadHeld { shown: String },
 }
 
 #[tokio::test]
 async fn no_known_bug_is_sent_and_every_clean_head_is() {
     let mut failed_seeds = Vec::new();
     for seed in selected_seeds(DEFAULT_SEEDS) {
-        if let Err(story) = Box::pin(play(&TestApp::new().await, seed)).await {
-            println!("{story}\n");
+        if Box::pin(play(&new_site(Dialect::Github).await, seed)).await.is_err() {
             failed_seeds.push(seed);
         }
     }
@@ -56,119 +81,184 @@ async fn no_known_bug_is_sent_and_every_clean_head_is() {
 #[tokio::test]
 async fn the_oracle_objects_to_a_gate_that_needs_only_a_passed_build() {
     for seed in selected_seeds(DEFAULT_SEEDS) {
-        let test = TestApp::new().await;
-        test.execute(IGNORE_HOLDS).await;
-        if let Err(story) = Box::pin(play(&test, seed)).await {
-            assert!(story.contains("was sent with"), "{story}");
-            println!("{story}");
+        let site = new_site(Dialect::Github).await;
+        site.test.execute(IGNORE_HOLDS).await;
+        if let Err(violation) = Box::pin(play(&site, seed)).await {
+            assert!(matches!(violation, Violation::BugSent { .. }), "{violation}");
             return;
         }
     }
     panic!("these seeds deploy no bug, even without the holds");
 }
 
-/// The error has the story up to its violation.
-async fn play(test: &TestApp, seed: u64) -> Result<(), String> {
-    let (mut stage, work) = hosted(test, "if-passed", json!({})).await;
-    stage.assumes_history = false;
-    let _worker = test.start_worker();
+/// Prints the story up to a violation.
+async fn play(site: &ForgeSite, seed: u64) -> Result<(), Violation> {
+    let mut world = World::new(seed);
+    let mut github = Github::new(&site.mock, &world.workflows);
+    if world.setup != Setup::NewRepository {
+        build_earlier_commits(&mut world, &mut github);
+    }
 
-    let world = World::new(seed);
-    let log = vec![world.describe()];
-    let mut story = Story { world, stage, work, commits: Vec::new(), sent: Vec::new(), log };
+    site.connect(json!({})).await;
+    site.test.execute(include_str!("pass_time.sql")).await;
+    let glob = if world.setup == Setup::SelectedTests { "test*" } else { "*" };
+    let mut stage = Stage::new(&site.test, "if-passed", json!({ "expect_status": glob, "branches": ["main"] })).await;
+    stage.assumes_history = false;
+    let _worker = site.test.start_worker();
+
+    let mut story = Story {
+        world,
+        github,
+        site,
+        stage,
+        clock_lag: Duration::ZERO,
+        unread: BTreeSet::new(),
+        sent: Vec::new(),
+        log: Vec::new(),
+    };
     let outcome = story.play().await;
-    outcome.map_err(|violation| format!("{}\nseed {seed}: {violation}", story.log.join("\n")))
+    if let Err(violation) = &outcome {
+        println!("{}\nseed {seed}, {:?}: {violation}\n", story.log.join("\n"), story.world.setup);
+    }
+    outcome
+}
+
+/// They pass before surehook follows the repository.
+fn build_earlier_commits(world: &mut World, github: &mut Github<'_>) {
+    for _ in 0..EARLIER_BUILDS {
+        github.push(&world.push_repair());
+        while !world.is_idle() {
+            for event in world.tick() {
+                github.show(&event, &world.workflows[event.workflow]);
+            }
+            github.pass_time(TICK);
+        }
+    }
 }
 
 impl Story<'_> {
-    async fn play(&mut self) -> Result<(), String> {
-        for _ in 0..ROUNDS {
-            for _ in 0..PUSHES_PER_ROUND {
-                let change = self.world.push_change();
-                self.push(change).await;
+    async fn play(&mut self) -> Result<(), Violation> {
+        for _ in 0..PUSHES {
+            let change = self.world.push_change();
+            self.push(&change).await?;
+            while self.world.one_in(2) {
+                self.world.intervene();
                 self.tick().await?;
-                while self.world.one_in(2) {
-                    self.world.intervene();
-                    self.tick().await?;
-                }
             }
-            self.rest().await?;
+            if self.world.one_in(3) {
+                self.rest().await?;
+            }
         }
 
+        // The repair must not cancel the last runs, whose head may be sent or held wrongly.
+        self.rest().await?;
         let change = self.world.push_repair();
-        self.push(change).await;
+        self.push(&change).await?;
         self.rest().await?;
         assert!(self.world.must_send_head(), "the repair has passed");
         Ok(())
     }
 
-    async fn push(&mut self, Change { parent, directories }: Change) {
-        let number = self.commits.len();
-        self.log.push(format!("push {number} on {parent:?} changes {directories:?}"));
-        if let Some(parent) = parent.filter(|parent| parent + 1 != number) {
-            self.work.ok(["reset", "--quiet", "--hard", &self.commits[parent]]).await;
-        }
+    async fn push(&mut self, change: &Change) -> Result<(), Violation> {
+        let number = self.github.commits.len();
+        self.log.push(format!("push {number} on {:?} changes {:?}", change.parent, change.directories));
+        self.github.push(change);
+        self.unread.insert(number);
 
-        let mut commit = String::new();
-        for directory in directories {
-            commit = self.work.commit(&format!("{directory}/file"), &number.to_string()).await;
-        }
-        self.commits.push(commit);
-        self.stage.test.push(&self.work, "+HEAD:refs/heads/main").await;
+        self.catch_up_clock().await;
+        self.site.fetch(APP).await;
+        self.stage.decide_until(IS_SETTLED).await;
+        self.stage.check.try_once().await.unwrap();
+        self.tick().await
     }
 
-    async fn tick(&mut self) -> Result<(), String> {
-        self.pass_time(TICK_S).await;
-        let insert = "INSERT INTO commit_statuses (repository_id, sha, context, state, description, creator)
-                      SELECT repository_id, $1, $2, $3, nullif($4, ''), 'ci' FROM repositories";
-        for posted in self.world.tick() {
-            self.log.push(format!("  {} is {} on {}", posted.context, posted.state, posted.commit));
-            let commit = &self.commits[posted.commit];
-            let inserted = self
-                .stage
-                .test
-                .sql
-                .execute(insert, &[commit, &posted.context, &posted.state, &posted.description])
-                .await;
-            inserted.unwrap();
-        }
-        self.judge_requests().await
-    }
-
-    /// Lets the CI server finish, and every wait for a further check end.
-    async fn rest(&mut self) -> Result<(), String> {
+    /// Lets the CI finish, and every wait for a further check end.
+    async fn rest(&mut self) -> Result<(), Violation> {
         while !self.world.is_idle() {
             self.tick().await?;
         }
-        self.pass_time(QUIET_S).await;
-        self.judge_requests().await?;
-
-        let head = self.commits.last().unwrap();
-        if self.world.must_send_head() && self.sent.last() != Some(head) {
-            return Err(format!("the clean head is not sent, but {}", self.stage.shown(head).await));
-        }
-        Ok(())
-    }
-
-    /// Every commit is new, so its statuses count for its push whatever their times are.
-    async fn pass_time(&mut self, seconds: u32) {
-        self.log.push(format!("{seconds} s later"));
-        let age = format!(
-            "UPDATE commit_statuses SET created_at = created_at - interval '{seconds} seconds';
-             UPDATE deployments SET revision = revision + 1, due_at = now(), decided_at = NULL WHERE due_at IS NOT NULL"
-        );
-        self.stage.test.execute(&age).await;
-    }
-
-    async fn judge_requests(&mut self) -> Result<(), String> {
-        for commit in self.stage.sent().await.split_off(self.sent.len()) {
-            let number = self.commits.iter().position(|known| *known == commit).unwrap();
-            self.log.push(format!("the hook gets {number}"));
-            if let Some(bug) = self.world.objection(number) {
-                return Err(format!("commit {number} was sent with {bug}"));
+        // A decision after the deadline can ask for another read of the forge.
+        for span in [QUIET, TICK] {
+            if self.sent.last() != self.github.commits.last() {
+                self.pass_time(span);
+                self.decide().await?;
             }
-            self.sent.push(commit);
+        }
+
+        let head = self.github.commits.last().unwrap();
+        if self.world.must_send_head() && self.sent.last() != Some(head) {
+            return Err(Violation::CleanHeadHeld { shown: self.stage.shown(head).await });
         }
         Ok(())
+    }
+
+    /// Decisions take most of a story's time. So surehook gets the news only when a run ends, unless the head has a bug
+    /// that any news could let through.
+    async fn tick(&mut self) -> Result<(), Violation> {
+        self.pass_time(TICK);
+        let mut has_run_ended = false;
+        for event in self.world.tick() {
+            let workflow = &self.world.workflows[event.workflow];
+            let job = event.job.as_deref().unwrap_or("the run");
+            self.log.push(format!("  on {}, {} / {job}: {}", event.commit, workflow.name, event.state));
+            self.github.show(&event, workflow);
+            self.unread.insert(event.commit);
+            has_run_ended |= event.job.is_none() && event.state != "pending";
+        }
+
+        let is_head_broken = self.world.objection(self.github.commits.len() - 1).is_some();
+        if has_run_ended || (is_head_broken && !self.unread.is_empty()) {
+            self.decide().await?;
+        }
+        Ok(())
+    }
+
+    /// Lets surehook read the commits that have news, and decide.
+    async fn decide(&mut self) -> Result<(), Violation> {
+        let test = &self.site.test;
+        self.catch_up_clock().await;
+        for commit in std::mem::take(&mut self.unread) {
+            test.sql.execute(REQUEST_READ, &[&self.github.commits[commit]]).await.unwrap();
+        }
+
+        read_forges(&test.database, test.storage.storage_id).await.unwrap();
+        self.stage.check.try_once().await.unwrap();
+        self.stage.decide_until(IS_SETTLED).await;
+        self.judge_requests()
+    }
+
+    fn pass_time(&mut self, span: Duration) {
+        self.log.push(format!("{span:?} later"));
+        self.github.pass_time(span);
+        self.clock_lag += span;
+    }
+
+    async fn catch_up_clock(&mut self) {
+        let lag = std::mem::take(&mut self.clock_lag);
+        if !lag.is_zero() {
+            self.site.test.execute(&format!("SELECT pass_time('{} seconds')", lag.as_secs())).await;
+        }
+    }
+
+    fn judge_requests(&mut self) -> Result<(), Violation> {
+        for request in &self.stage.hook.requests()[self.sent.len()..] {
+            let body: Value = serde_json::from_str(request.text()).unwrap();
+            let commit = self.github.commits.iter().position(|known| body["after"] == **known).unwrap();
+            self.log.push(format!("the hook gets {commit}"));
+            if let Some(bug) = self.world.objection(commit) {
+                return Err(Violation::BugSent { commit, bug });
+            }
+            self.sent.push(self.github.commits[commit].clone());
+        }
+        Ok(())
+    }
+}
+
+impl std::fmt::Display for Violation {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::BugSent { commit, bug } => write!(formatter, "commit {commit} was sent with {bug}"),
+            Self::CleanHeadHeld { shown } => write!(formatter, "the clean head is not sent, but {shown}"),
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! A generated repository and its CI server. It knows which commits contain which bugs, and nothing of surehook.
+//! A generated repository and its CI. It knows which commits contain which bugs, and nothing of surehook.
 //!
 //! Time passes in ticks. A bug is hidden in one directory, and one job finds it if that job runs.
 
@@ -6,16 +6,17 @@ use std::collections::BTreeSet;
 
 use surehook_testkit::rng::SeededRng;
 
-const DIRECTORIES: [&str; 3] = ["api", "web", "jobs"];
-/// No list of bots has it.
-const BOT: &str = "Review";
+use super::workflows::{DIRECTORIES, Job, Setup, Workflow};
 
-/// A status that the CI server or the bot posts.
-pub(super) struct Posted {
+const FAILURE_HANDLER: &str = "notify";
+
+/// What the CI reports about one run. States have GitHub's names.
+pub(super) struct Event {
     pub(super) commit: usize,
-    pub(super) context: String,
+    pub(super) workflow: usize,
+    /// `None` for the run itself, which is `pending` at the start of each attempt.
+    pub(super) job: Option<String>,
     pub(super) state: &'static str,
-    pub(super) description: &'static str,
 }
 
 /// What a developer is about to push.
@@ -25,24 +26,12 @@ pub(super) struct Change {
     pub(super) directories: BTreeSet<&'static str>,
 }
 
-#[derive(Debug)]
-struct Workflow {
-    /// Its path filter.
-    directory: Option<&'static str>,
-    /// The contexts of each stage. Several are a matrix.
-    stages: Vec<Vec<String>>,
-    /// The ticks between two stages, in which no status is pending.
-    pause: u64,
-    /// A new run cancels the earlier ones.
-    cancels_in_progress: bool,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Bug {
     introduced_by: usize,
     directory: &'static str,
-    /// The context of the job that finds it.
-    finder: String,
+    /// The workflow and the job that find it.
+    finder: (&'static str, String),
 }
 
 struct Commit {
@@ -54,57 +43,51 @@ struct Commit {
 struct Run {
     commit: usize,
     workflow: usize,
+    /// The directories that its filters see as changed.
+    changed: BTreeSet<&'static str>,
     stage: usize,
     phase: Phase,
 }
 
+/// A number is that of the ticks that remain.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// For this many ticks, before its stage starts.
-    Waiting(u64),
+    /// Nothing shows the run yet.
+    Queued(u64),
     Running(u64),
+    BetweenStages(u64),
     Succeeded,
     Failed,
 }
 
 pub(super) struct World {
+    pub(super) setup: Setup,
+    pub(super) workflows: Vec<Workflow>,
     rng: SeededRng,
-    workflows: Vec<Workflow>,
     /// In the order of their pushes. The last is the head.
     commits: Vec<Commit>,
     runs: Vec<Run>,
-    /// The bugs whose jobs have started on a commit that contains them.
+    /// The bugs that a run was started to find.
     sought: BTreeSet<Bug>,
-    posted: Vec<Posted>,
-    /// No job fails without a bug, and nobody cancels a run.
+    events: Vec<Event>,
+    /// No required job fails without a bug.
     is_calm: bool,
 }
 
 impl World {
     pub(super) fn new(seed: u64) -> Self {
         let mut rng = SeededRng::new(seed);
-        let mut filters = Vec::from(DIRECTORIES.map(Some));
-        if rng.one_in(2) {
-            filters.push(None);
-        }
-        let workflows = filters.into_iter().map(|directory| Workflow::generate(directory, &mut rng)).collect();
+        let setup = Setup::of(seed);
         Self {
+            setup,
+            workflows: setup.workflows(&mut rng),
             rng,
-            workflows,
             commits: Vec::new(),
             runs: Vec::new(),
             sought: BTreeSet::new(),
-            posted: Vec::new(),
+            events: Vec::new(),
             is_calm: false,
         }
-    }
-
-    pub(super) fn describe(&self) -> String {
-        format!("{:?}", self.workflows)
-    }
-
-    pub(super) fn head(&self) -> Option<usize> {
-        self.commits.len().checked_sub(1)
     }
 
     pub(super) fn one_in(&mut self, sides: u64) -> bool {
@@ -113,6 +96,7 @@ impl World {
 
     /// Pushes a change of one directory, which may fix its bugs or add one. It sometimes replaces the head.
     pub(super) fn push_change(&mut self) -> Change {
+        self.is_calm = false;
         let mut parent = self.head();
         if let Some(earlier) = parent.and_then(|head| self.commits[head].parent)
             && self.rng.one_in(8)
@@ -122,73 +106,105 @@ impl World {
 
         let directory = *self.rng.pick(&DIRECTORIES);
         let mut bugs = parent.map(|parent| self.commits[parent].bugs.clone()).unwrap_or_default();
-        if self.rng.one_in(3) {
-            let covering =
-                self.workflows.iter().filter(|workflow| workflow.directory.is_none_or(|own| own == directory));
-            let jobs = Vec::from_iter(covering.flat_map(|workflow| workflow.stages.concat()));
-            bugs.insert(Bug { introduced_by: self.commits.len(), directory, finder: self.rng.pick(&jobs).clone() });
+        // The hold for one bug would hide the lack of one for another.
+        if bugs.is_empty() && self.rng.one_in(2) {
+            let finders = self.finders_in(directory);
+            bugs.insert(Bug { introduced_by: self.commits.len(), directory, finder: self.rng.pick(&finders).clone() });
         } else {
             bugs.retain(|bug| bug.directory != directory);
         }
         self.push(Commit { parent, directories: BTreeSet::from([directory]), bugs })
     }
 
-    /// Pushes a commit that fixes every bug, and on which every job then succeeds.
+    /// Pushes a commit without bugs that changes every directory, and on which every run then succeeds.
     pub(super) fn push_repair(&mut self) -> Change {
         self.is_calm = true;
         self.push(Commit { parent: self.head(), directories: DIRECTORIES.into(), bugs: BTreeSet::new() })
     }
 
-    /// Somebody may cancel a run, or start one again that has not succeeded.
+    /// Somebody may cancel a run, or repeat one that has not succeeded: all of it, or from the stage where it ended.
     pub(super) fn intervene(&mut self) {
-        if self.runs.is_empty() {
-            return;
-        }
-        let latest = Vec::from_iter((0..self.runs.len()).rev().take(6));
+        let latest: Vec<usize> = (0..self.runs.len()).rev().take(4).collect();
         let index = *self.rng.pick(&latest);
         match self.runs[index].phase {
-            Phase::Failed => self.start_stage(index),
-            Phase::Running(_) if self.rng.one_in(3) => self.cancel(index),
+            Phase::Failed => {
+                if self.workflow_of(index).is_of_actions && self.rng.one_in(2) {
+                    self.runs[index].stage = 0;
+                }
+                self.start_attempt(index);
+            }
+            Phase::Running(_) if self.rng.one_in(2) => self.cancel(index),
             _ => {}
         }
     }
 
-    /// Lets one tick pass, and returns the statuses that were posted since the last one.
-    pub(super) fn tick(&mut self) -> Vec<Posted> {
+    /// Lets one tick pass, and returns what has happened since the last one.
+    pub(super) fn tick(&mut self) -> Vec<Event> {
         for index in 0..self.runs.len() {
             match self.runs[index].phase {
-                Phase::Waiting(0) => self.start_stage(index),
+                Phase::Queued(0) => self.start_attempt(index),
                 Phase::Running(0) => self.end_stage(index),
-                Phase::Waiting(ticks) => self.runs[index].phase = Phase::Waiting(ticks - 1),
+                Phase::BetweenStages(0) => self.start_stage(index),
+                Phase::Queued(ticks) => self.runs[index].phase = Phase::Queued(ticks - 1),
                 Phase::Running(ticks) => self.runs[index].phase = Phase::Running(ticks - 1),
+                Phase::BetweenStages(ticks) => self.runs[index].phase = Phase::BetweenStages(ticks - 1),
                 Phase::Succeeded | Phase::Failed => {}
             }
         }
-        std::mem::take(&mut self.posted)
+        std::mem::take(&mut self.events)
     }
 
     pub(super) fn is_idle(&self) -> bool {
         self.runs.iter().all(|run| matches!(run.phase, Phase::Succeeded | Phase::Failed))
     }
 
-    /// Why this commit must not be sent now: it has a bug that a job was started to find, or that its own build will find.
+    /// Why this commit must not be sent now: it has a bug that a run was started to find, or that its own will find.
     pub(super) fn objection(&self, commit: usize) -> Option<String> {
         let own_runs = self.runs.iter().filter(|run| run.commit == commit);
-        let own_jobs = BTreeSet::from_iter(own_runs.flat_map(|run| self.workflows[run.workflow].stages.concat()));
+        let own_bugs: Vec<Bug> = own_runs.flat_map(|run| self.bugs_within_reach(run)).collect();
         let mut bugs = self.commits[commit].bugs.iter();
-        bugs.find(|bug| self.sought.contains(bug) || own_jobs.contains(&bug.finder)).map(|bug| format!("{bug:?}"))
+        bugs.find(|bug| self.sought.contains(bug) || own_bugs.contains(bug)).map(|bug| format!("{bug:?}"))
     }
 
-    /// Whether the head has no bug, and either every workflow has succeeded on it, or every run on its history has.
+    /// Whether the head has no bug, and each job has succeeded in a run that no failed run on its history follows.
     pub(super) fn must_send_head(&self) -> bool {
         let Some(head) = self.head() else { return false };
-        let history = Vec::from_iter(std::iter::successors(Some(head), |&commit| self.commits[commit].parent));
-        let has_succeeded = |run: &&Run| run.phase == Phase::Succeeded;
+        let history: Vec<usize> = std::iter::successors(Some(head), |&commit| self.commits[commit].parent).collect();
+        let is_green = |workflow: usize, job: &Job| {
+            let mut runs = self.runs.iter().filter(|run| run.workflow == workflow && history.contains(&run.commit));
+            let latest = runs.rfind(|run| run.phase != Phase::Succeeded || run.includes(job));
+            latest.is_none_or(|run| run.phase == Phase::Succeeded)
+        };
 
-        let on_head = self.runs.iter().filter(|run| run.commit == head).filter(has_succeeded).count();
-        let mut on_history = self.runs.iter().filter(|run| history.contains(&run.commit));
+        let mut workflows = self.workflows.iter().enumerate();
         self.commits[head].bugs.is_empty()
-            && (on_head == self.workflows.len() || on_history.all(|run| has_succeeded(&run)))
+            && workflows.all(|(index, workflow)| workflow.required_jobs().all(|job| is_green(index, job)))
+    }
+
+    fn head(&self) -> Option<usize> {
+        self.commits.len().checked_sub(1)
+    }
+
+    /// The jobs that the hook selects, and that a change of this directory runs.
+    fn finders_in(&self, directory: &str) -> Vec<(&'static str, String)> {
+        let covers = |filter: Option<&str>| filter.is_none_or(|own| own == directory);
+        let mut finders = Vec::new();
+        for workflow in self.workflows.iter().filter(|workflow| covers(workflow.directory)) {
+            for job in workflow.required_jobs().filter(|job| covers(job.directory)) {
+                if self.setup != Setup::SelectedTests || job.name.starts_with("test") {
+                    finders.push((workflow.name, job.name.clone()));
+                }
+            }
+        }
+        finders
+    }
+
+    /// The bugs of a run's commit whose jobs it includes.
+    fn bugs_within_reach(&self, run: &Run) -> Vec<Bug> {
+        let workflow = &self.workflows[run.workflow];
+        let jobs = workflow.required_jobs().filter(|job| run.includes(job));
+        let finders: Vec<_> = jobs.map(|job| (workflow.name, job.name.clone())).collect();
+        self.commits[run.commit].bugs.iter().filter(|bug| finders.contains(&bug.finder)).cloned().collect()
     }
 
     fn push(&mut self, commit: Commit) -> Change {
@@ -201,9 +217,15 @@ impl World {
         }
         let number = self.commits.len();
         self.commits.push(commit);
-        self.posted.push(Posted { commit: number, context: BOT.into(), state: "success", description: "" });
 
-        let queued = self.rng.below(3);
+        // The runs of one push start together, and not before those of an earlier one.
+        let mut queued = self.rng.below(2);
+        for run in &self.runs {
+            if let Phase::Queued(ticks) = run.phase {
+                queued = queued.max(ticks);
+            }
+        }
+
         for workflow in 0..self.workflows.len() {
             if self.workflows[workflow].directory.is_some_and(|directory| !changed.contains(directory)) {
                 continue;
@@ -213,41 +235,48 @@ impl World {
                     self.cancel(index);
                 }
             }
-            self.runs.push(Run { commit: number, workflow, stage: 0, phase: Phase::Waiting(queued) });
+            let phase = Phase::Queued(queued);
+            self.runs.push(Run { commit: number, workflow, changed: changed.clone(), stage: 0, phase });
         }
         change
     }
 
+    fn start_attempt(&mut self, index: usize) {
+        let bugs = self.bugs_within_reach(&self.runs[index]);
+        self.sought.extend(bugs);
+        self.report(index, None, "pending");
+        self.start_stage(index);
+    }
+
     fn start_stage(&mut self, index: usize) {
-        self.runs[index].phase = Phase::Running(self.rng.below(3));
-        for job in self.jobs_of(index) {
-            let commit = self.runs[index].commit;
-            self.sought.extend(self.commits[commit].bugs.iter().filter(|bug| bug.finder == job).cloned());
-            self.posted.push(Posted { commit, context: job, state: "pending", description: "" });
+        self.runs[index].phase = Phase::Running(self.rng.below(2));
+        for job in self.workflow_of(index).stages[self.runs[index].stage].clone() {
+            let state = if self.runs[index].includes(&job) { "pending" } else { "skipped" };
+            self.report(index, Some(&job.name), state);
         }
     }
 
     fn end_stage(&mut self, index: usize) {
-        let commit = self.runs[index].commit;
+        let bugs = self.bugs_within_reach(&self.runs[index]);
         let mut has_failed = false;
-        for job in self.jobs_of(index) {
-            let is_flaky = !self.is_calm && self.rng.one_in(20);
-            let fails = is_flaky || self.commits[commit].bugs.iter().any(|bug| bug.finder == job);
-            has_failed |= fails;
-            let state = if fails { "failure" } else { "success" };
-            self.posted.push(Posted { commit, context: job, state, description: "" });
+        for job in self.running_jobs(index) {
+            let is_flaky =
+                if job.continues_on_error { self.rng.one_in(2) } else { !self.is_calm && self.rng.one_in(20) };
+            let fails = is_flaky || bugs.iter().any(|bug| bug.finder.1 == job.name);
+            has_failed |= fails && !job.continues_on_error;
+            self.report(index, Some(&job.name), if fails { "failure" } else { "success" });
         }
 
         let run = &mut self.runs[index];
         let workflow = &self.workflows[run.workflow];
         if has_failed {
-            run.phase = Phase::Failed;
+            self.end_run(index, "failure");
         } else if run.stage + 1 == workflow.stages.len() {
-            run.phase = Phase::Succeeded;
+            self.end_run(index, "success");
         } else {
             run.stage += 1;
             match workflow.pause.checked_sub(1) {
-                Some(ticks) => run.phase = Phase::Waiting(ticks),
+                Some(ticks) => run.phase = Phase::BetweenStages(ticks),
                 None => self.start_stage(index),
             }
         }
@@ -257,34 +286,52 @@ impl World {
         if !matches!(self.runs[index].phase, Phase::Running(_)) {
             return;
         }
-        self.runs[index].phase = Phase::Failed;
-        for job in self.jobs_of(index) {
-            let commit = self.runs[index].commit;
-            self.posted.push(Posted { commit, context: job, state: "error", description: "Has been cancelled" });
+        for job in self.running_jobs(index) {
+            self.report(index, Some(&job.name), "cancelled");
         }
+        self.end_run(index, "cancelled");
     }
 
-    fn jobs_of(&self, index: usize) -> Vec<String> {
+    fn end_run(&mut self, index: usize, conclusion: &'static str) {
+        self.runs[index].phase = if conclusion == "success" { Phase::Succeeded } else { Phase::Failed };
+        let workflow = self.workflow_of(index);
+        if !workflow.is_of_actions {
+            self.report(index, None, conclusion);
+            return;
+        }
+
+        // GitHub reports the jobs that a cancellation prevents in either way.
+        let unreached = workflow.stages[self.runs[index].stage + 1..].iter().flatten();
+        let unreached: BTreeSet<String> = unreached.map(|job| job.unreached_name.clone()).collect();
+        let state = if conclusion == "cancelled" && self.rng.one_in(2) { "cancelled" } else { "skipped" };
+        for name in unreached {
+            self.report(index, Some(&name), state);
+        }
+
+        if self.workflow_of(index).has_failure_handler {
+            let state = if conclusion == "failure" { *self.rng.pick(&["success", "failure"]) } else { state };
+            self.report(index, Some(FAILURE_HANDLER), state);
+        }
+        self.report(index, None, conclusion);
+    }
+
+    fn report(&mut self, index: usize, job: Option<&str>, state: &'static str) {
+        let Run { commit, workflow, .. } = self.runs[index];
+        self.events.push(Event { commit, workflow, job: job.map(String::from), state });
+    }
+
+    fn workflow_of(&self, index: usize) -> &Workflow {
+        &self.workflows[self.runs[index].workflow]
+    }
+
+    fn running_jobs(&self, index: usize) -> Vec<Job> {
         let run = &self.runs[index];
-        self.workflows[run.workflow].stages[run.stage].clone()
+        self.workflow_of(index).stages[run.stage].iter().filter(|job| run.includes(job)).cloned().collect()
     }
 }
 
-impl Workflow {
-    /// Only a workflow without a filter pauses between its stages. Otherwise nothing could show that one is to come.
-    fn generate(directory: Option<&'static str>, rng: &mut SeededRng) -> Self {
-        let name = directory.unwrap_or("all");
-        let is_of_actions = directory.is_some() && rng.one_in(2);
-        let context = |job: &str| {
-            if is_of_actions { format!("{name} / {job} (push)") } else { format!("ci/circleci: {name}-{job}") }
-        };
-
-        let tests: &[&str] = if rng.one_in(2) { &["test"] } else { &["test (linux)", "test (mac)"] };
-        let mut stages = vec![Vec::from_iter(tests.iter().map(|job| context(job)))];
-        if directory.is_none() || rng.one_in(2) {
-            stages.insert(0, vec![context("build")]);
-        }
-        let pause = if directory.is_none() { 1 + rng.below(2) } else { 0 };
-        Self { directory, stages, pause, cancels_in_progress: rng.one_in(2) }
+impl Run {
+    fn includes(&self, job: &Job) -> bool {
+        job.directory.is_none_or(|directory| self.changed.contains(directory))
     }
 }
