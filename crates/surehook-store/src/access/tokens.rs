@@ -481,7 +481,10 @@ mod tests {
 
     #[tokio::test]
     async fn an_owner_token_has_no_git_access_and_is_malformed_for_earlier_releases() {
-        let (database, _kept) = database().await;
+        // A new owner's name is compared with the scopes of the outbox's endpoints.
+        let test_database = surehook_testkit::postgres::empty_database().await;
+        let database = Database::connect(test_database.url(), "test", 4).unwrap();
+        crate::prepare(&database).await.unwrap();
         let owned = NewToken { owner: Some("acme".into()), ..NewToken::default() };
         let (_, text) = create(&database, owned.clone()).await.unwrap();
         for access in [Access::Read, Access::Push] {

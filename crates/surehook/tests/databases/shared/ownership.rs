@@ -295,7 +295,7 @@ async fn an_upgrade_by_either_login_leaves_it_nothing() {
     }
 }
 
-/// Leaves out the migration that creates `outbox_kept_events`, the outbox's later ones, and the one that needs those.
+/// Leaves out the migration that creates `outbox_kept_events`, the outbox's later ones, and the two that need those.
 async fn install_earlier_schema(url: &str) {
     let settings = ConnectionSettings::parse(url).unwrap().in_schema("hooks".parse().unwrap());
     let database = Database::connect_with(Pooler::None, settings, "test", 1).unwrap();
@@ -303,7 +303,7 @@ async fn install_earlier_schema(url: &str) {
     let outbox: &[Migration] = components[0].1;
     components[0].1 = &outbox[..outbox.iter().position(|migration| migration.name == "m0177_kept_events").unwrap()];
     let mut server = components[2].1.to_vec();
-    server.retain(|migration| migration.name != "m0246_secret_tables");
+    server.retain(|migration| !["m0246_secret_tables", "m0331_owned_scopes"].contains(&migration.name));
     components[2].1 = &server;
     migrate_all(&database, &components).await.unwrap();
     // The migrator of that release did this for all of its functions.
