@@ -251,7 +251,8 @@ class SinceFormat3(SinceFormat2):
         site = self.site
         self.follow_the_errors_of_apply(site.root / "exported.toml")
         self.assertEqual(site.cli("apply -f exported.toml --prune")["changes"], [])
-        site.cli("endpoint set scoped --repo team/app --timeout 1s")
+        # It keeps its globs, because a new one would need event types.
+        site.cli("endpoint set scoped --repo team/app --repo ci/mo* --repo {acme,tea}/* --timeout 1s")
         site.cli("forge set acme --exclude other")
         changed = {change["name"] for change in site.cli("apply -f exported.toml")["changes"]}
         self.assertEqual(changed, {"scoped", "acme"})
