@@ -52,10 +52,17 @@ pub(super) async fn require(
             holds.extend(examination.find_debt(&ledger).await?);
             holds.extend(Box::pin(examination.doubt_history(&ledger, own, &push.event.repository.name)).await?);
             watched.extend(ledger.watched().into_iter().map(|(_, commit)| commit));
+            watched.extend(ledger.watched_inner_commits(push.event.sequence));
         }
     }
-    if has_passed && !examination.policy.require_status.is_empty() {
-        holds.extend(required_hold(&examination.policy, &examination.candidate, &examination.reports().await?));
+    if has_passed
+        && !examination.policy.require_status.is_empty()
+        && let Some(required) =
+            required_hold(&examination.policy, &examination.candidate, &examination.reports().await?)
+    {
+        // The status that the candidate waits for can also pay that debt, and no dismissal would send it.
+        holds.retain(|hold| !hold.is_debt_of_required_status(&examination.policy));
+        holds.push(required);
     }
 
     if let Some(hold) = Hold::most_urgent(holds) {

@@ -167,3 +167,18 @@ async fn a_failure_at_the_start_of_a_long_pause_is_owed_until_the_job_is_removed
     stage.report(&removal, "ci/web", "success").await;
     assert_eq!(stage.sent().await, [removal]);
 }
+
+#[tokio::test]
+async fn a_required_status_that_has_failed_before_is_awaited_on_the_next_commit() {
+    let test = TestApp::new().await;
+    let (mut stage, work) = hosted(&test, "if-passed", json!({ "require_status": ["ci/api"] })).await;
+    let _worker = test.start_worker();
+
+    build(&mut stage, &work, "api", "failure").await;
+    let commit = build(&mut stage, &work, "web", "success").await;
+    let shown = stage.shown(&commit).await;
+    assert!(shown.starts_with("waiting: the required status \"ci/api\" has not reported"), "{shown}");
+
+    stage.report(&commit, "ci/api", "success").await;
+    assert_eq!(stage.sent().await, [commit]);
+}

@@ -169,7 +169,7 @@ async fn a_job_that_a_failure_has_kept_from_starting_is_owed() {
 async fn a_failed_push_holds_the_next_one_if_one_poll_finds_both() {
     const API: Run<'_> = Run { workflow: "API", ..CI };
     let site = after_builds(Dialect::Github, |_, _, _| {}).await;
-    let mut stage = prod(&site, "*").await;
+    let mut stage = prod(&site, "* job").await;
     let _worker = site.test.start_worker();
 
     // The failure of a branch that was merged owes nothing.

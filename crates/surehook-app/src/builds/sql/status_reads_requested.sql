@@ -1,4 +1,5 @@
--- Lists the repositories and commits that have a recent request for a read, and a build that the read could change.
+-- Lists the repositories and commits that have a recent request for a read, and a build or a deployment that the read
+-- could change.
 --
 -- $1  The server's storage.
 --
@@ -21,6 +22,9 @@ SELECT q.repository_id, q.sha FROM status_reads AS q JOIN repositories AS r USIN
    AND (EXISTS (SELECT FROM expected_builds AS b
                  WHERE {IS_OPEN} AND b.repository_id = q.repository_id AND b.commit_sha = q.sha OFFSET 0)
         OR EXISTS (SELECT FROM expected_builds AS b WHERE b.state = 'finished' AND b.commit_sha = q.sha OFFSET 0)
-        OR EXISTS (SELECT FROM expected_builds AS b WHERE {IS_UNCONFIRMED} AND b.commit_sha = q.sha OFFSET 0))
+        OR EXISTS (SELECT FROM expected_builds AS b WHERE {IS_UNCONFIRMED} AND b.commit_sha = q.sha OFFSET 0)
+        -- A commit inside a polled push has no build. The index is `deployments_open`.
+        OR EXISTS (SELECT FROM deployments AS d
+                    WHERE d.repository_id = q.repository_id AND d.due_at IS NOT NULL AND q.sha = ANY (d.commits) OFFSET 0))
  -- New requests come before repeated ones, so that a failing forge delays no other.
  ORDER BY coalesce(q.started_at >= q.requested_at, false), greatest(q.requested_at, q.started_at) LIMIT {REQUESTED_MAX}

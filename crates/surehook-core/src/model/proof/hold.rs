@@ -62,6 +62,12 @@ impl Hold {
         readiness
     }
 
+    /// Whether it is the debt of a check that `--require-status` names.
+    pub fn is_debt_of_required_status(&self, policy: &BuildPolicy) -> bool {
+        let HoldReason::Owed { check, .. } = &self.reason else { return false };
+        policy.require_status.iter().any(|name| name.eq_ignore_ascii_case(check))
+    }
+
     /// Whether it can end although nobody acts.
     fn may_end_unaided(&self) -> bool {
         match self.reason {

@@ -23,7 +23,7 @@
 //! The ledger outlives events and statuses. It keeps the latest pushes, whose statuses are read for each decision, and of
 //! the older ones only the newest debt of each check. So its size follows the number of checks, and not that of pushes.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -191,6 +191,16 @@ impl Ledger {
         watched.map(|entry| (entry.event_id, entry.commit.clone())).collect()
     }
 
+    /// The commits inside the pushes up to the candidate whose statuses can still change the decision.
+    pub fn watched_inner_commits(&self, candidate: i64) -> BTreeSet<String> {
+        let mut commits = BTreeSet::new();
+        for entry in self.up_to(candidate) {
+            commits.extend(entry.unread_heads.iter().cloned());
+            commits.extend(self.unpaid(entry).into_iter().filter_map(|debt| debt.inner_commit));
+        }
+        commits
+    }
+
     /// Enters these pushes, or replaces what it knows about them.
     pub fn enter(&mut self, readings: Vec<PushReading>, policy: &BuildPolicy) {
         for reading in readings {
@@ -220,8 +230,16 @@ impl Ledger {
 
     /// The newest commits whose debts can hold the candidate with this number. [`Self::hold`] needs their changes.
     pub fn owing_before(&self, candidate: i64) -> Vec<String> {
-        let owing = self.up_to(candidate).rev().filter(|entry| !self.holding(entry, candidate).is_empty());
-        owing.take(COMPARED_MAX).map(|entry| entry.commit.clone()).collect()
+        let mut commits = Vec::new();
+        for entry in self.up_to(candidate).rev() {
+            for debt in self.holding(entry, candidate) {
+                let commit = entry.commit_of(&debt);
+                if commits.len() < COMPARED_MAX && !commits.contains(commit) {
+                    commits.push(commit.clone());
+                }
+            }
+        }
+        commits
     }
 
     /// The commits before the candidate that must be read from the forge before it is sent.
@@ -237,11 +255,7 @@ impl Ledger {
         let passed_at = own.map_or(Timestamp::UNIX_EPOCH, Entry::last_news_at);
         let grace_ends_at = seconds_after(passed_at, policy.within_s());
         let glob = policy.glob();
-        // The candidate needs its own success of a required status, which then pays.
-        let is_required =
-            |debt: &CheckResult| policy.require_status.iter().any(|name| name.eq_ignore_ascii_case(&debt.name));
-        let is_tolerated =
-            |debt: &CheckResult| is_required(debt) || own.is_some_and(|entry| entry.has_passed_despite(debt));
+        let is_tolerated = |debt: &CheckResult| own.is_some_and(|entry| entry.has_passed_despite(debt));
 
         let mut holds = Vec::new();
         for entry in self.up_to(candidate).rev() {
@@ -317,6 +331,10 @@ impl Ledger {
         let owing = results.iter().filter(|result| result.outcome.is_owed());
         let owing_workflows: HashSet<&String> = owing.map(|result| &result.workflow).collect();
         for result in results.iter().filter(|result| result.outcome != CheckOutcome::Absent) {
+            // The failure of a combined push does not show that its head still has the check.
+            if result.inner_commit.is_some() && result.outcome.is_owed() {
+                continue;
+            }
             let has_succeeded = result.outcome == CheckOutcome::Succeeded;
             if result.job.is_some() {
                 // In a run that fails, the forge does not say which other jobs may fail. A later run shows it.
@@ -369,7 +387,7 @@ impl Ledger {
             debts.extend(self.undecided_jobs(run, entry.sequence));
         }
         debts.retain(|debt| {
-            self.last_success(debt).or_else(|| self.last_success_of_matrix(debt)) <= Some(entry.sequence)
+            self.last_success(debt).or_else(|| self.last_success_of_matrix(debt)) <= Some(entry.sequence_of(debt))
                 && !self.is_side_effect(debt, entry)
         });
         debts
@@ -426,14 +444,14 @@ impl Ledger {
     fn is_removed(&self, debt: &CheckResult, owing: &Entry, candidate: i64, changes: &CiChanges) -> bool {
         let seen = |key: &str| self.checks.get(key).copied().unwrap_or_default();
         let reported = seen(&key(debt)).reported;
-        let may_be_edited = changes.may_define(&owing.commit, debt);
+        let may_be_edited = changes.may_define(owing.commit_of(debt), debt);
         if !debt.is_of_actions {
             return may_be_edited && reported < candidate;
         }
 
         // A filter can keep a whole workflow from starting, so only a run shows which jobs it has.
-        let has_passed_without = seen(&debt.workflow).succeeded > Some(owing.sequence.max(reported));
-        (may_be_edited && has_passed_without) || changes.lacks_workflow_of(&owing.commit, debt)
+        let has_passed_without = seen(&debt.workflow).succeeded > Some(owing.sequence_of(debt).max(reported));
+        (may_be_edited && has_passed_without) || changes.lacks_workflow_of(owing.commit_of(debt), debt)
     }
 }
 
@@ -499,6 +517,15 @@ impl Entry {
         has_same_debt || (was_cut_off && self.idle_jobs.contains(&key(debt)))
     }
 
+    fn commit_of<'e>(&'e self, debt: &'e CheckResult) -> &'e String {
+        debt.inner_commit.as_ref().unwrap_or(&self.commit)
+    }
+
+    /// A success on a push after this number pays the debt. A push that it combines comes before its head.
+    fn sequence_of(&self, debt: &CheckResult) -> i64 {
+        if debt.inner_commit.is_some() { self.sequence - 1 } else { self.sequence }
+    }
+
     fn last_news_at(&self) -> Timestamp {
         self.pushed_at.max(self.reported_at.unwrap_or_default())
     }
@@ -510,7 +537,7 @@ impl Entry {
             _ => Some(grace_ends_at),
         };
         let reason = HoldReason::Owed { check: debt.name.clone(), outcome: debt.outcome, event_id: self.event_id };
-        Hold { reason, commit: debt.inner_commit.as_ref().unwrap_or(&self.commit).clone(), deadline }
+        Hold { reason, commit: self.commit_of(debt).clone(), deadline }
     }
 }
 

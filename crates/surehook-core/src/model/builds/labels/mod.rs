@@ -7,7 +7,8 @@
 //!   `recorded` what the record keeps of an update.
 //! - `jobs` has the statuses by which a build can pass, and `later_jobs` those that its runs have yet to start.
 //!   `followers` has the runs that the end of a build starts, and `results` what became of each check.
-//!   `unstarted_jobs` adds the checks of GitLab that have no status.
+//!   `unstarted_jobs` adds the checks of GitLab that have no status, and `combined_pushes` those of the pushes that a
+//!   poll sees as one.
 //!
 //! The rules about commits that two refs share are frozen, because some cases cannot be decided. If `main` usually has
 //! `test` and `deploy`, and a commit that a new branch shares gets only `test`, `main` has either lost its webhook or
@@ -15,6 +16,7 @@
 //! or a gain that is measured on real histories.
 
 mod attribution;
+mod combined_pushes;
 pub(super) mod coverage;
 pub(super) mod followers;
 mod foreign_build;

@@ -82,7 +82,7 @@ pub(crate) struct OpenRun {
 #[derive(Clone, Debug, Default)]
 pub struct UpdateResults {
     pub(crate) checks: Vec<CheckResult>,
-    /// The last result of each other check on the earlier pushes that the update combines.
+    /// The checks of the earlier pushes that the update combines.
     pub(crate) inner_checks: Vec<CheckResult>,
     pub(crate) open_runs: Vec<OpenRun>,
     /// The jobs that its pipelines have, and will not start without a person or a failure.
@@ -144,7 +144,8 @@ impl CheckResult {
             let job = Dated { report, started_at: report.origin.started_at.unwrap_or(report.status.created_at) };
             let is_cause =
                 |failed: &&Report| failed.status.sha == report.status.sha && may_follow_failure(&job, failed);
-            let is_doubtful = failures.iter().any(is_cause) || may_be_of_other_run(report, reports);
+            let follows_failure = failures.iter().any(is_cause) && !is_in_successful_attempt(report, reports);
+            let is_doubtful = follows_failure || may_be_of_other_run(report, reports);
             let may_be_side_effect = is_job_of_run(report) && is_doubtful;
             results.push(Self { may_be_side_effect, ..Self::of(report) });
         }
@@ -226,15 +227,18 @@ impl LabeledFacts {
         if !statuses.is_empty() || starts_workflows(update, ending) {
             checks.extend(self.absent_checks(update, due.clone()));
         }
-        let open_runs = open_runs(update, all, &current, &checks);
+        let mut open_runs = open_runs(update, all, &current, &checks);
         checks.extend(self.ended_followers(update));
 
         let unstarted = self.unstarted_jobs(update, all, due, &checks);
         checks.extend(unstarted.owed);
 
+        let combined = self.combined_results(update, &checks);
+        open_runs.extend(combined.open_runs);
+
         let counted = self.statuses_of_head(update).into_iter().chain(statuses);
         UpdateResults {
-            inner_checks: self.inner_checks(update, &checks),
+            inner_checks: combined.checks,
             checks,
             open_runs,
             idle_jobs: unstarted.idle,
@@ -245,7 +249,7 @@ impl LabeledFacts {
     }
 
     /// `current` are among `all` statuses of one commit.
-    fn results_of_statuses(&self, current: &[Dated<'_>], all: &[Report]) -> Vec<CheckResult> {
+    pub(super) fn results_of_statuses(&self, current: &[Dated<'_>], all: &[Report]) -> Vec<CheckResult> {
         let runs = latest_attempts(all);
         let mut checks = Vec::new();
         for dated in current {
@@ -254,7 +258,8 @@ impl LabeledFacts {
                 continue;
             }
 
-            let follows_failure = current.iter().any(|other| may_follow_failure(dated, other.report));
+            let follows_failure = current.iter().any(|other| may_follow_failure(dated, other.report))
+                || follows_repeated_failure(dated, all);
             let is_doubtful =
                 follows_failure || dated.report.status.is_cancelled() || may_be_of_other_run(dated.report, all);
             let may_be_side_effect = is_job_of_run(dated.report) && is_doubtful;
@@ -274,32 +279,6 @@ impl LabeledFacts {
             checks.push(check);
         }
         checks
-    }
-
-    /// A poll, as after an outage, sees several pushes as one. The forge has still built each.
-    fn inner_checks(&self, update: &Update, own: &[CheckResult]) -> Vec<CheckResult> {
-        let is_for_update = |dated: &Dated<'_>| {
-            let report = dated.report;
-            let is_of_ref =
-                report.origin.branch.is_some() || update.earliest_at.duration_since(dated.started_at) <= TIME_ROUNDING;
-            is_of_ref && is_check(report) && may_be_for(update, report) && !is_on_request(report)
-        };
-        let has_run = |check: &CheckResult| !matches!(check.outcome, CheckOutcome::Skipped | CheckOutcome::Absent);
-
-        let mut inner: Vec<CheckResult> = Vec::new();
-        for commit in update.combined_heads() {
-            let Some(all) = self.facts.statuses.get(commit) else { continue };
-            let mut statuses = self.statuses_of([commit]);
-            statuses.retain(is_for_update);
-            for check in self.results_of_statuses(&current(&statuses), all).into_iter().filter(has_run) {
-                let is_later =
-                    |later: &CheckResult| has_run(later) && later.workflow == check.workflow && later.job == check.job;
-                if !own.iter().chain(&inner).any(is_later) {
-                    inner.push(CheckResult { inner_commit: Some(commit.clone()), ..check });
-                }
-            }
-        }
-        inner
     }
 
     /// In the order of their ids.
@@ -364,7 +343,12 @@ impl LabeledFacts {
 
 /// `all` are the statuses of the commit, because the glob need select neither a run nor the job that has ended it.
 /// `selected` are the current ones behind `checks`.
-fn open_runs(update: &Update, all: &[Report], selected: &[Dated<'_>], checks: &[CheckResult]) -> Vec<OpenRun> {
+pub(super) fn open_runs(
+    update: &Update,
+    all: &[Report],
+    selected: &[Dated<'_>],
+    checks: &[CheckResult],
+) -> Vec<OpenRun> {
     let is_own = |report: &&Report| is_check(report) && may_be_for(update, report) && !is_on_request(report);
     let mut own = Vec::from_iter(current(&checks::dated(all.iter().filter(is_own))).iter().map(|dated| dated.report));
     own.sort_by_key(|report| (report.is_pending(), report.status.created_at));
@@ -437,7 +421,7 @@ fn has_failed_job(run: &Report, statuses: &[Dated<'_>]) -> bool {
     run.status.has_failed() && run.origin.run_id.is_some() && jobs.any(|job| job.report.status.has_failed())
 }
 
-fn is_check(report: &Report) -> bool {
+pub(super) fn is_check(report: &Report) -> bool {
     Reporter::of(report) == Reporter::CiServer && !report.is_incidental()
 }
 
@@ -460,15 +444,43 @@ fn may_be_of_other_run(job: &Report, reports: &[Report]) -> bool {
     job.has_succeeded() && job.origin.branch.is_none() && reports.iter().filter(is_same_job).any(is_unexecuted)
 }
 
-/// GitLab dates a job from the creation of its pipeline, so there only the ends can be compared.
+/// Whether it is a job of Actions in an attempt that has succeeded. A failure before it then had `continue-on-error`.
+fn is_in_successful_attempt(job: &Report, reports: &[Report]) -> bool {
+    job.ci_kind() == CiKind::Actions
+        && latest_attempt_of(job, reports).is_some_and(|run| run.is_successful_run() && !precedes_attempt(job, run))
+}
+
+/// Whether it is a success of an earlier attempt, after a failure that the rerun has replaced or overruled.
+fn follows_repeated_failure(job: &Dated<'_>, reports: &[Report]) -> bool {
+    let is_cause = |other: &Report| (other.status.has_failed() || other.is_allowed_failure()) && may_follow(job, other);
+    job.report.has_succeeded()
+        && latest_attempt_of(job.report, reports).is_some_and(|run| precedes_attempt(job.report, run))
+        && reports.iter().any(is_cause)
+}
+
+/// The newest status of a job's run. `reports` can be in any order.
+fn latest_attempt_of<'a>(job: &Report, reports: &'a [Report]) -> Option<&'a Report> {
+    let run_id = job.origin.parent_run_id?;
+    let runs = reports.iter().filter(|run| run.origin.is_whole_run() && run.origin.run_id == Some(run_id));
+    runs.max_by_key(|run| run.status.status_id)
+}
+
+fn precedes_attempt(job: &Report, run: &Report) -> bool {
+    run.origin.started_at.is_some_and(|started_at| job.status.created_at < started_at)
+}
+
 fn may_follow_failure(job: &Dated<'_>, other: &Report) -> bool {
+    other.status.has_failed() && may_follow(job, other)
+}
+
+/// GitLab dates a job from the creation of its pipeline, so there only the ends can be compared.
+fn may_follow(job: &Dated<'_>, other: &Report) -> bool {
     let own = job.report;
     let has_own_start = own.ci_kind() == CiKind::Actions || own.origin.started_at.is_none();
     let started_at = if has_own_start { job.started_at } else { own.status.created_at };
 
     let is_peer = !other.origin.is_whole_run() && other.status.status_id != own.status.status_id;
     is_peer
-        && other.status.has_failed()
         && workflow_of(other) == workflow_of(own)
         && other.status.created_at.duration_since(started_at) < TIME_ROUNDING
 }

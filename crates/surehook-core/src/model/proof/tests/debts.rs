@@ -21,6 +21,8 @@ const SENT: &str = "sent";
 struct Pushed {
     update: Update,
     reports: Vec<Report>,
+    /// By commit, the statuses of the pushes that it combines.
+    inner_reports: Vec<(String, Vec<Report>)>,
     due: Due,
     read_at_s: Option<i64>,
     is_missing: bool,
@@ -55,7 +57,14 @@ impl Branch {
         let commit = u8::try_from(index).ok().filter(|index| *index < 26).map(|index| char::from(b'a' + index));
         let commit = commit.map_or(index.to_string(), String::from);
         let (update, reports) = (push(index + 1, &commit, 100 * index), statuses(build, &commit, 100 * index));
-        self.pushes.push(Pushed { update, reports, due: Due::default(), read_at_s: None, is_missing: false });
+        self.pushes.push(Pushed {
+            update,
+            reports,
+            inner_reports: Vec::new(),
+            due: Due::default(),
+            read_at_s: None,
+            is_missing: false,
+        });
         self.pushes.last_mut().unwrap()
     }
 
@@ -67,10 +76,11 @@ impl Branch {
     fn hold(&mut self) -> Option<Hold> {
         let watched = self.ledger.watched();
         let mut readings = Vec::new();
-        for Pushed { update, reports, due, read_at_s, is_missing } in &self.pushes {
+        for Pushed { update, reports, inner_reports, due, read_at_s, is_missing } in &self.pushes {
             let push = update.target.clone();
             if push.sequence > self.ledger.sequence() || watched.iter().any(|(id, _)| *id == push.event_id) {
-                let facts = BuildFacts::of_update(update.clone(), reports.clone());
+                let mut facts = BuildFacts::of_update(update.clone(), reports.clone());
+                facts.statuses.extend(inner_reports.clone());
                 let results =
                     facts.label(self.policy.clone(), &UsualBuilds::default()).results_of(update, due.clone(), None);
                 readings.push(PushReading {
@@ -183,6 +193,20 @@ fn a_job_that_has_never_succeeded_owes_only_if_no_other_job_explains_it() {
 }
 
 #[test]
+fn a_rerun_does_not_make_a_job_that_followed_the_failure_a_regular_one() {
+    let fixed = "CI>test=ok; CI>notify=skipped; CI>=ok";
+    for rerun in ["CI>test=running; CI>=running", "CI>test=failed; CI>=failed", "CI>test=ok; CI>=ok"] {
+        let mut branch = Branch::new(&[
+            "CI>test=failed; CI>+notify=ok; CI>=failed",
+            "CI>test=failed; CI>+notify=failed; CI>=failed",
+            fixed,
+        ]);
+        branch.rerun(0, rerun);
+        assert_eq!(branch.verdict(), SENT, "{rerun}");
+    }
+}
+
+#[test]
 fn a_pipeline_owes_the_jobs_that_it_has_not_started() {
     let all = "pipeline:lint=ok; pipeline:api=ok; pipeline:e2e:api=ok; pipeline=ok";
     let without_api = "pipeline:lint=ok; pipeline=ok";
@@ -227,6 +251,7 @@ fn a_job_that_only_follows_the_deployment_or_a_failure_is_not_owed() {
         ("CI>test=ok; CI>+smoke=ok", 20, "smoke Prevented on a"),
         ("CI>test=ok; CI>+smoke=ok", 10, SENT),
         ("CI>test=failed; CI>+smoke=ok", 20, SENT),
+        ("CI>nightly=failed; CI>+smoke=ok; CI>=ok", 30, "smoke Prevented on a"),
     ] {
         let mut branch = Branch::new(&["CI>test=failed; CI>smoke=skipped; CI>=failed", "CI>test=ok; CI>=ok"]);
         let reports = statuses(history, "old", 0);
@@ -267,11 +292,40 @@ fn a_job_on_gitea_that_has_only_succeeded_for_another_ref_is_not_owed() {
 }
 
 #[test]
-fn a_required_status_is_left_to_the_candidate() {
-    let mut branch = Branch::new(&["ci/test=ok; deploy/staging=failed", "ci/test=ok"]);
-    assert_eq!(branch.verdict(), "deploy/staging Failed on a");
-    branch.policy.require_status = vec!["Deploy/Staging".into()];
-    assert_eq!(branch.verdict(), SENT);
+fn a_push_owes_the_checks_of_the_earlier_ones_that_it_combines() {
+    let all = "CI>lint=ok; CI>api=ok; CI>=ok; pipeline:lint=ok; pipeline:api=ok; pipeline=ok";
+    let without_api = "CI>lint=ok; CI>api=skipped; CI>=ok";
+    let rows: &[(&[&str], &str, &str)] = &[
+        (&[API_FAILS], WEB_PASSES, "api Failed on inner0"),
+        (&[API_PASSES, API_FAILS], WEB_PASSES, "api Failed on inner1"),
+        (&["CI>lint=failed; CI>api=skipped; CI>=failed"], without_api, "api Prevented on inner0"),
+        (
+            &["pipeline:lint=failed; pipeline:api=behind; pipeline=failed"],
+            "pipeline:lint=ok; pipeline=ok",
+            "api Prevented on inner0",
+        ),
+        (&[API_FAILS], API_PASSES, SENT),
+        (&[API_FAILS, API_PASSES], WEB_PASSES, SENT),
+        (&["CI>test (${{ matrix.os }})=cancelled; CI>=cancelled"], "CI>test (linux)=ok; CI>=ok", SENT),
+        (
+            &["CI>lint=cancelled; CI>notify=cancelled; CI>=cancelled"],
+            "CI>lint=ok; CI>api=ok; CI>notify=skipped; CI>=ok",
+            SENT,
+        ),
+    ];
+    for (inner, head, expected) in rows {
+        let mut branch = Branch::new(&[all]);
+        let pushed = branch.push(head);
+        pushed.update.may_be_combined = true;
+        pushed.update.previous_head = Some("a".into());
+        pushed.update.earliest_at = at(0);
+        for (index, build) in inner.iter().enumerate() {
+            let commit = format!("inner{index}");
+            pushed.inner_reports.push((commit.clone(), statuses(build, &commit, 0)));
+            pushed.update.inner_heads.insert(0, commit);
+        }
+        assert_eq!(branch.verdict(), *expected, "{inner:?}, then {head}");
+    }
 }
 
 #[test]
