@@ -116,6 +116,10 @@ class Probe:
             pushes += 1
         self.start_server()
         self.push_first()
+        if self.number >= 12:
+            # A deployment waits for the deadline check too.
+            concurrently(self.deploy_branch, self.deploy_tag)
+            pushes += 2
         steps = self.push_steps()
         concurrently(*steps, self.publish)
         site.wait_for_rows(pushes + 1 + len(steps), PUSH_EVENTS)
@@ -172,8 +176,6 @@ class Probe:
             steps.append(partial(self.push_and_fetch, scenario_10.UNSTARTED))
         if self.number >= 11:
             steps.append(partial(self.push_hosted, scenario_11.PLAIN))
-        if self.number >= 12:
-            steps += [self.deploy_branch, self.deploy_tag]
         return steps
 
     def push(self, url, name, options=()):
