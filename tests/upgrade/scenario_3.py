@@ -48,6 +48,7 @@ protected_branches = ["release/*"]
 [endpoints.scoped]
 url = "{url}/scoped"
 repositories = ["ci/app", "ci/mo*", "{{acme,tea}}/*", "future/app"]
+event_types = ["*"]
 allow_missing = true
 secret = {{ file = "endpoint-secret" }}
 headers.X-Team = "green"
