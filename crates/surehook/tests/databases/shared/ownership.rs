@@ -308,6 +308,9 @@ async fn install_earlier_schema(url: &str) {
     migrate_all(&database, &components).await.unwrap();
     // The migrator of that release did this for all of its functions.
     let pin = "ALTER FUNCTION hooks.outbox_lane_subject SET search_path = hooks, pg_temp";
-    surehook_testkit::postgres::connect(url).await.batch_execute(pin).await.unwrap();
+    let sql = surehook_testkit::postgres::connect(url).await;
+    sql.batch_execute(pin).await.unwrap();
+    // The server's current functions include this one, which a migration that was left out creates.
+    sql.batch_execute("DROP FUNCTION hooks.outbox_owner_has_token").await.unwrap();
     database.close().await;
 }
