@@ -205,7 +205,9 @@ impl Ledger {
     pub fn enter(&mut self, readings: Vec<PushReading>, policy: &BuildPolicy) {
         for reading in readings {
             self.note_results(reading.push.sequence, &reading.results.checks);
-            self.note_results(reading.push.sequence, &reading.results.inner_checks);
+            for checks in reading.results.inner_checks.chunk_by(|one, other| one.inner_commit == other.inner_commit) {
+                self.note_results(reading.push.sequence, checks);
+            }
 
             let position = self.pushes.binary_search_by_key(&reading.push.sequence, |entry| entry.sequence);
             let position = position.unwrap_or_else(|position| {

@@ -13,7 +13,7 @@ use crate::model::builds::usual::due::Due;
 /// Each result names its commit.
 #[derive(Default)]
 pub(super) struct CombinedResults {
-    /// Every check that has not succeeded, and the successes that no later result has replaced.
+    /// Every check that has not succeeded, and the successes of the workflows that owe nothing later.
     pub(super) checks: Vec<CheckResult>,
     pub(super) open_runs: Vec<OpenRun>,
 }
@@ -38,12 +38,16 @@ impl LabeledFacts {
             }
             checks.extend(self.unstarted_jobs(update, &all, Due::default(), &checks).owed);
 
-            for check in checks.into_iter().filter(has_run) {
-                let mut later = own.iter().chain(&combined.checks).filter(|later| has_run(later));
-                let is_replaced = later.any(|later| later.workflow == check.workflow && later.job == check.job);
-                if check.outcome.is_owed() || !is_replaced {
-                    combined.checks.push(CheckResult { inner_commit: Some(commit.clone()), ..check });
-                }
+            // A success must not pay for a later push.
+            let is_outdated = |check: &CheckResult| {
+                let mut later = own.iter().chain(&combined.checks);
+                later.any(|later| later.workflow == check.workflow && later.outcome.is_owed())
+            };
+            checks.retain(|check| {
+                check.outcome.is_owed() || (check.outcome != CheckOutcome::Skipped && !is_outdated(check))
+            });
+            for check in checks {
+                combined.checks.push(CheckResult { inner_commit: Some(commit.clone()), ..check });
             }
         }
         combined
@@ -56,8 +60,4 @@ fn is_of_push(update: &Update, status: &Dated<'_>) -> bool {
     let is_of_ref =
         report.origin.branch.is_some() || update.earliest_at.duration_since(status.started_at) <= TIME_ROUNDING;
     is_of_ref && is_check(report) && may_be_for(update, report) && !is_on_request(report)
-}
-
-fn has_run(check: &CheckResult) -> bool {
-    !matches!(check.outcome, CheckOutcome::Skipped | CheckOutcome::Absent)
 }
