@@ -36,7 +36,7 @@ async fn pushes_published_events_and_backfills_follow_the_same_scopes() {
                      FROM unnest('{team/svc-a, web/sub/app, team/lib, website/a}'::text[]) AS name";
     site.app.execute(publish).await;
     site.settled(5).await;
-    site.add("late", json!({ "repositories": SCOPES, "backfill_since": HOUR_AGO })).await;
+    site.add("late", json!({ "repositories": SCOPES, "event_types": ["*"], "backfill_since": HOUR_AGO })).await;
     site.settled(5).await;
     let mut expected = [commit.as_str(), "team/svc-a", "web/sub/app"];
     expected.sort_unstable();
