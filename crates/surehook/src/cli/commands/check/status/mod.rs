@@ -229,6 +229,7 @@ async fn wait(
 }
 
 /// The server cannot tell a job that waits from one that tests, so it awaits both.
+#[expect(clippy::disallowed_methods, reason = "these variables describe the CI's job, and are no settings")]
 fn refuse_wait_for_own_job(progress: &CommitProgress, goal: Goal) -> Result<(), CliError> {
     let is_own = |url: &String| OWN_JOB_VARIABLES.iter().any(|name| std::env::var(name).is_ok_and(|own| own == *url));
     let mut lines = progress.pushes.iter().flat_map(|push| &push.endpoints);
