@@ -136,18 +136,18 @@ async fn a_required_status_holds_also_outside_the_glob_and_against_the_previous_
 #[tokio::test]
 async fn the_fourth_build_does_not_wait_for_a_bot_that_is_green() {
     let test = TestApp::new().await;
-    let (mut stage, work) = hosted(&test, "if-passed", json!({})).await;
-    stage.assumes_history = false;
+    test.create_repository("app").await;
+    let work = test.checkout("app").await;
+    // The required status spares the first builds their wait, so each is recorded before the CI server is known.
+    let mut stage = Stage::new(&test, "if-passed", json!({ "require_status": ["ci/test"] })).await;
     let _worker = test.start_worker();
 
-    let mut commit = String::new();
+    let mut expected = Vec::new();
     for _ in 0..4 {
-        pass_deadline(&test).await;
-        stage.sent().await;
-        commit = stage.push(&work, "file").await;
+        let commit = stage.push(&work, "file").await;
         stage.report(&commit, "Review", "success").await;
         stage.report(&commit, "ci/test", "success").await;
-        stage.sent().await;
+        expected.push(commit.clone());
+        assert_eq!(stage.sent().await, expected, "{}", stage.shown(&commit).await);
     }
-    assert!(stage.sent().await.contains(&commit), "{}", stage.shown(&commit).await);
 }
