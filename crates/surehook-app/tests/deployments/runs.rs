@@ -2,6 +2,7 @@
 
 use jiff::SignedDuration;
 use serde_json::json;
+use surehook_app::deployments::decide_due;
 use surehook_test_app::ForgeSite;
 use surehook_testkit::forge::{Dialect, Run, RunOutcome};
 
@@ -135,6 +136,14 @@ async fn tests_that_follow_a_manual_job_hold_the_deployment() {
     site.mock.set_run_state(APP, run, "manual");
     assert_eq!(sent_after_read(&mut stage).await, NOTHING);
     assert_eq!(stage.shown(&commit).await, "waiting: no status from \"test\"");
+
+    // A list of unstarted jobs that cannot be read is not taken for an empty one.
+    let damage = "UPDATE status_origins SET unstarted_jobs = '!' || unstarted_jobs;
+                  UPDATE deployments SET due_at = now()";
+    site.test.execute(damage).await;
+    let error = decide_due(&site.test.database, site.test.storage.storage_id).await.unwrap_err();
+    assert!(error.to_string().contains("invalid row in status_origins"), "{error}");
+    site.test.execute("UPDATE status_origins SET unstarted_jobs = substr(unstarted_jobs, 2)").await;
 
     site.mock.set_job(APP, run, "test", "success");
     site.mock.set_run_state(APP, run, "manual");

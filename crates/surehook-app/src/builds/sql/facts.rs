@@ -352,8 +352,9 @@ fn report(row: &Row) -> Result<Report, DatabaseError> {
     let trigger = row.try_get::<_, Option<&str>>("trigger")?.and_then(|trigger| trigger.parse().ok());
     let start_failure = row.try_get::<_, Option<&str>>("start_failure")?.and_then(|failure| failure.parse().ok());
     let caveat = row.try_get::<_, Option<&str>>("caveat")?.and_then(|caveat| caveat.parse().ok());
-    let unstarted_jobs: Option<&str> = row.try_get("unstarted_jobs")?;
-    let unstarted_jobs = unstarted_jobs.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+    // An unreadable list is an error, because an empty one would release a deployment.
+    let unstarted_jobs = serde_json::from_str(row.try_get::<_, Option<&str>>("unstarted_jobs")?.unwrap_or("[]"))
+        .map_err(|error| DatabaseError::Unsuitable(format!("invalid row in status_origins: {error}")))?;
     let origin = read_row!(row => StatusOrigin {
         source, suite_id, run_id, parent_run_id, branch, started_at, is_skipped, is_incidental, event, path;
         trigger, start_failure, caveat, unstarted_jobs,
