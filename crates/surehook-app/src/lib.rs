@@ -5,8 +5,8 @@
 //!
 //! ARCHITECTURE.md lists the subjects. These modules span several of them:
 //!
-//! - Above the subjects, [`manifest`] has `export` and `apply`, [`token_reads`] what restricted tokens may do, and
-//!   [`receiver`] the builds of `surehook receive`.
+//! - Above the subjects, [`manifest`] has `export` and `apply`, [`restricted_tokens`] what repository tokens and owner
+//!   tokens may do, and [`receiver`] the builds of `surehook receive`.
 //! - Below the subjects that use them, [`health`] rates endpoints and repositories, [`diagnosis`] explains a delivery's
 //!   failure, [`jobs`] runs replays, backfills and purges, and [`lookup`] resolves names and ids.
 //!
@@ -34,8 +34,8 @@ pub mod manifest;
 pub mod pushes;
 pub mod receiver;
 pub mod repositories;
+pub mod restricted_tokens;
 pub mod time;
-pub mod token_reads;
 pub mod wording;
 
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Authentication and authorization.
 //!
 //! Use cases take an [`App`], and a [`Caller`] gives its `App` only to an administrator. A new use case is therefore
-//! closed to repository tokens and owner tokens until it is added to [`crate::token_reads`].
+//! closed to repository tokens and owner tokens until it is added to [`crate::restricted_tokens`].
 //!
 //! This file turns a token into a `Caller`. `tokens` issues and revokes them, `sessions` signs people in to the
 //! dashboard, and `audit` records each change that a use case wraps in `App::audited`.

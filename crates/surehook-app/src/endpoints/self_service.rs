@@ -1,5 +1,5 @@
 //! The rules for an owner's token that depend on stored state. Each check runs in the transaction that makes the change,
-//! and passes for an administrator. `token_reads::owner_changes` has the rules that depend only on the request.
+//! and passes for an administrator. `restricted_tokens::owner_changes` has the rules that depend only on the request.
 
 use serde_json::json;
 use sha2::{Digest as _, Sha256};

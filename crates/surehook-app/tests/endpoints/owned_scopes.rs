@@ -89,7 +89,7 @@ async fn a_corrected_endpoint_catches_up_on_its_own_events_and_on_no_others() {
     test.until("NOT EXISTS (SELECT FROM outbox_staged_events)").await;
 
     let token = test.token(json!({ "owner": "acme", "manage": true })).await;
-    let owner = surehook_app::token_reads::owner_changes::authenticate_manager(&test.app, &token).await.unwrap();
+    let owner = surehook_app::restricted_tokens::owner_changes::authenticate_manager(&test.app, &token).await.unwrap();
     let refusal = owner.resume("erp", endpoints::ResumeEndpoint::default()).await.map(drop).unwrap_err();
     assert!(refusal.to_string().contains("An administrator has paused"), "{refusal}");
     let refusal = error_text(endpoints::resume(&test.app, "erp").await.map(drop).unwrap_err());

@@ -3,7 +3,7 @@
 use serde_json::json;
 use surehook_app::endpoints::RemoveEndpoint;
 use surehook_app::manifest;
-use surehook_app::token_reads::owner_changes::{Manager, authenticate_manager};
+use surehook_app::restricted_tokens::owner_changes::{Manager, authenticate_manager};
 use surehook_test_app::{request, view};
 
 use super::{Site, changes};

@@ -7,8 +7,8 @@ use surehook_app::deliveries::{
     self, DeliveryChange, DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView,
 };
 use surehook_app::endpoints::probe::TestRequest;
-use surehook_app::token_reads::owner::LogReader;
-use surehook_app::token_reads::owner_changes::Manager;
+use surehook_app::restricted_tokens::owner::LogReader;
+use surehook_app::restricted_tokens::owner_changes::Manager;
 use utoipa::ToSchema;
 use uuid::Uuid;
 

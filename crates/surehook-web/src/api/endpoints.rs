@@ -9,8 +9,8 @@ use surehook_app::endpoints::{
     self, CreateEndpoint, EndpointDetail, EndpointPatch, EndpointQuery, EndpointRecord, EndpointView, RemoveEndpoint,
     RemovedEndpoint, ResumeEndpoint, ResumedEndpoint, RetriedEndpoint, SavedEndpoint,
 };
-use surehook_app::token_reads::owner::LogReader;
-use surehook_app::token_reads::owner_changes::Manager;
+use surehook_app::restricted_tokens::owner::LogReader;
+use surehook_app::restricted_tokens::owner_changes::Manager;
 use utoipa::ToSchema;
 
 use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};

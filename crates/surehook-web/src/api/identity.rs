@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use surehook_app::Caller;
 use surehook_app::access::Actor;
 use surehook_app::lookup::ids::Kind;
-use surehook_app::token_reads::owner::LogReader;
+use surehook_app::restricted_tokens::owner::LogReader;
 use utoipa::ToSchema;
 use uuid::Uuid;
 

@@ -27,7 +27,7 @@ const PRODUCT: &[(&str, Option<Layers>)] = &[
 ];
 
 const APP: Layers = &[
-    &["alerts", "manifest", "receiver", "token_reads"],
+    &["alerts", "manifest", "receiver", "restricted_tokens"],
     &["deliveries"],
     &["pushes", "forges"],
     &["deployments"],

@@ -26,7 +26,7 @@ pub enum LogReader {
     Owner(OwnerCaller),
 }
 
-/// The holder of an owner token. Unlike a [`Caller`], it never lets its `App` leave `token_reads`.
+/// The holder of an owner token. Unlike a [`Caller`], it never lets its `App` leave `restricted_tokens`.
 pub struct OwnerCaller {
     pub(super) app: App,
     pub(super) owner: String,
