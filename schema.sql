@@ -115,6 +115,7 @@
 -- 100. crates/surehook-outbox/migrations/m0321_required_statuses.sql
 -- 101. crates/surehook-outbox/migrations/m0330_owned_scopes.sql
 -- 102. crates/surehook-outbox/migrations/m0340_named_notices.sql
+-- 103. crates/surehook-outbox/migrations/m0380_paused_by.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -285,7 +286,7 @@ CREATE TABLE endpoints (
     client_key_id text,
     -- The delivered pull requests that must get the status expect_status: all, no-forks or none.
     expect_pull_requests text NOT NULL DEFAULT 'all'::text,
-    -- The state_reason of the last pause for 410 Gone. That pause lasts while the two are equal.
+    -- The state_reason of the last pause by gone or disabled. Only release 0.12.0 reads it.
     gone_reason text,
     -- The values that an upgrade has chosen, by column. apply refuses a manifest that omits such a key, and empties
     -- this column after one that has them all.
@@ -325,6 +326,9 @@ CREATE TABLE endpoints (
     rotation_ends_at timestamp with time zone,
     -- With send if-passed, the contexts that must have succeeded on a commit before it is sent.
     require_status text[] NOT NULL DEFAULT '{}'::text[],
+    -- Who paused it: operator, owner, gone (a 410 response) or disabled (after disable_after_s). Any other value counts
+    -- as operator. NULL unless it is paused.
+    paused_by text,
     -- What its owner's token has changed, and no administrator since: url, headers, event_types, secret (either one) or
     -- removal. apply never overwrites these.
     changed_by_owner text[] NOT NULL DEFAULT '{}'::text[],
@@ -361,6 +365,7 @@ CREATE TABLE endpoints (
     CONSTRAINT endpoints_one_scope CHECK (aggregate_id IS NULL OR aggregate_group IS NULL),
     CONSTRAINT endpoints_owner_check CHECK (char_length(owner) >= 1 AND char_length(owner) <= 255
         AND owner !~ '[\x01-\x1f\x7f/*?[\]{}\\]|^[! ]| $'::text),
+    CONSTRAINT endpoints_paused_by_check CHECK ((state = 'paused'::text) = (paused_by IS NOT NULL)),
     CONSTRAINT endpoints_plain_or_encrypted CHECK (state = 'removed'::text OR key_id = 'none'::text
         AND secret IS NOT NULL AND ciphertext IS NULL OR key_id <> 'none'::text AND ciphertext IS NOT NULL
         AND secret IS NULL AND secret_next IS NULL AND headers = '{}'::jsonb
@@ -404,6 +409,11 @@ CREATE INDEX endpoints_disabled ON endpoints (endpoint_id) WHERE disabled_at IS 
 CREATE UNIQUE INDEX endpoints_name_key ON endpoints (name) WHERE state <> 'removed'::text;
 CREATE TRIGGER endpoints_blank_credentials BEFORE UPDATE ON endpoints FOR EACH ROW WHEN (new.state = 'removed'::text)
     EXECUTE FUNCTION outbox_blank_credentials();
+CREATE TRIGGER endpoints_gone_pause BEFORE UPDATE OF gone_reason ON endpoints FOR EACH ROW
+    WHEN (old.state = 'active'::text AND new.state = 'paused'::text AND new.paused_by IS NULL)
+    EXECUTE FUNCTION outbox_note_gone_pause();
+CREATE TRIGGER endpoints_paused_by BEFORE INSERT OR UPDATE OF state, state_reason ON endpoints FOR EACH ROW
+    EXECUTE FUNCTION outbox_attribute_pause();
 CREATE TRIGGER endpoints_restart_deployments AFTER UPDATE OF send, state ON endpoints FOR EACH ROW
     WHEN (new.send <> old.send OR new.state = 'removed'::text AND (old.send = ANY (ARRAY['latest'::text,
     'if-passed'::text]))) EXECUTE FUNCTION surehook_restart_deployments();
@@ -1553,6 +1563,21 @@ BEGIN
     END LOOP;
 END $function$;
 
+-- Keeps endpoints.paused_by true, whichever program writes the state.
+CREATE OR REPLACE FUNCTION outbox_attribute_pause()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+BEGIN
+    IF NEW.state <> 'paused' THEN
+        NEW.paused_by := NULL;
+    ELSIF OLD.state = 'paused' OR NEW.paused_by IS NULL THEN
+        NEW.paused_by := 'operator';
+    END IF;
+    RETURN NEW;
+END $function$;
+
 -- Keeps credentials out of a removed endpoint, whichever program writes its row.
 CREATE OR REPLACE FUNCTION outbox_blank_credentials()
  RETURNS trigger
@@ -1750,7 +1775,8 @@ BEGIN
     IF f.counted_s >= e.disable_after_s AND NOT is_widespread THEN
         f.reported := 'disabled';
         UPDATE endpoints
-           SET state = 'paused', state_reason = reason, gone_reason = reason, disabled_at = clock_timestamp(), updated_at = clock_timestamp()
+           SET state = 'paused', paused_by = 'disabled', state_reason = reason, gone_reason = reason,
+               disabled_at = clock_timestamp(), updated_at = clock_timestamp()
           FROM format('it was disabled after failing since %s UTC; resume it to send the events that it has missed',
                       to_char(f.began_at AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI')) AS reason
          WHERE endpoint_id = endpoint;
@@ -2437,8 +2463,7 @@ BEGIN
         IF NEW.owner IS NOT NULL THEN
             PERFORM outbox_end_backoff(NEW.endpoint_id);
         END IF;
-    ELSIF NEW.state = 'paused' AND NEW.owner IS NOT NULL AND NEW.disabled_at IS NULL
-          AND NEW.state_reason = NEW.gone_reason THEN
+    ELSIF NEW.paused_by = 'gone' AND NEW.owner IS NOT NULL AND NEW.disabled_at IS NULL THEN
         NEW.disabled_at := clock_timestamp();
         INSERT INTO endpoint_failures AS f (endpoint_id, began_at, failed_at, failed_at_uptime_s, cause, reported)
         VALUES (NEW.endpoint_id, NEW.disabled_at, NEW.disabled_at, 0, 'http_410', 'disabled')
@@ -3009,6 +3034,17 @@ BEGIN
       FROM reserved AS r;
     -- A batch for deferred keys can have taken them all.
     events := coalesce(events, 0);
+END $function$;
+
+-- Sets endpoints.paused_by when an older worker gets 410 Gone.
+CREATE OR REPLACE FUNCTION outbox_note_gone_pause()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+BEGIN
+    NEW.paused_by := 'gone';
+    RETURN NEW;
 END $function$;
 
 -- Fills endpoint_new_letters, also for older workers.

@@ -92,7 +92,8 @@ BEGIN
     IF f.counted_s >= e.disable_after_s AND NOT is_widespread THEN
         f.reported := 'disabled';
         UPDATE endpoints
-           SET state = 'paused', state_reason = reason, gone_reason = reason, disabled_at = clock_timestamp(), updated_at = clock_timestamp()
+           SET state = 'paused', paused_by = 'disabled', state_reason = reason, gone_reason = reason,
+               disabled_at = clock_timestamp(), updated_at = clock_timestamp()
           FROM format('it was disabled after failing since %s UTC; resume it to send the events that it has missed',
                       to_char(f.began_at AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI')) AS reason
          WHERE endpoint_id = endpoint;
@@ -229,6 +230,35 @@ AS $$
 $$;
 COMMENT ON FUNCTION outbox_end_backoff IS 'Makes the lanes of an endpoint that wait for a retry due. Internal.';
 
+-- An owner, a 410 response and failures pause only an active endpoint, and their statements set paused_by. Every other
+-- pause is the operator's. That includes each pause by release 0.12.0, which would leave the earlier value in place.
+CREATE OR REPLACE FUNCTION outbox_attribute_pause()
+RETURNS trigger
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    IF NEW.state <> 'paused' THEN
+        NEW.paused_by := NULL;
+    ELSIF OLD.state = 'paused' OR NEW.paused_by IS NULL THEN
+        NEW.paused_by := 'operator';
+    END IF;
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION outbox_attribute_pause IS 'Keeps endpoints.paused_by true, whichever program writes the state.';
+
+-- Its trigger fires for a pause that sets gone_reason but not paused_by, which only a worker of 0.12.0 makes.
+CREATE OR REPLACE FUNCTION outbox_note_gone_pause()
+RETURNS trigger
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    NEW.paused_by := 'gone';
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION outbox_note_gone_pause IS 'Sets endpoints.paused_by when an older worker gets 410 Gone.';
+
 -- A trigger covers every statement that changes the state, including those of the previous release.
 CREATE OR REPLACE FUNCTION outbox_follow_state_change()
 RETURNS trigger
@@ -248,8 +278,7 @@ BEGIN
         IF NEW.owner IS NOT NULL THEN
             PERFORM outbox_end_backoff(NEW.endpoint_id);
         END IF;
-    ELSIF NEW.state = 'paused' AND NEW.owner IS NOT NULL AND NEW.disabled_at IS NULL
-          AND NEW.state_reason = NEW.gone_reason THEN
+    ELSIF NEW.paused_by = 'gone' AND NEW.owner IS NOT NULL AND NEW.disabled_at IS NULL THEN
         NEW.disabled_at := clock_timestamp();
         INSERT INTO endpoint_failures AS f (endpoint_id, began_at, failed_at, failed_at_uptime_s, cause, reported)
         VALUES (NEW.endpoint_id, NEW.disabled_at, NEW.disabled_at, 0, 'http_410', 'disabled')

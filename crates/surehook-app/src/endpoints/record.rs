@@ -10,6 +10,7 @@ use surehook_core::model::endpoints::filter::{Pattern, PushFilter};
 use surehook_outbox::model::client_identity::CertificateSummary;
 use surehook_outbox::model::delivery_options::delivery_options;
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
+use surehook_outbox::model::pause::PausedBy;
 use surehook_store::endpoints::build_policies;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -41,6 +42,10 @@ pub struct EndpointRecord {
     /// `active`, `paused` or `removed`.
     #[schema(value_type = String)]
     pub state: EndpointState,
+    /// Who paused it: `operator`, `owner`, `gone` (a 410 response) or `disabled` (lasting failures). Null unless it is
+    /// paused. Treat any other value as `operator`.
+    #[schema(value_type = Option<String>)]
+    pub paused_by: Option<PausedBy>,
     /// Why it is paused.
     pub state_reason: Option<String>,
     /// When it was disabled, or null. A disabled endpoint is `paused` and gets no new deliveries. After resuming it,
@@ -74,6 +79,7 @@ impl EndpointRecord {
             rotating_secret: endpoint.secret_next.is_some(),
             rotation_ends_at: endpoint.secret_next.and(endpoint.rotation_ends_at),
             state: endpoint.state,
+            paused_by: endpoint.paused_by,
             state_reason: endpoint.state_reason,
             disabled_at: endpoint.disabled_at,
             last_success_at: endpoint.last_success_at,

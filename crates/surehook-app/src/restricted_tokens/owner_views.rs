@@ -9,8 +9,8 @@ use std::collections::HashMap;
 
 use jiff::Timestamp;
 use surehook_core::model::message::{Interface, Setting, WarningCode};
+use surehook_outbox::model::pause::PausedBy;
 use surehook_outbox::model::scope::MULTIPLE;
-use surehook_outbox::store::endpoints::owner_pauses::OWNER_REASON;
 use uuid::Uuid;
 
 use crate::deliveries::{AttemptView, DeliveryView};
@@ -187,6 +187,10 @@ pub(crate) fn error(error: AppError) -> AppError {
 
 pub(crate) fn record(record: EndpointRecord) -> EndpointRecord {
     let hide = |(name, value): (&String, &String)| (name.clone(), Mask::Hide.header(name, value).to_owned());
+    let state_reason = match record.paused_by {
+        Some(PausedBy::Owner) => record.state_reason,
+        Some(PausedBy::Operator | PausedBy::Gone | PausedBy::Disabled) | None => None,
+    };
     EndpointRecord {
         endpoint_id: record.endpoint_id,
         name: record.name,
@@ -199,7 +203,8 @@ pub(crate) fn record(record: EndpointRecord) -> EndpointRecord {
         rotating_secret: record.rotating_secret,
         rotation_ends_at: record.rotation_ends_at,
         state: record.state,
-        state_reason: record.state_reason.filter(|reason| reason == OWNER_REASON),
+        paused_by: record.paused_by,
+        state_reason,
         disabled_at: record.disabled_at,
         options: OptionsView { allowed_ranges: Vec::new(), ..record.options },
         last_success_at: record.last_success_at,

@@ -21,6 +21,7 @@ use super::delivery_options::{
 use super::endpoint_url::{check_name, parse_url, subscriber_name};
 use super::invalid_setting::{InvalidReason, InvalidSetting, invalid};
 use super::option_value::{UnknownOptions, between, optional_limit, parsed};
+use super::pause::PausedBy;
 use super::ranges::AddressRanges;
 use super::scope::{self, MULTIPLE, Scope, Selector};
 use super::send_mode::SendMode;
@@ -107,6 +108,8 @@ macro_rules! define_endpoint {
             pub allowed_ranges: AddressRanges,
             pub state: EndpointState,
             pub state_reason: Option<String>,
+            /// `None` unless it is paused.
+            pub paused_by: Option<PausedBy>,
             pub disabled_at: Option<Timestamp>,
             pub send: SendMode,
             $($(#[$doc])* pub $name: $type,)*
@@ -177,6 +180,7 @@ macro_rules! define_endpoint {
                     allowed_ranges: AddressRanges::default(),
                     state: EndpointState::Active,
                     state_reason: None,
+                    paused_by: None,
                     disabled_at: None,
                     send: SendMode::default(),
                     $($name: $default,)*

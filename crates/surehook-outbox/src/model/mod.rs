@@ -17,6 +17,7 @@ pub mod option_value;
 pub mod owner;
 pub mod pace;
 pub(crate) mod path_keys;
+pub mod pause;
 pub mod random;
 pub mod ranges;
 #[doc(hidden)]

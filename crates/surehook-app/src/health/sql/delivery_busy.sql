@@ -24,7 +24,7 @@ WITH RECURSIVE busy AS (
 SELECT endpoint_id, 0, false FROM (
     SELECT endpoint_id FROM busy
     UNION SELECT endpoint_id FROM staged
-    UNION SELECT endpoint_id FROM endpoints WHERE state = 'paused' AND state_reason = gone_reason AND owner IS NULL
+    UNION SELECT endpoint_id FROM endpoints WHERE paused_by IN ('gone', 'disabled') AND owner IS NULL
     UNION SELECT endpoint_id
             FROM (SELECT endpoint_id FROM dead UNION SELECT endpoint_id FROM replaying
                   UNION SELECT endpoint_id FROM outbox_windows WHERE opened_at IS NOT NULL) AS faulty

@@ -46,7 +46,7 @@ SELECT e.endpoint_id, e.name, e.state, e.has_owner, e.is_for_alerts, e.gone_reas
            SELECT endpoint_id, name, state, owner IS NOT NULL AS has_owner,
                   owner IS NULL OR chosen.details_owned AS is_detailed,
                   event_types IS NOT DISTINCT FROM ARRAY['surehook.alert'] AS is_for_alerts,
-                  CASE WHEN state = 'paused' AND state_reason = gone_reason THEN state_reason END AS gone_reason
+                  CASE WHEN paused_by IN ('gone', 'disabled') THEN state_reason END AS gone_reason
              FROM endpoints WHERE endpoint_id = chosen.endpoint_id LIMIT 1) AS e
   LEFT JOIN staged ON staged.endpoint_id = e.endpoint_id
   LEFT JOIN LATERAL (SELECT last_success_at FROM endpoint_successes

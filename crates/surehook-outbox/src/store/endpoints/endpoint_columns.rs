@@ -33,7 +33,7 @@ macro_rules! option_columns {
 pub(crate) const SETTINGS_TEMPLATE: Fragment = fragment!(
     "e.endpoint_id, e.name, e.format, e.updated_at, e.url_changed_at, e.key_id, e.template_secrets, e.url,
      e.url_credentials, e.secret, e.secret_next, e.aggregate_id, e.aggregate_group,
-     e.state, e.disabled_at, e.created_at, e.send,
+     e.state, e.paused_by, e.disabled_at, e.created_at, e.send,
      e.allowed_ranges::text[] AS allowed_ranges, {TIMEOUT_IS_FIXED} AS timeout_fixed,
      {TIMEOUT_MS} AS timeout_in_force_ms, {LARGE_SETTINGS}{OPTIONS}",
     TIMEOUT_IS_FIXED,

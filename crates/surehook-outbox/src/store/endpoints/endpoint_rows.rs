@@ -414,7 +414,7 @@ macro_rules! define_columns {
             let mut unknown_options = UnknownOptions::default();
             let stored = read_row!(row => Endpoint {
                 endpoint_id, name, aggregate_id, aggregate_group, event_types, format, ca_certificates, state,
-                disabled_at, timeout_fixed, created_at, updated_at;
+                paused_by, disabled_at, timeout_fixed, created_at, updated_at;
                 url: secrets.url,
                 url_credentials: secrets.url_credentials.map(Into::into),
                 headers: parse_headers(&secrets.headers).into_iter().collect(),

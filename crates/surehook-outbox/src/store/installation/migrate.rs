@@ -108,4 +108,5 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0321_required_statuses",
     "m0330_owned_scopes",
     "m0340_named_notices",
+    "m0380_paused_by",
 ];

@@ -258,7 +258,8 @@ async fn pause_gone_endpoints(
 
         statement!(
             PAUSE_GONE_ENDPOINT = "
-            UPDATE endpoints SET state = 'paused', state_reason = $2, gone_reason = $2, updated_at = clock_timestamp()
+            UPDATE endpoints
+               SET state = 'paused', paused_by = 'gone', state_reason = $2, gone_reason = $2, updated_at = clock_timestamp()
              WHERE endpoint_id = $1 AND state = 'active'"
         );
         transaction.run(&PAUSE_GONE_ENDPOINT, &[endpoint_id, reason]).await?;
