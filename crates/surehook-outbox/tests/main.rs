@@ -24,6 +24,7 @@ mod limits;
 mod lost_responses;
 mod notifications;
 mod operate;
+mod pauses;
 mod plans;
 mod pooled;
 mod publish;

@@ -22,7 +22,7 @@ async fn resolution_is_sent_only_if_the_trigger_was_sent() {
     let test = TestApp::new().await;
     let receiver = Receiver::accepting().await;
     test.add_endpoint("ci", &receiver.url("/"), json!({ "repository": "*" })).await;
-    let gone = "UPDATE endpoints SET state = 'paused', state_reason = 'gone', gone_reason = 'gone'";
+    let gone = "UPDATE endpoints SET state = 'paused', paused_by = 'gone', state_reason = 'gone'";
     let back = "UPDATE endpoints SET state = 'active', state_reason = NULL";
     for (muted_first, muted_later, expected) in [(&[][..], &["endpoint_gone"][..], 1), (&["endpoint_gone"], &[], 0)] {
         test.execute(gone).await;

@@ -19,7 +19,6 @@ use surehook_testkit::receiver::{MockResponse, Receiver};
 use uuid::Uuid;
 
 const CONVERT_REASONS: &str = include_str!("../../../surehook-store/migrations/m0211_old_reasons.sql");
-const CONVERT_PAUSES: &str = include_str!("../../../surehook-outbox/migrations/m0209_old_pauses.sql");
 
 async fn only_repository(test: &TestApp) -> Repository {
     repositories::list(&test.database).await.unwrap().pop().unwrap()
@@ -94,7 +93,7 @@ async fn a_locked_mirror_is_recognized_by_its_code_which_a_migration_adds_to_old
 }
 
 #[tokio::test]
-async fn a_pause_for_410_is_recognized_in_any_wording_until_another_pause_replaces_it() {
+async fn a_pause_for_410_alerts_until_an_operators_pause_replaces_it_in_any_wording() {
     let test = TestApp::new().await;
     let receiver = Receiver::start(|_| MockResponse::status(410)).await;
     test.create_repository("app").await;
@@ -103,18 +102,14 @@ async fn a_pause_for_410_is_recognized_in_any_wording_until_another_pause_replac
     let work = test.checkout("app").await;
     work.commit("file", "text").await;
     test.push(&work, "HEAD:refs/heads/main").await;
-    test.until("EXISTS (SELECT FROM endpoints WHERE state = 'paused' AND gone_reason = state_reason)").await;
+    test.until("EXISTS (SELECT FROM endpoints WHERE paused_by = 'gone')").await;
+    test.send_alerts().await;
+    assert!(open_kinds(&test).await.contains(&"endpoint_gone".into()));
 
-    for (change, expected) in [
-        ("state_reason = 'reworded', gone_reason = 'reworded'", true),
-        ("state_reason = 'paused by an operator'", false),
-        ("state_reason = 'it answered 410 Gone'", false),
-        (&format!("state_reason = 'it answered 410 Gone'; {CONVERT_PAUSES}"), true),
-    ] {
-        test.execute(&format!("UPDATE endpoints SET {change}")).await;
-        test.send_alerts().await;
-        assert_eq!(open_kinds(&test).await.contains(&"endpoint_gone".into()), expected, "{change}");
-    }
+    let stored = surehook_outbox::store::endpoints::find(&test.database, "ci").await.unwrap();
+    surehook_app::endpoints::pause(&test.app, "ci", &stored.state_reason.unwrap()).await.unwrap();
+    test.send_alerts().await;
+    assert!(!open_kinds(&test).await.contains(&"endpoint_gone".into()));
 }
 
 /// Reads `json` as `--server` does, after a newer server has put an unknown value in `field`.

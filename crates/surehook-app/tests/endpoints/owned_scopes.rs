@@ -46,10 +46,16 @@ async fn an_upgrade_disables_and_reports_only_the_endpoints_that_can_select_othe
         add_stored(&test, name, url, settings).await;
     }
     test.add_endpoint("operator", url, json!({ "repository": "*", "event_types": ["?*"] })).await;
+    // An owner could have ended these pauses, but not those that replace them.
+    test.execute(
+        "UPDATE endpoints SET state = 'paused', paused_by = 'owner' WHERE name IN ('wide-all', 'wide-token');
+         UPDATE endpoints SET state = 'paused', paused_by = 'disabled', disabled_at = now() WHERE name = 'wide-glob'",
+    )
+    .await;
     upgrade(&test).await;
 
     let wrong = "SELECT count(*) FROM endpoints
-                  WHERE (state = 'paused' AND disabled_at IS NOT NULL) <> starts_with(name, 'wide-')";
+                  WHERE (paused_by IS NOT DISTINCT FROM 'operator' AND disabled_at IS NOT NULL) <> starts_with(name, 'wide-')";
     assert_eq!(test.count(wrong).await, 0);
     let warnings = migrations::scope_warnings(&test.database, Role::Surehook).await;
     assert!(warnings.len() == 5 && warnings[0].starts_with("Endpoint wide-all is disabled"), "{warnings:?}");
