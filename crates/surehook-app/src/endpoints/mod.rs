@@ -24,7 +24,9 @@
 //! 3. Add the flag, and its row in `endpoint show`, to `cli/commands/set_up/endpoint/options.rs`.
 //! 4. Add the form's field to `dashboard/pages/endpoints/fields.rs`. Like the flag's file, it does not compile until it
 //!    names the option.
-//! 5. Act on it. A worker reads it from its `Target`, and a rule about builds from its `BuildPolicy`.
+//! 5. Show it to owners or hide it, in `restricted_tokens/owner_views.rs`, which also does not compile until it names
+//!    the option.
+//! 6. Act on it. A worker reads it from its `Target`, and a rule about builds from its `BuildPolicy`.
 //!
 //! An owner's token cannot set the option, and cannot change the URL of an endpoint that has it.
 
@@ -72,8 +74,8 @@ pub use self::read::{
     show, summarize_page,
 };
 pub(crate) use self::read::{detail, named_like};
-pub(crate) use self::record::TemplateView;
 pub use self::record::{EndpointRecord, OptionsView};
+pub(crate) use self::record::{FilterView, TemplateView};
 pub use self::removal::{RemoveEndpoint, RemovedEndpoint, StartedPurge, purge, remove};
 pub use self::resume::{ResumeEndpoint, ResumedEndpoint, StartedCatchUp, catch_up, resume, resume_without_catch_up};
 pub use self::save::{CreateEndpoint, SavedEndpoint, create, rotate_secret, update};

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::payload::formats::template::Template;
 use surehook_core::model::builds::{BuildPolicy, build_options};
-use surehook_core::model::endpoints::filter::{Pattern, PushFilter};
+use surehook_core::model::endpoints::filter::{Pattern, PushFilter, RefFilter};
 use surehook_outbox::model::client_identity::CertificateSummary;
 use surehook_outbox::model::delivery_options::delivery_options;
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
@@ -192,13 +192,15 @@ pub struct FilterView {
 
 impl From<&PushFilter> for FilterView {
     fn from(filter: &PushFilter) -> Self {
+        // A new filter does not compile until it is named here, and then in the view of an owner.
+        let PushFilter { refs: RefFilter { branches, tags, refs }, paths, skip_ci, skip_deletions } = filter;
         Self {
-            branches: globs(&filter.refs.branches),
-            tags: globs(&filter.refs.tags),
-            refs: globs(&filter.refs.refs),
-            paths: globs(&filter.paths),
-            skip_ci: filter.skip_ci,
-            skip_deletions: filter.skip_deletions,
+            branches: globs(branches),
+            tags: globs(tags),
+            refs: globs(refs),
+            paths: globs(paths),
+            skip_ci: *skip_ci,
+            skip_deletions: *skip_deletions,
         }
     }
 }

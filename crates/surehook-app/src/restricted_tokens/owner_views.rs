@@ -18,8 +18,8 @@ use crate::diagnosis::cause::message_and_fix;
 use crate::diagnosis::sql::causes::Failure;
 use crate::endpoints::probe::{TestAttempt, TestReport};
 use crate::endpoints::{
-    BacklogView, EndpointDetail, EndpointRecord, EndpointView, OptionsView, RemovedEndpoint, ResumedEndpoint,
-    SavedEndpoint, StartedCatchUp, TemplateView,
+    BacklogView, EndpointDetail, EndpointRecord, EndpointView, FilterView, OptionsView, RemovedEndpoint,
+    ResumedEndpoint, SavedEndpoint, StartedCatchUp, TemplateView,
 };
 use crate::views::mask::{HIDDEN, Mask};
 use crate::{AppError, ErrorCode, ErrorKind};
@@ -27,7 +27,7 @@ use crate::{AppError, ErrorCode, ErrorKind};
 pub(crate) fn endpoint(view: EndpointView) -> EndpointView {
     EndpointView {
         record: record(view.record),
-        filter: view.filter,
+        filter: filter(view.filter),
         filter_options: view.filter_options,
         branches_and_tags_only: view.branches_and_tags_only,
         template: TemplateView {
@@ -206,11 +206,52 @@ pub(crate) fn record(record: EndpointRecord) -> EndpointRecord {
         paused_by: record.paused_by,
         state_reason,
         disabled_at: record.disabled_at,
-        options: OptionsView { allowed_ranges: Vec::new(), ..record.options },
+        options: options(record.options),
         last_success_at: record.last_success_at,
         created_at: record.created_at,
         updated_at: record.updated_at,
     }
+}
+
+fn options(options: OptionsView) -> OptionsView {
+    OptionsView {
+        owner: options.owner,
+        ordered: options.ordered,
+        on_dead: options.on_dead,
+        conflict: options.conflict,
+        not_found: options.not_found,
+        allow_private: options.allow_private,
+        timeout_ms: options.timeout_ms,
+        retry_max_delay_ms: options.retry_max_delay_ms,
+        max_attempts: options.max_attempts,
+        max_unanswered: options.max_unanswered,
+        count_every_silence: options.count_every_silence,
+        max_age_s: options.max_age_s,
+        disable_after_s: options.disable_after_s,
+        in_flight_max: options.in_flight_max,
+        rate_max_per_s: options.rate_max_per_s,
+        accept_statuses: options.accept_statuses,
+        signature_prefix: options.signature_prefix,
+        expect_status: options.expect_status,
+        expect_within_s: options.expect_within_s,
+        expect_result_within_s: options.expect_result_within_s,
+        expect_builds: options.expect_builds,
+        expect_pull_requests: options.expect_pull_requests,
+        expect_build_per: options.expect_build_per,
+        require_status: Vec::new(),
+        send: options.send,
+        ca_subjects: options.ca_subjects,
+        client_certificate: options.client_certificate,
+        allowed_ranges: Vec::new(),
+        basic_auth: options.basic_auth,
+        has_default_timeout: options.has_default_timeout,
+    }
+}
+
+/// `filter_options` spells the same fields. To hide one, also remove it there.
+fn filter(filter: FilterView) -> FilterView {
+    let FilterView { branches, tags, refs, paths, skip_ci, skip_deletions } = filter;
+    FilterView { branches, tags, refs, paths, skip_ci, skip_deletions }
 }
 
 fn backlog(view: &BacklogView) -> BacklogView {

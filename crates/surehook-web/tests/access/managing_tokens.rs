@@ -356,6 +356,20 @@ async fn a_setting_that_commits_during_a_change_is_seen() {
 }
 
 #[tokio::test]
+async fn an_owner_does_not_see_the_options_that_describe_the_operators_systems() {
+    let shop = Shop::new().await;
+    shop.test
+        .execute("UPDATE endpoints SET require_status = '{internal/audit}', allowed_ranges = '{10.1.0.0/16}'")
+        .await;
+    let for_admin = shop.as_admin("GET", "endpoints/acme-hook", Value::Null).await;
+    let (_, for_owner) = shop.as_acme("GET", "endpoints/acme-hook", Value::Null).await;
+    for option in ["require_status", "allowed_ranges"] {
+        assert!(for_admin[option][0].is_string(), "{option}");
+        assert_eq!(for_owner[option], json!([]), "{option}");
+    }
+}
+
+#[tokio::test]
 async fn hidden_header_values_do_not_follow_the_url_to_another_host() {
     let shop = Shop::new().await;
     let own = shop.create("own").await;
