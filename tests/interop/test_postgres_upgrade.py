@@ -82,8 +82,8 @@ class Workload:
         wait_for("builds", lambda: [build["exit_code"] for build in self.site.root("receive", "list")] == expected)
         assert "built 1" in run([*self.site.root.command, "receive", "log", "1"])
 
-    def assert_everything_arrives(self, site: Site, outdated: int = 0) -> None:
-        """A restore turns the `outdated` oldest of the pending pushes into dead letters."""
+    def assert_everything_arrives(self, site: Site, outdated: int = 0, epochs: int = 1) -> None:
+        """A restore turns the `outdated` oldest of the pending pushes into dead letters, and starts an epoch."""
         wait_for("outdated pushes", lambda: len(site.root("dlq", "list", "--endpoint=pending")) == outdated)
         site.root("endpoint", "resume", "pending")
         site.root("endpoint", "set", "dead", "--url", f"{self.url}dead")
@@ -97,7 +97,7 @@ class Workload:
             pushes = self.received(endpoint)
             expected = list(enumerate(self.commits, 1))[outdated if endpoint == "pending" else 0 :]
             assert [(push["sequence"], push["after"]) for push in pushes] == expected
-            assert len({push["sequence_epoch"] for push in pushes}) == 1
+            assert len({push["sequence_epoch"] for push in pushes}) == epochs
         assert all(request.headers["x-signature"] == signature(SECRET, request.body) for request in self.requests)
 
     def assert_conflicts_are_not_duplicates(self):
@@ -173,4 +173,4 @@ def test_a_backup_restores_on_the_new_version(workload):
     site.root("restore", machine / "backup", "--resume")
     assert version(site) == 18
     with site.running(site.account, "serve"):
-        workload.assert_everything_arrives(site, outdated=2)
+        workload.assert_everything_arrives(site, outdated=2, epochs=2)

@@ -117,6 +117,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0252_recent_refs",
     "m0253_push_pages",
     "m0281_managing_tokens",
+    "m0360_restored_epochs",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -102,7 +102,9 @@ impl<'a> Batch<'a> {
         bytes_max: usize,
     ) -> Result<Self, DatabaseError> {
         point("accept_push.locked");
-        let epoch = if numbering == Numbering::Continue { repository.committed.epoch } else { Uuid::new_v4() };
+        // A repository that was restored with the database has no mark of the numbers that were used after the backup.
+        let is_continued = numbering == Numbering::Continue && !repository.needs_new_epoch;
+        let epoch = if is_continued { repository.committed.epoch } else { Uuid::new_v4() };
         let mut events = render_native(repository, updates, epoch, limits, bytes_max);
 
         let mut routed = RoutedBatch::default();

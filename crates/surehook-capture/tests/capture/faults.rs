@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use surehook_capture::capture::capturer::{CaptureError, Captured, Capturer};
 use surehook_capture::payload::native::event_id;
-use surehook_store::repositories::RepositoryState;
+use surehook_store::repositories::{RepositoryState, recapture};
 use surehook_testkit::{DEADLINE, eventually};
 
 use super::support::{World, ZEROS, update};
@@ -118,6 +118,25 @@ async fn restored_database_recaptures_with_the_same_ids_in_a_new_epoch() {
     world.capture(&repo).await;
     let newest = world.events(&repo).await;
     assert_eq!(newest[3].text("sequence_epoch"), newest[2].text("sequence_epoch"));
+}
+
+#[tokio::test]
+async fn a_restore_starts_one_new_epoch_although_no_mark_is_ahead_of_the_database() {
+    let world = World::new().await;
+    let repo = world.repository("app").await;
+    let (work, _) = world.seeded(&repo).await;
+    world.capture(&repo).await;
+
+    recapture::begin(&world.database).await.unwrap();
+    for text in ["two", "three"] {
+        work.commit("file", text).await;
+        work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/main"]).await;
+        world.capture(&repo).await;
+    }
+
+    let events = world.events(&repo).await;
+    assert_ne!(events[0].text("sequence_epoch"), events[1].text("sequence_epoch"));
+    assert_eq!(events[1].text("sequence_epoch"), events[2].text("sequence_epoch"));
 }
 
 #[tokio::test]

@@ -14,11 +14,14 @@ pub struct Awaited {
     pub needs_capture: bool,
 }
 
-/// Makes every repository wait, and the polls of mirrors due. Idempotent.
+/// Makes every repository wait, and the polls of mirrors due. Its next event starts a new epoch. Idempotent.
 pub async fn begin(database: &Database) -> Result<(), DatabaseError> {
     statement!(MARK_STORAGES = "UPDATE storages SET was_restored = true");
     // A deleted repository has nothing to capture, but its pending pushes can be outdated too.
-    statement!(MARK_REPOSITORIES = "UPDATE repositories SET awaits_recapture = true RETURNING repository_id::text");
+    statement!(
+        MARK_REPOSITORIES = "
+        UPDATE repositories SET awaits_recapture = true, needs_new_epoch = true RETURNING repository_id::text"
+    );
     statement!(MARK_REMOTES = "UPDATE remotes SET awaits_refetch = true, signals = signals + 1 WHERE NOT paused");
 
     let mut session = database.session().await?;

@@ -18,6 +18,8 @@ pub struct LockedRepository {
     pub is_mirror: bool,
     /// Its new deliveries must be parked; see [`super::recapture`].
     pub awaits_recapture: bool,
+    /// It has had no event since a restore, so its next numbers may have been used.
+    pub needs_new_epoch: bool,
 }
 
 /// Locks the repository's row until the transaction ends.
@@ -29,6 +31,7 @@ pub async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<LockedRepos
         state: row.try_get::<_, &str>("state")?.parse().ok(),
         is_mirror: row.try_get("is_mirror")?,
         awaits_recapture: row.try_get("awaits_recapture")?,
+        needs_new_epoch: row.try_get("needs_new_epoch")?,
         identity: identity::from_row(&row)?,
         committed: HighWater { sequence: row.try_get("last_sequence")?, epoch: row.try_get("sequence_epoch")? },
     })
@@ -44,7 +47,8 @@ pub async fn advance(
     statement!(
         ADVANCE_SEQUENCE = "
         UPDATE repositories
-           SET last_sequence = $2, sequence_epoch = $3, last_commit_sha = coalesce($4, last_commit_sha),
+           SET last_sequence = $2, sequence_epoch = $3, needs_new_epoch = false,
+               last_commit_sha = coalesce($4, last_commit_sha),
                last_pushed_at = CASE WHEN $4::text IS NULL THEN last_pushed_at ELSE now() END, updated_at = now()
          WHERE repository_id = $1"
     );

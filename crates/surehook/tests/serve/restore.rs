@@ -161,9 +161,6 @@ async fn backup_during_pushes_is_consistent_and_the_restored_server_resumes() {
     let known = recorded(&restored.sql).await;
     let bare = world.git.at(restored.data.join("repositories/app.git"));
     bare.ok(["fsck", "--strict", "--connectivity-only"]).await;
-    let given_out =
-        directory::read_high_water(bare.path()).expect("five pushes per client were captured before").sequence;
-    let numbers_lost = given_out > known.iter().map(|recorded| recorded.sequence).max().unwrap();
     let before = receiver.requests();
     let server = world.serve_from(restored.database.url(), &restored.data);
     let disk = values_on_disk(&bare).await;
@@ -179,9 +176,10 @@ async fn backup_during_pushes_is_consistent_and_the_restored_server_resumes() {
     let commit = work.commit("file", "afterwards").await;
     work.ok(["push", "--quiet", &url, "HEAD:afterwards"]).await;
     let now = world.until_delivered(&restored.sql, disk + 1).await;
-    assert!(now.iter().any(|recorded| recorded.after == commit));
+    let newest = now.iter().find(|recorded| recorded.after == commit).unwrap();
+    assert_ne!(newest.epoch, original[0].epoch, "the original has used this number");
     let epochs: HashSet<&str> = now.iter().map(|recorded| recorded.epoch.as_str()).collect();
-    assert_eq!(epochs.len(), 1 + usize::from(numbers_lost), "a new epoch exactly if numbers were lost");
+    assert_eq!(epochs.len(), 2);
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ SELECT r.name, r.created_at, coalesce(r.forge_id, m.upstream_id, r.detected_forg
                         IS DISTINCT FROM 'connection'),
                 m.url, forge.web_url || '.git', forge.ssh_url, hosted.web_url || '.git') AS clone_url,
        coalesce(r.ssh_url, m.ssh_url, forge.ssh_url) AS ssh_url, r.state, r.last_sequence, r.sequence_epoch,
-       m.url IS NOT NULL AS is_mirror, r.awaits_recapture
+       m.url IS NOT NULL AS is_mirror, r.awaits_recapture, r.needs_new_epoch
   FROM repositories AS r LEFT JOIN watches AS w USING (watch_id) LEFT JOIN remotes AS m USING (repository_id),
        -- The URLs in the forge that owns the directory. Each is NULL if one of its parts is unknown.
        LATERAL (SELECT coalesce(w.url, r.detected_url, w.detected_url) || '/' || r.forge_path AS web_url,
