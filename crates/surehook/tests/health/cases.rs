@@ -173,6 +173,12 @@ pub(super) const CASES: &[Case] = &[
         repair: "sql 'DROP TABLE old'",
     },
     Case {
+        kind: "backup_failed",
+        details: "already exists",
+        provoke: "mkdir ../taken; ! surehook backup ../taken",
+        repair: "surehook backup ../backup",
+    },
+    Case {
         kind: "storage_unavailable",
         details: "mounted",
         provoke: "mv $SUREHOOK_DATA/repositories $SUREHOOK_DATA/unmounted",

@@ -135,6 +135,7 @@ impl Finding {
 fn level(kind: Kind) -> Level {
     match kind {
         Kind::Drift | Kind::DiskLow | Kind::DatabasePrivileges | Kind::RetentionFailing => Level::Warn,
+        Kind::BackupFailed => Level::Warn,
         // A running server still captures nearly every push.
         Kind::UpdatesUnrecorded => Level::Warn,
         // A customer's own failure is not the installation's.

@@ -110,6 +110,7 @@ impl Waits {
             Kind::LoopFailing => (SERVER, failed_checks + watchdog + health, "a check starts to fail"),
             Kind::DiskLow | Kind::DiskFull => (SERVER, health, ""),
             Kind::FilesInaccessible => (SERVER, WATCH_TEST_EVERY_S + disk_stall + health, ""),
+            Kind::BackupFailed => (SERVER, alert, "the failure"),
             Kind::StorageUnavailable => (SERVER, scan + alert, ""),
             Kind::StorageUnserved => (SERVER, 2 * MINUTE_S + health, "its lease expires"),
             Kind::DatabaseAway => (DATABASE, config.watchdog.database_unavailable_s + 2 * config.watchdog.every_s, ""),

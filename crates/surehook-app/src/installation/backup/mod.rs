@@ -5,6 +5,7 @@
 //!
 //! The database can be of any earlier format, and is copied as it is. So a backup reads only columns that its tables have always had.
 
+mod alert;
 mod manifest;
 mod restore;
 
@@ -26,6 +27,7 @@ use surehook_store::postgres::{EmbeddedError, dump};
 use surehook_store::repositories::watches;
 use utoipa::ToSchema;
 
+pub use self::alert::report_failure;
 use self::manifest::{BackupManifest, FORMAT};
 pub use self::restore::Restore;
 use crate::{App, AppError, WithWarnings};
@@ -62,6 +64,8 @@ pub async fn create(app: &App, request: BackupRequest) -> Result<WithWarnings<Ba
     let mut backup = write(&app.database, &from, to).await.inspect_err(|_| drop(std::fs::remove_dir_all(to)))?;
     // An incomplete backup is kept, because one lost repository must not leave the others without a backup.
     backup.warnings.extend(backup.value.check_complete(&request)?.map(Warning::from));
+
+    alert::report_success(app).await;
     Ok(backup)
 }
 

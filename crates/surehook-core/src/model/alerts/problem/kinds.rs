@@ -229,6 +229,12 @@ kinds! {
         "Run the command that the alert names, then verify: surehook doctor",
         "If it names a disk instead, check that disk and the kernel's log. Accepted pushes are not lost.",
     ];
+    /// The latest backup of a data directory has failed, and was not run on a terminal.
+    BackupFailed = "backup_failed", "A backup has failed",
+    Some(Error), explained_by: [], remedy: [
+        "Fix the cause, then run on that server: surehook backup DIR",
+        "The alert resolves when a backup succeeds. Keep the earlier ones until then.",
+    ];
     /// The database is unavailable, or keeps becoming so. Only the watchdog sends this alert.
     DatabaseAway = "database_away", "The database is unavailable",
     Some(Critical), explained_by: [], remedy: [

@@ -1,5 +1,6 @@
 //! `surehook backup` and `surehook restore`.
 
+use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -49,6 +50,12 @@ pub(crate) async fn backup(globals: &Globals, args: BackupArgs, out: Out) -> Res
     let connected = connect_any_format(globals).await?;
     let app = App::new(connected.database.clone()).with_data_directory(data_dir(globals));
     let created = backup::create(&app, request).await;
+    // A person at a terminal sees the error, so nobody else needs a page.
+    if let Err(error) = &created
+        && !std::io::stderr().is_terminal()
+    {
+        backup::report_failure(&app, error).await;
+    }
     connected.close().await;
     out.with_warnings(&created?, |manifest| {
         let repositories = count(manifest.repositories, "repository", "repositories");
