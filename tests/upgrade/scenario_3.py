@@ -222,7 +222,7 @@ def add_builds(site, address):
 def add_unreported_build(site, address):
     """`receive` finishes a build while its status API is unavailable."""
     site.receiver.statuses["reports"] = 503
-    inbox, inbox_address = start_reporting_receiver(site, f"{site.receiver.url}/reports")
+    inbox, inbox_address = start_reporting_receiver(site, f"{site.receiver.url}/reports/api/v3")
     site.cli("repo create ci/reported")
     site.cli(
         f"endpoint add reporter --repo ci/reported --url http://{inbox_address}/ --secret {SECRET} --allow-private"
