@@ -24,6 +24,8 @@ pub struct MasterKeys(Arc<KeyFile>);
 #[derive(Debug)]
 struct KeyFile {
     path: PathBuf,
+    /// False for a pipe, which can be read only once.
+    is_regular: bool,
     keys: Mutex<Vec<Key>>,
 }
 
@@ -40,7 +42,7 @@ impl MasterKeys {
     /// Reads a key file in UTF-8 or UTF-16. Errors never quote its contents.
     pub fn read(path: impl AsRef<Path>) -> io::Result<Self> {
         let path = std::path::absolute(path)?;
-        Ok(Self(Arc::new(KeyFile { keys: Mutex::new(read_file(&path)?), path })))
+        Ok(Self(Arc::new(KeyFile { keys: Mutex::new(read_file(&path)?), is_regular: path.is_file(), path })))
     }
 
     /// Generates a key. Returns its id, and its text for a key file.
@@ -69,6 +71,16 @@ impl MasterKeys {
             *self.0.keys.lock() = keys;
         }
         Ok(loaded())
+    }
+
+    /// Whether the file has lost the key with this fingerprint, so that the next start would fail. It is false for a
+    /// pipe. The keys in memory stay as they are.
+    #[doc(hidden)]
+    pub fn is_missing_from_file(&self, id: &str) -> io::Result<bool> {
+        if !self.0.is_regular {
+            return Ok(false);
+        }
+        Ok(read_file(self.path())?.iter().all(|key| key.id != id))
     }
 }
 

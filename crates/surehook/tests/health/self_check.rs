@@ -115,6 +115,25 @@ async fn the_third_failure_in_a_row_opens_an_alert_that_names_the_step() {
 }
 
 #[tokio::test]
+async fn a_key_file_that_loses_the_key_in_use_fails_the_check() {
+    let mut world = stepped_world().await;
+    let key_file = world.data().join("master.key");
+    world.run(&["key", "generate", key_file.to_str().unwrap()]);
+    world.environment.push(("SUREHOOK_MASTER_KEY_FILE", key_file.clone()));
+    let _worker = world.worker();
+    world.run_loop("self_check").await;
+    assert_eq!(world.count("SELECT count(*) FROM self_checks WHERE failure IS NULL").await, 1);
+
+    std::fs::remove_file(&key_file).unwrap();
+    world.run_loop("self_check").await;
+    world.until("the failure", "SELECT count(*) FROM self_checks WHERE failure LIKE '%cannot be read%'").await;
+
+    world.run(&["key", "generate", key_file.to_str().unwrap()]);
+    world.run_loop("self_check").await;
+    world.until("the failure", "SELECT count(*) FROM self_checks WHERE failure LIKE '%no longer contains it%'").await;
+}
+
+#[tokio::test]
 async fn a_locked_table_that_no_push_uses_opens_an_alert() {
     let world = stalling_world().await;
     let _worker = world.worker();

@@ -27,7 +27,7 @@ pub enum Step {
     Locks,
     /// Looks up a token and a repository.
     Authorize,
-    /// Finds the master key that the database names.
+    /// Finds the master key that the database names, in memory and in the key file.
     Keys,
     /// Writes the event and its delivery.
     Capture,

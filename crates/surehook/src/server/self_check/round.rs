@@ -14,18 +14,19 @@ use parking_lot::Mutex;
 use surehook_capture::capture::prepared::PreparedUpdate;
 use surehook_capture::capture::self_check::CheckRepository;
 use surehook_capture::repository::hosted::Storage;
+use surehook_core::blocking;
 use surehook_core::listener::LoopbackClient;
 use surehook_core::model::alerts::problem::{Cause, LocalProblems};
 use surehook_core::model::installation::self_check::Step;
 use surehook_git::command::Git;
 use surehook_git::{pktline, ref_lock};
 use surehook_outbox::model::random::generate_secret;
-use surehook_outbox::store::installation::encryption::require_key;
+use surehook_outbox::store::installation::encryption::{key_id, require_key};
 use surehook_outbox::store::lanes::rehearsal::{EVENT_TYPE, RehearsedDelivery, TemporaryEndpoint};
 use surehook_outbox::store::publishing::batch::RoutedBatch;
 use surehook_outbox::store::publishing::enqueue::NewEvent;
 use surehook_runtime::error::error_chain;
-use surehook_runtime::{Database, DatabaseError};
+use surehook_runtime::{Database, DatabaseError, MasterKeys};
 use surehook_store::alerts::blockers::{self, Blocker};
 use surehook_store::installation::leases::Lease;
 use surehook_store::installation::self_checks;
@@ -184,6 +185,9 @@ impl Round<'_> {
         self.log.begin(Step::Keys);
         let mut session = database.session().await?;
         require_key(&session).await?;
+        if let (Some(keys), Some(key_id)) = (database.settings().master_keys(), key_id(&session).await?) {
+            check_key_file(keys, key_id).await?;
+        }
         self.log.begin(Step::Capture);
         let transaction = self_checks::begin(&mut session).await?;
         if let Some(lease) = lease.filter(|lease| lease.is_active()) {
@@ -224,6 +228,18 @@ impl Round<'_> {
             status => Err(StepError::new(format!("HTTP {status}: {}", printable(response.body())))),
         }
     }
+}
+
+/// A process keeps its keys in memory, so it would work until its next start. By then, no copy of a key may be left.
+async fn check_key_file(keys: &MasterKeys, key_id: String) -> Result<(), StepError> {
+    let file = keys.clone();
+    let id = key_id.clone();
+    let problem = match blocking::probe(keys.path(), move || file.is_missing_from_file(&id)).await? {
+        Ok(false) => return Ok(()),
+        Ok(true) => "no longer contains it".to_owned(),
+        Err(error) => format!("cannot be read: {error}"),
+    };
+    Err(StepError::new(format!("the next start needs master key {key_id}, but the key file {problem}")))
 }
 
 /// Signatures carry the database's time, and receivers reject one that is far from theirs.
