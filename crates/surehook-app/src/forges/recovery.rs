@@ -130,6 +130,10 @@ impl Recovery<'_> {
     async fn resume(&self, run: Run, hook: &Hook, now: Timestamp) -> Result<Position, DatabaseError> {
         let Run { mut position, connected_at, last_hook_at, .. } = run;
         let created_at = hook.created_at.unwrap_or(connected_at);
+        if position.hook_id.is_none() {
+            // The first listing reaches back to the start of the connection.
+            relay::forget_gap(&self.app.database.session().await?, self.id).await?;
+        }
         if position.hook_id != Some(hook.id) {
             let is_older = created_at < connected_at - SignedDuration::from_mins(1);
             // Deliveries are dated in whole seconds.

@@ -45,6 +45,8 @@ pub struct RelayHealth {
     pub name: String,
     pub kind: String,
     pub has_received_hooks: bool,
+    /// A recovery has found a webhook whose deliveries it can list.
+    pub has_recoverable_hook: bool,
     /// Set once failed runs have lasted, unless the connection is paused or its listings fail too.
     pub error: Option<String>,
     /// Missing webhooks whose requests have failed often enough for an alert.
@@ -113,8 +115,8 @@ pub async fn remove_expired(client: &impl Sql, retention_days: u16) -> Result<()
     crate::forges::reports::remove_expired(client, retention_days).await
 }
 
-/// Records that a server accepts the webhooks of the forges that cannot repeat any. If none did for a while, records that
-/// as a gap. It extends one whose alert is still open, so that the alert names both.
+/// Records that a server accepts the webhooks that cannot be repeated. If none did for a while, records that as a gap.
+/// It extends one whose alert is still open, so that the alert names both. Call it before [`super::silence::listen`].
 pub async fn beat(client: &impl Sql) -> Result<(), DatabaseError> {
     statement!(
         RECORD_HEARTBEAT = "
@@ -129,7 +131,21 @@ pub async fn beat(client: &impl Sql) -> Result<(), DatabaseError> {
                                 THEN r.listed_until ELSE r.gap_since END",
         OUTAGE_MIN_S
     );
-    client.run(&RECORD_HEARTBEAT, &[&Profile::kinds_with(|profile| profile.redelivers_hooks)]).await.map(drop)
+    // GitHub's `listed_until` is the start of a later recovery, so the time of the last heartbeat comes from elsewhere.
+    statement!(
+        RECORD_UNRECOVERABLE_GAP = "
+        UPDATE forge_recovery AS r
+           SET gap_found_at = now(),
+               gap_since = CASE WHEN r.gap_found_at >= now() - interval '1 day' THEN r.gap_since
+                                ELSE l.listening_until END
+          FROM forge_listeners AS l JOIN forges AS f USING (connection_id)
+         WHERE r.connection_id = l.connection_id AND f.kind = ANY($1) AND r.hook_id IS NULL
+           AND isfinite(l.listening_until) AND l.listening_until < now() - interval '{OUTAGE_MIN_S} seconds'",
+        OUTAGE_MIN_S
+    );
+    let redelivering = Profile::kinds_with(|profile| profile.redelivers_hooks);
+    client.run(&RECORD_HEARTBEAT, &[&redelivering]).await?;
+    client.run(&RECORD_UNRECOVERABLE_GAP, &[&redelivering]).await.map(drop)
 }
 
 /// Starts a run for each GitHub connection that is due.
@@ -182,6 +198,12 @@ pub async fn save_page(
 pub async fn record_gap(client: &impl Sql, connection_id: Uuid, since: Timestamp) -> Result<(), DatabaseError> {
     statement!(RECORD_GAP = "UPDATE forge_recovery SET gap_since = $2, gap_found_at = now() WHERE connection_id = $1");
     client.run(&RECORD_GAP, &[&connection_id, &since]).await.map(drop)
+}
+
+/// Forgets an outage whose webhooks can be recovered after all.
+pub async fn forget_gap(client: &impl Sql, connection_id: Uuid) -> Result<(), DatabaseError> {
+    statement!(FORGET_GAP = "UPDATE forge_recovery SET gap_since = NULL, gap_found_at = NULL WHERE connection_id = $1");
+    client.run(&FORGET_GAP, &[&connection_id]).await.map(drop)
 }
 
 /// Gives up the missing webhooks that were sent before this time, and have been requested. Returns their ids.
@@ -269,8 +291,8 @@ pub async fn health(client: &impl Sql) -> Result<Vec<RelayHealth>, DatabaseError
     }
     let read = |row: &tokio_postgres::Row| -> Result<RelayHealth, DatabaseError> {
         Ok(read_row!(row => RelayHealth {
-            connection_id, name, kind, has_received_hooks, error, overdue, lost, gap_since, gap_found_at,
-            comparison_late_s, recovery_late_s
+            connection_id, name, kind, has_received_hooks, has_recoverable_hook, error, overdue, lost, gap_since,
+            gap_found_at, comparison_late_s, recovery_late_s
         }))
     };
     client.fetch_all(&read_health(), &[]).await?.iter().map(read).collect()

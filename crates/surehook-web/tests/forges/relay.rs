@@ -426,6 +426,33 @@ async fn recovery_reports_what_it_cannot_recover() {
 }
 
 #[tokio::test]
+async fn an_outage_is_reported_on_github_unless_its_webhooks_can_be_recovered() {
+    let site = RelaySite::without_fetching(Dialect::Github).await;
+    let RelaySite { test, forge, .. } = &site;
+    site.add("releases", "acme/*", json!({ "format": "github", "event_types": ["release"] })).await;
+    let return_after = async |pause: &str| {
+        recovery::listen(&test.app, false).await.unwrap();
+        test.execute(&format!("UPDATE forge_listeners SET listening_until = now() - interval '{pause}'")).await;
+        recovery::beat(&test.app).await.unwrap();
+    };
+    site.set_hook(&site.secret);
+    forge.send_hook("ping", "{}").await;
+    forge.fail(Fault::Route("/hooks", MockResponse::status(404)));
+    site.recover().await;
+
+    return_after("10 seconds").await;
+    assert_cleared(test, "hooks_lost").await;
+    return_after("1 hour").await;
+    let alert = assert_reported(test, "hooks_lost").await;
+    assert!(alert.to_string().contains("no server was available"), "{alert}");
+
+    forge.recover();
+    site.recover().await;
+    return_after("1 hour").await;
+    assert_cleared(test, "hooks_lost").await;
+}
+
+#[tokio::test]
 async fn a_backlog_of_relayed_events_delays_no_other_repository() {
     let site = RelaySite::new(Dialect::Github).await;
     let RelaySite { test, forge, receiver, .. } = &site;

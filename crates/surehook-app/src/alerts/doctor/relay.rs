@@ -76,12 +76,16 @@ async fn selected_events(database: &Database) -> Result<HashMap<&'static str, BT
 
 /// The problems with webhooks that may not have arrived, whether or not an endpoint needs them.
 async fn missed_webhooks(client: &impl Sql, connection: &RelayHealth) -> Result<Vec<Problem>, AppError> {
-    let has_recovery = connection.kind.parse().is_ok_and(|kind| Profile::of(kind).redelivers_hooks);
-    if !has_recovery {
-        return Ok(Vec::from_iter(outage(connection).filter(|_| connection.has_received_hooks)));
+    let mut found = Vec::new();
+    if connection.has_received_hooks && !connection.has_recoverable_hook {
+        found.extend(outage(connection));
     }
 
-    let mut found = Vec::new();
+    let has_recovery = connection.kind.parse().is_ok_and(|kind| Profile::of(kind).redelivers_hooks);
+    if !has_recovery {
+        return Ok(found);
+    }
+
     // One overdue task is enough to report the schedule.
     if Work::Recovery.is_overdue(connection.recovery_late_s)
         && !Work::Comparison.is_overdue(connection.comparison_late_s)
@@ -143,6 +147,8 @@ fn recovery_problems(connection: &RelayHealth) -> impl Iterator<Item = Problem> 
     let failing = error.as_ref().map(|error| format!("missed webhooks cannot be recovered: {error}")).or_else(|| {
         (*overdue > 0).then(|| format!("{} did not arrive after three requests for a redelivery", webhooks(*overdue)))
     });
+    // Without such a webhook, the gap is an outage.
+    let gap_since = if connection.has_recoverable_hook { *gap_since } else { None };
     let gap = gap_since.map(|since| {
         format!(
             "deliveries were not listed for more than three days after {since:.0}, and GitHub has discarded the oldest"

@@ -7,7 +7,7 @@
 --
 -- Returns the fields of `RelayHealth`, by the connection's name.
 SELECT f.connection_id, f.name, f.kind, f.last_hook_at IS NOT NULL AS has_received_hooks,
-       h.overdue, h.lost, r.gap_found_at,
+       r.hook_id IS NOT NULL AS has_recoverable_hook, h.overdue, h.lost, r.gap_found_at,
        -- If the listings fail too, their alert is enough.
        CASE WHEN (r.failures >= {RECOVERY_FAILURES_MIN}) AND f.failures = 0 AND NOT f.paused
             THEN r.last_error END AS error,
