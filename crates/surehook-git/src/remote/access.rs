@@ -103,6 +103,10 @@ impl<'a> Access<'a> {
         }
         let mut command = git.command(mirror, &config);
         command.env("GIT_ALLOW_PROTOCOL", <&str>::from(transport));
+        // A proxy from the system's Git configuration would resolve the host again, and could reach a private address.
+        if self.relay.is_none() && !self.pinned.is_empty() {
+            command.env("NO_PROXY", "*");
+        }
         // Passing descriptors requires a full fork, which is slower.
         if !files.is_empty() {
             command.preserved_fds(files);
@@ -163,8 +167,10 @@ fn poll_error(error: ConnectError) -> PollError {
 #[cfg(test)]
 mod tests {
     use surehook_core::model::forges::remote::{RemoteProblem, RemoteUrl};
+    use tokio::net::TcpListener;
 
     use super::*;
+    use crate::command::GitSettings;
 
     fn addresses(list: &str) -> Vec<IpAddr> {
         list.split_whitespace().map(|address| address.parse().unwrap()).collect()
@@ -177,17 +183,42 @@ mod tests {
         assert_eq!(poll_error(ConnectError::NoAddress("example.com".into())).problem, RemoteProblem::Unreachable);
     }
 
-    #[test]
-    fn connections_are_pinned_to_the_checked_addresses() {
-        let settings = RemoteSettings {
-            url: RemoteUrl::parse("https://example.com:8443/app").unwrap(),
+    fn settings(url: &str) -> RemoteSettings {
+        RemoteSettings {
+            url: RemoteUrl::parse(url).unwrap(),
             username: None,
             known_hosts: None,
             ca_certificates: None,
             allow_private: false,
             interval_s: 60,
             paused: false,
-        };
+        }
+    }
+
+    #[tokio::test]
+    async fn a_system_proxy_is_used_only_if_the_address_is_not_checked() {
+        for (pinned, expected) in [("127.0.0.1", "remote"), ("", "proxy")] {
+            let remote = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let system = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&system, format!("[http]\nproxy = http://{}\n", proxy.local_addr().unwrap())).unwrap();
+            let settings = settings(&format!("http://{}/app.git", remote.local_addr().unwrap()));
+            let access = Access { settings: &settings, credential: None, pinned: addresses(pinned), relay: None };
+
+            let mut command = access.command(&Git::new(GitSettings::default()), None).unwrap();
+            command.env("GIT_CONFIG_SYSTEM", system.path()).args(["ls-remote", access.url()]).kill_on_drop(true);
+            let reached = tokio::select! {
+                _ = remote.accept() => "remote",
+                _ = proxy.accept() => "proxy",
+                output = command.output() => panic!("git has connected to neither: {output:?}"),
+            };
+            assert_eq!(reached, expected);
+        }
+    }
+
+    #[test]
+    fn connections_are_pinned_to_the_checked_addresses() {
+        let settings = settings("https://example.com:8443/app");
         let access =
             Access { settings: &settings, credential: None, pinned: addresses("192.0.2.1 2001:db8::1"), relay: None };
         assert_eq!(access.http_pin().unwrap(), "example.com:8443:192.0.2.1,[2001:db8::1]");
