@@ -1,8 +1,8 @@
 //! Chooses the account that runs PostgreSQL, which refuses to run as root.
 //!
 //! An ordinary user runs it directly. Root uses the first of: the cluster's owner, the data directory's owner unless
-//! that is root, `postgres`, and `nobody`. Other services that share `nobody` could read the cluster, so a `postgres`
-//! account is safer.
+//! that is root, and `postgres`. It never chooses `nobody`, because the other services that share that account could
+//! read the cluster.
 #![expect(clippy::disallowed_methods, reason = "starts a shell to test directory access")]
 
 use std::{
@@ -45,21 +45,19 @@ pub(super) fn choose(data: &Path, cluster: &Path) -> Result<Option<Account>, Emb
     }
     match owner_of(cluster) {
         Some((0, _)) => {
-            let account = default_account()?.name;
+            let account = default_account(accounts())?.name;
             Err(EmbeddedError::ClusterOfRoot { cluster: cluster.to_owned(), account })
         }
         Some((user, group)) => Ok(Some(of_user(user, group))),
         None => match data_owner {
             Some((user, group)) if user != 0 => Ok(Some(of_user(user, group))),
-            _ => default_account().map(Some),
+            _ => default_account(accounts()).map(Some),
         },
     }
 }
 
-fn default_account() -> Result<Account, EmbeddedError> {
-    let known = accounts();
-    let named = |name| known.iter().find(|account| account.name == name && account.user != 0).cloned();
-    named("postgres").or_else(|| named("nobody")).ok_or(EmbeddedError::NoAccount)
+fn default_account(known: Vec<Account>) -> Result<Account, EmbeddedError> {
+    known.into_iter().find(|account| account.name == "postgres" && account.user != 0).ok_or(EmbeddedError::NoAccount)
 }
 
 fn of_user(user: u32, group: u32) -> Account {
@@ -102,5 +100,18 @@ impl Account {
             None => Ok(()),
             Some(closed) => Err(EmbeddedError::NotPassable { folder: closed.clone(), account: self.name.clone() }),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_cluster_of_root_never_belongs_to_a_shared_account() {
+        let account = |name: &str, user| Account { name: name.into(), user, group: user, home: PathBuf::new() };
+        let nobody = account("nobody", 65534);
+        assert_eq!(default_account(vec![nobody.clone(), account("postgres", 105)]).unwrap().user, 105);
+        assert!(matches!(default_account(vec![nobody]), Err(EmbeddedError::NoAccount)));
     }
 }

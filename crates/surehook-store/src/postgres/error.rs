@@ -45,7 +45,7 @@ pub enum EmbeddedError {
     },
     /// The process runs as root, and there is no unprivileged account for PostgreSQL.
     #[error(
-        "PostgreSQL refuses to run as root, and this machine has no postgres or nobody account; create one with: useradd --system postgres"
+        "PostgreSQL refuses to run as root, and this machine has no postgres account; create one with: useradd --system postgres"
     )]
     NoAccount,
     /// The account that runs PostgreSQL cannot reach the data directory.
