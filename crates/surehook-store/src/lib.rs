@@ -118,6 +118,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0253_push_pages",
     "m0281_managing_tokens",
     "m0360_restored_epochs",
+    "m0361_terse_embedded_log",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -38,6 +38,23 @@ async fn query_text(url: &str, query: &str) -> String {
 }
 
 #[tokio::test]
+async fn an_upgrade_keeps_the_rows_in_errors_out_of_an_older_database_s_log() {
+    let (_directory, data) = temporary_path("data");
+    let server = postgres::open(&data, Role::Surehook).await.unwrap();
+    let connection = connect(server.url()).await;
+    connection.batch_execute("ALTER DATABASE surehook RESET log_error_verbosity").await.unwrap();
+
+    connection.batch_execute(include_str!("../migrations/m0361_terse_embedded_log.sql")).await.unwrap();
+    let invalid = "CREATE TABLE keys (secret text CHECK (false)); INSERT INTO keys VALUES (reverse('terc3s'))";
+    connect(server.url()).await.batch_execute(invalid).await.unwrap_err();
+    drop(connection);
+    server.stop().await.unwrap();
+
+    let log = std::fs::read_to_string(data.join("postgres.log")).unwrap();
+    assert!(log.contains("violates check constraint") && !log.contains("s3cret"), "{log}");
+}
+
+#[tokio::test]
 async fn shared_server_stops_when_its_last_user_exits() {
     let (_directory, data) = temporary_path(&format!("it's a \"data\" folder/{}", "long ".repeat(30).trim()));
     let (serve, receive) = tokio::join!(postgres::open(&data, Role::Surehook), postgres::open(&data, Role::Receive));
