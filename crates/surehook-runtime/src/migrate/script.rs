@@ -15,6 +15,10 @@ BEGIN ISOLATION LEVEL READ COMMITTED;
 SET LOCAL client_encoding = 'UTF8';
 DO $$ BEGIN
     IF current_setting('server_encoding') <> 'UTF8' THEN RAISE 'surehook needs a database with UTF8 encoding'; END IF;
+    IF pg_current_xact_id_if_assigned() IS NOT NULL THEN
+        RAISE 'this script would commit the unfinished changes of the transaction around it'
+            USING HINT = 'Run it on its own connection.';
+    END IF;
 END $$;
 "
 );

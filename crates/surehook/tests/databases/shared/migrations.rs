@@ -49,6 +49,8 @@ async fn a_script_printed_without_a_database_installs_and_can_be_repeated() {
     assert_eq!(std::fs::read_dir(world.data()).unwrap().count(), 0);
     assert_eq!(world.run(&["migrate", "--print"]), script);
     assert_eq!(world.count("SELECT count(*) FROM pg_namespace WHERE nspname = 'Hooks'").await, 0);
+    let inside_another_migration = format!("BEGIN; CREATE TABLE half_done (); {script}");
+    assert_mentions(&psql(&world, SCRIPT_FAILED, &inside_another_migration), &["its own connection"]);
     psql(&world, 0, &script);
     psql(&world, 0, &script);
     psql(&world, 0, &print(&["migrate", "--print", "--receiver", "--schema", "inbox"]));
