@@ -3,6 +3,7 @@
 //! Unreadable data is omitted and described in `incomplete`. It never prevents the event.
 
 use gix::ObjectId;
+use surehook_core::model::endpoints::filter::shortened_message;
 use surehook_core::model::pushes::payload::Person;
 use surehook_core::text::{convert, shortened, text};
 
@@ -264,13 +265,13 @@ impl Reading<'_, '_> {
             return None;
         };
         let message = text(commit.message);
-        let (message, message_truncated) = shortened(&message, self.limits.message_bytes_max);
+        let (message, message_truncated) = shortened_message(&message, self.limits.message_bytes_max);
         let changes = self.changes(id, &commit);
         let paths = |paths: &[Vec<u8>]| paths.iter().map(|path| text(path)).collect();
         let read = Commit {
             id,
             tree: commit.tree,
-            message: message.to_owned(),
+            message,
             message_truncated,
             timestamp: object::commit_date(&bytes).and_then(|(seconds, zone)| timestamp(seconds, zone)),
             author: decode_person(commit.author.name, commit.author.email),

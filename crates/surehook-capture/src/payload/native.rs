@@ -7,6 +7,7 @@ use std::io;
 
 use base64::Engine;
 use gix::ObjectId;
+use surehook_core::model::endpoints::filter::shortened_message;
 pub use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_core::model::pushes::payload::{self, OPTIONS_SHORTENED, Person, PushEvent, Repository};
 use surehook_core::text::{shortened, text};
@@ -209,7 +210,7 @@ fn person(person: &Person, level: &Level) -> Person {
 }
 
 fn body(commit: &Commit, level: &Level) -> payload::Commit {
-    let (message, shortened_now) = shortened(&commit.message, level.message_bytes_max);
+    let (message, shortened_now) = shortened_message(&commit.message, level.message_bytes_max);
     let mut left = level.files_per_commit_max;
     let mut cut_now = false;
     let mut take = |paths: &[String]| {
@@ -226,7 +227,7 @@ fn body(commit: &Commit, level: &Level) -> payload::Commit {
         tree_id: commit.tree.to_string(),
         // An octopus merge can have thousands of parents.
         parents: commit.parents.iter().take(100).map(ToString::to_string).collect(),
-        message: message.into(),
+        message,
         message_truncated: commit.message_truncated || shortened_now,
         timestamp: commit.timestamp.clone(),
         author: person(&commit.author, level),

@@ -1,7 +1,9 @@
-//! Recognizes skip markers, and keeps the last push of a reconstructed event from skipping the builds of the earlier ones.
+//! Recognizes skip markers, keeps them in a message that is cut, and keeps the last push of a reconstructed event from
+//! skipping the builds of the earlier ones.
 
 use super::push::SKIP_MARKERS;
 use crate::model::pushes::payload::PushEvent;
+use crate::text::shortened;
 
 /// The default of Jenkins' GitLab plugin. A push with it is sent, because other CI servers build it.
 const JENKINS_MARKER: &str = "[ci-skip]";
@@ -13,6 +15,26 @@ const FORGE_MARKERS: [&str; 5] =
 pub fn has_skip_marker(text: &str) -> bool {
     let lowercase = text.to_ascii_lowercase();
     has_common_marker(text) || FORGE_MARKERS.iter().any(|marker| lowercase.contains(marker))
+}
+
+/// Cuts a commit message to `bytes_max`, and returns whether it did. A skip marker that the cut would remove replaces the
+/// end of what remains, because filters and CI servers see only that.
+pub fn shortened_message(message: &str, bytes_max: usize) -> (String, bool) {
+    let (start, is_cut) = shortened(message, bytes_max);
+    if !is_cut {
+        return (message.to_owned(), false);
+    }
+
+    let lowercase = message.to_ascii_lowercase();
+    let mut markers = SKIP_MARKERS.into_iter().chain([JENKINS_MARKER]).chain(FORGE_MARKERS);
+    match markers.find(|marker| lowercase.contains(marker)) {
+        Some(marker) if !lowercase[..start.len()].contains(marker) => {
+            let ending = format!("\n{marker}");
+            let (start, _) = shortened(message, bytes_max.saturating_sub(ending.len()));
+            (format!("{start}{ending}"), true)
+        }
+        _ => (start.to_owned(), true),
+    }
 }
 
 /// Turns `[skip ci]` in the head's message into `(skip ci)`, if the event may include an earlier push without a marker.
@@ -47,6 +69,20 @@ fn disable_last_marker(text: &str) -> String {
 mod tests {
     use super::*;
     use crate::model::pushes::payload::Commit;
+
+    #[test]
+    fn a_cut_keeps_the_skip_marker() {
+        for (message, expected) in [
+            ("Short [skip ci]", ("Short [skip ci]", false)),
+            ("Update the list of ports", ("Update the list of p", true)),
+            ("[Skip CI] Update the list", ("[Skip CI] Update the", true)),
+            ("Update the list of ports [Skip CI]", ("Update the\n[skip ci]", true)),
+            ("Update all ééééé [no ci]", ("Update all \n[no ci]", true)),
+        ] {
+            let (text, is_cut) = shortened_message(message, 20);
+            assert_eq!((text.as_str(), is_cut), expected);
+        }
+    }
 
     #[test]
     fn a_marker_is_disabled_only_if_it_could_skip_an_earlier_push() {

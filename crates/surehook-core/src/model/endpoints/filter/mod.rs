@@ -6,7 +6,7 @@ mod pattern;
 mod push;
 mod refs;
 
-pub use markers::{disable_misleading_skip_markers, has_skip_marker};
+pub use markers::{disable_misleading_skip_markers, has_skip_marker, shortened_message};
 pub use pattern::Pattern;
 pub use push::PushFilter;
 pub(crate) use push::SKIP_OPTION;
