@@ -4192,6 +4192,8 @@ END $function$;
 --  91. crates/surehook-store/migrations/m0252_recent_refs.sql
 --  92. crates/surehook-store/migrations/m0253_push_pages.sql
 --  93. crates/surehook-store/migrations/m0281_managing_tokens.sql
+--  94. crates/surehook-store/migrations/m0360_restored_epochs.sql
+--  95. crates/surehook-store/migrations/m0361_terse_embedded_log.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -5628,6 +5630,8 @@ CREATE TABLE repositories (
     typed_path bytea,
     -- The database was restored, and may still lack some of its pushes. Its lanes are parked meanwhile.
     awaits_recapture boolean NOT NULL DEFAULT false,
+    -- It has had no event since the database was restored, so receivers may have seen its next sequence numbers.
+    needs_new_epoch boolean NOT NULL DEFAULT false,
     -- Above 0 only if an older repository had the same number before numbers were unique. doctor reports it.
     duplicate_rank integer NOT NULL DEFAULT 0,
     -- When it was last captured again after a restore. The statuses and deliveries of earlier pushes may be lost.
