@@ -81,7 +81,8 @@ pub(super) async fn decide(
         }
         let has_passed = decision.readiness.state == Cleared;
         let earlier = Box::pin(proof::require(database, (deployed, row), push, &mut decision.readiness)).await?;
-        decision.lacks_proof = has_passed && decision.readiness.state != Cleared;
+        let may_lack_statuses = decision.readiness.state == Stuck && search.predates_restore(push);
+        decision.lacks_proof = may_lack_statuses || (has_passed && decision.readiness.state != Cleared);
         decision.commits.splice(..0, earlier);
         // Nobody needs an alert about a commit that the hook has.
         if decision.readiness.state == Stuck && row.sent_event_id == Some(push.event_id) {

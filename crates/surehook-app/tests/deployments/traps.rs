@@ -176,7 +176,7 @@ async fn an_update_waits_while_the_repository_has_a_newer_one_than_the_database(
 }
 
 #[tokio::test]
-async fn a_restore_sends_nothing_older_and_pages_for_no_lost_status() {
+async fn a_restore_sends_nothing_older_and_reports_what_it_holds() {
     let test = TestApp::new().await;
     let (mut stage, work) = hosted(&test, "if-passed", ci()).await;
     let worker = test.start_worker();
@@ -200,7 +200,9 @@ async fn a_restore_sends_nothing_older_and_pages_for_no_lost_status() {
     let repository_id = test.sql.query_one("SELECT repository_id FROM repositories", &[]).await.unwrap().get(0);
     recapture::finish(&test.database, repository_id).await.unwrap();
     assert_eq!(stage.sent_after(3).await, [&*first]);
-    assert_eq!(stage.alerts().await, NOTHING);
+    assert_eq!(stage.alerts().await, ["deployment_held prod"], "no build is known to be missing");
+    let held = "SELECT jsonb_array_length(members)::bigint FROM alerts WHERE kind = 'deployment_held'";
+    assert_eq!(test.count(held).await, 2, "the branch and the newer tag");
 
     let next = stage.push_passing(&work, "file").await;
     assert_eq!(stage.sent().await, [first, next]);

@@ -41,6 +41,8 @@ pub struct Readiness {
     pub changes_at: Option<Timestamp>,
     /// No job has reported, so the update may still turn out to need no build.
     pub may_be_unneeded: bool,
+    /// Its build has no result, and has missed a deadline.
+    pub is_build_missing: bool,
 }
 
 /// The facts about an update's build at an endpoint that sends only what has passed.
@@ -66,18 +68,16 @@ pub enum HistoryState {
 
 impl Readiness {
     pub fn new(state: DeploymentState, detail: impl Into<String>) -> Self {
-        Self { state, detail: detail.into(), changes_at: None, may_be_unneeded: false }
+        Self { state, detail: detail.into(), changes_at: None, may_be_unneeded: false, is_build_missing: false }
     }
 
-    /// After a restore, the update may have been built and sent although no status shows that. It then neither alerts,
-    /// nor lets an older one pass.
+    /// After a restore, the update may have been built and sent although no status shows that. So it lets no older one
+    /// pass, and only a person can tell whether the hook still needs it.
     pub fn with_lost_statuses(self) -> Self {
-        match self.state {
-            DeploymentState::Stuck | DeploymentState::Unneeded => {
-                Self::new(DeploymentState::Held, "a restore may have lost the statuses of its build")
-            }
-            _ => self,
+        if self.is_build_missing || matches!(self.state, DeploymentState::Stuck | DeploymentState::Unneeded) {
+            return Self::new(DeploymentState::Stuck, "a restore may have lost the statuses of its build");
         }
+        self
     }
 }
 
@@ -85,7 +85,10 @@ impl CandidateBuild<'_> {
     pub fn readiness(&self) -> Readiness {
         let readiness = self.decide();
         let has_no_job = matches!(self.judgment, Judgment::Unbuilt | Judgment::Awaited(Lack::Job | Lack::Execution, _));
-        Readiness { may_be_unneeded: has_no_job && readiness.state == DeploymentState::Waiting, ..readiness }
+        let may_be_unneeded = has_no_job && readiness.state == DeploymentState::Waiting;
+        let is_build_missing = self.expectation == Some(ExpectationState::Missing)
+            && !matches!(self.judgment, Judgment::Passed | Judgment::Failed(_));
+        Readiness { may_be_unneeded, is_build_missing, ..readiness }
     }
 
     fn decide(&self) -> Readiness {

@@ -156,7 +156,8 @@ pub(super) struct Decision {
     /// The objects whose statuses can change it.
     pub(super) commits: Vec<String>,
     pub(super) ends_rollback: bool,
-    /// The candidate has passed, and `proof` holds it.
+    /// No alert about a build covers the hold: `proof` holds a candidate that has passed, or a restore may have lost its
+    /// statuses.
     pub(super) lacks_proof: bool,
     /// The endpoint still selects the ref.
     pub(super) is_selected: bool,
