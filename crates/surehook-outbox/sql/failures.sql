@@ -363,12 +363,31 @@ END $$;
 COMMENT ON FUNCTION outbox_blank_credentials IS
     'Keeps credentials out of a removed endpoint, whichever program writes its row.';
 
+-- Releases up to 0.12.0 store the code `withheld` for both ways to withhold, and no code for the other skips. This is the
+-- only place that reads the text of their rows. If a purge has erased that text, the last two cases decide.
+CREATE OR REPLACE FUNCTION outbox_end_reason(ends text, cause_code text, worker uuid, error text)
+RETURNS text
+LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$
+    SELECT CASE
+        WHEN ends IS DISTINCT FROM 'skipped' THEN NULL
+        WHEN cause_code <> 'withheld' THEN cause_code
+        WHEN error = 'withheld: the endpoint gets only the newest update that is ready' THEN 'withheld_by_gate'
+        WHEN error = 'skipped because its alert was resolved before it could be delivered' THEN 'stale_alert'
+        WHEN error = 'it is neither an event of the endpoint''s owner nor in its scopes' THEN 'foreign_event'
+        -- 0.6.0 stores no code at all. Its workers skip for no other reason, and an operator's skip has no worker.
+        WHEN cause_code = 'withheld' OR worker IS NOT NULL THEN 'left_to_forge'
+        ELSE 'operator' END
+$$;
+COMMENT ON FUNCTION outbox_end_reason IS
+    'Internal. Why a row of outbox_attempts skipped its delivery, or NULL if it did not.';
+
 CREATE OR REPLACE FUNCTION outbox_is_withheld(ends text, cause_code text, worker uuid)
 RETURNS boolean
 LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$
-    -- 0.6.0 stores no code. Its workers skip for no other reason, and an operator's skip has no worker.
-    SELECT (ends = 'skipped' AND coalesce(cause_code = 'withheld', worker IS NOT NULL)) IS TRUE
+    -- An older row's text only distinguishes these two reasons from each other, so it is not needed.
+    SELECT (outbox_end_reason(ends, cause_code, worker, NULL) IN ('left_to_forge', 'withheld_by_gate')) IS TRUE
 $$;
 COMMENT ON FUNCTION outbox_is_withheld IS 'Internal. Whether a row of outbox_attempts withheld its delivery.';
 

@@ -150,6 +150,18 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION outbox_set_lane_turn IS 'Maintains outbox_lanes.turn.';
 
+CREATE OR REPLACE FUNCTION outbox_end_lane_wait()
+RETURNS trigger
+LANGUAGE plpgsql
+SET search_path FROM CURRENT
+AS $$
+BEGIN
+    NEW.wait_code := NULL;
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION outbox_end_lane_wait IS
+    'Clears outbox_lanes.wait_code when the last_error that it stands for is replaced, whichever release does that.';
+
 CREATE OR REPLACE FUNCTION outbox_forget_lane_keys()
 RETURNS trigger
 LANGUAGE plpgsql

@@ -40,6 +40,7 @@ fn result_batch(lane: &ClaimedLane, epoch: i64, done_seq: i64, release: Option<R
         head: Head::default(),
         first_tried_at: None,
         last_error: None,
+        wait_reason: None,
         release,
         lease: Duration::ZERO,
     };

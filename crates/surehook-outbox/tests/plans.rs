@@ -142,6 +142,7 @@ async fn explain_record(outbox: &Outbox, owner: Uuid) -> String {
         ("text", "NULL::text"),
         ("bytea", "NULL::bytea"),
         ("text", "NULL::text"),
+        ("text", "NULL::text"),
     ];
     let types: Vec<String> = columns.iter().map(|(of, _)| format!("{of}[]")).collect();
     let arrays: Vec<String> =
@@ -276,6 +277,7 @@ async fn pass(outbox: &Outbox, endpoint_id: Uuid, after: Timestamp) -> ([u64; 3]
         head: lane.head,
         first_tried_at: None,
         last_error: None,
+        wait_reason: None,
         release: Some(Release::Now),
         lease: Duration::ZERO,
     });

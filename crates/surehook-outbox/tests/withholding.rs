@@ -28,7 +28,7 @@ async fn a_withheld_delivery_costs_no_statement_of_its_own() {
     let database = Database::connect(&url, "counted", 4).unwrap();
     let worker = Worker::start(database, WorkerSettings::default(), Wake::default());
     eventually(DEADLINE, async || {
-        let withheld = "SELECT count(*) FROM outbox_attempts WHERE cause_code = 'withheld'";
+        let withheld = "SELECT count(*) FROM outbox_attempts WHERE cause_code = 'left_to_forge'";
         (sql.query_one(withheld, &[]).await.unwrap().get::<_, i64>(0) == EVENTS).then_some(())
     })
     .await;

@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::{BuildPolicy, BuildTarget, QueueEntry};
-use surehook_outbox::model::send_mode::{SendMode, WITHHELD_BY_GATE};
+use surehook_outbox::model::end_reason::EndReason;
+use surehook_outbox::model::send_mode::SendMode;
 use surehook_runtime::{Database, DatabaseError};
 use surehook_store::endpoints::build_policies;
 use uuid::Uuid;
@@ -29,7 +30,6 @@ use super::sql::deadline_checks::{self, BuildCheck};
 use super::sql::expected::{self, Delivered, ExpectedBuild};
 use super::sql::{events, excuses, records, rescues, status_reads};
 use crate::deliveries::sql::feed::{self, FeedPage, RecordedAttempt, feed_cursor_at};
-use crate::diagnosis::attempts::{has_delivered, has_withheld};
 
 /// A row can commit this long after its timestamp and still be noticed before the deadline.
 pub(super) const COMMIT_DELAY_MAX: SignedDuration = SignedDuration::from_secs(15);
@@ -195,7 +195,7 @@ impl Checker {
                 delivery_id: attempt.delivery_id,
                 delivered_at: attempt.recorded_at,
                 is_secondary: attempt.webhook_name.split(':').next() == Some("create"),
-                is_sent: has_delivered(&attempt.attempt),
+                is_sent: attempt.attempt.has_delivered(),
                 push: &update.target,
             };
             expected::expect(&self.database, &delivered).await?;
@@ -298,12 +298,12 @@ impl Checker {
 /// Whether the attempt delivered or withheld a webhook while its endpoint had a deadline. The endpoints in `known`
 /// already had one before the attempt.
 fn is_awaited(attempt: &RecordedAttempt, policies: &[BuildPolicy], known: &[Uuid]) -> bool {
+    let is_withheld = attempt.attempt.end_reason.is_some_and(EndReason::is_withheld);
     // With `latest`, the receiver builds only what it gets.
-    let starts_build = |policy: &BuildPolicy| {
-        has_delivered(&attempt.attempt) || (has_withheld(&attempt.attempt) && policy.send != SendMode::Latest)
-    };
+    let starts_build =
+        |policy: &BuildPolicy| attempt.attempt.has_delivered() || (is_withheld && policy.send != SendMode::Latest);
     // Only an expected build can release what a gate has withheld, so a later change of the endpoint must not hide it.
-    let is_held_by_gate = attempt.attempt.error.as_deref() == Some(WITHHELD_BY_GATE);
+    let is_held_by_gate = attempt.attempt.end_reason == Some(EndReason::WithheldByGate);
     let was_in_force = |policy: &BuildPolicy| {
         policy.endpoint_id == attempt.endpoint_id
             && (attempt.recorded_at >= policy.updated_at || known.contains(&policy.endpoint_id) || is_held_by_gate)

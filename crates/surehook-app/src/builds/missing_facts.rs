@@ -26,7 +26,6 @@ use super::sql::{facts, forge_statuses, missing};
 use super::statuses::plain;
 use super::{advice, former_name, offers_remembering, read_labeled};
 use crate::AppError;
-use crate::diagnosis::attempts::has_delivered;
 use crate::lookup::links;
 use crate::views::mask::{self, Mask};
 
@@ -287,7 +286,11 @@ impl<'a> MissingBuild<'a> {
             });
         }
 
-        let attempt = operate::attempts(database, build.delivery_id).await?.into_iter().rev().find(has_delivered);
+        let attempt = operate::attempts(database, build.delivery_id)
+            .await?
+            .into_iter()
+            .rev()
+            .find(operate::Attempt::has_delivered);
         Ok(WebhookOutcome::Delivered(attempt.and_then(|attempt| {
             let body = attempt.response_body.filter(|_| quotes_body).unwrap_or_default();
             let excerpt = truncate(&mask::response(&body), EXCERPT_CHARS_MAX);

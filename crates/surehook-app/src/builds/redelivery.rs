@@ -30,7 +30,7 @@ pub(crate) async fn prepare_redelivery(database: &Database, id: Uuid) -> Result<
         use_current_name(database, &build).await?;
     }
     let mut webhooks = webhooks::list(database, delivery.endpoint_id, delivery.event_id).await?;
-    webhooks.retain(|webhook| webhook.is_withheld);
+    webhooks.retain(|webhook| webhook.is_withheld());
     let withheld = Vec::from_iter(webhooks.iter().map(|webhook| webhook.delivery_id));
     Ok(if withheld.contains(&id) { withheld } else { vec![id] })
 }

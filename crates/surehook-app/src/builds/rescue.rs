@@ -4,6 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::rescue::RescueObstacle;
 use surehook_core::model::builds::verdict::{RescueFacts, RescueProof, WebhookState};
 use surehook_core::model::builds::{BuildPolicy, ExpectationState};
+use surehook_outbox::model::end_reason::EndReason;
 use surehook_outbox::store::operate::event_webhooks;
 use surehook_outbox::store::operate::outdated::{rule, tags};
 use surehook_outbox::store::operate::{DeliveryStatus, ReplaySettings, Replayed, redeliver};
@@ -239,7 +240,7 @@ fn state_of(webhooks: &[EventWebhook], read_until: Timestamp) -> WebhookState {
         |webhook: &EventWebhook| webhook.status == DeliveryStatus::Pending || webhook.ended_at >= Some(read_until);
     if webhooks.iter().any(is_unsettled) {
         WebhookState::Unsettled
-    } else if !webhooks.is_empty() && webhooks.iter().all(|webhook| webhook.is_withheld && !webhook.is_withheld_by_gate)
+    } else if !webhooks.is_empty() && webhooks.iter().all(|webhook| webhook.end_reason == Some(EndReason::LeftToForge))
     {
         WebhookState::Withheld
     } else {

@@ -34,7 +34,6 @@ use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use self::sql::webhooks::withheld_among;
 use super::time::{self, TimeSpec};
 use super::wording::count;
 use super::{App, AppError, Page, PageRequest};
@@ -137,11 +136,8 @@ pub async fn skip(app: &App, id: Uuid, force: bool) -> Result<DeliveryChange, Ap
 }
 
 async fn find_withheld(app: &App, deliveries: &[&Delivery]) -> Result<views::Withheld, AppError> {
-    let ids = withheld_among(&app.database, deliveries).await?;
-    let withheld = deliveries.iter().filter(|delivery| ids.contains(&delivery.delivery_id));
-    let shown = Vec::from_iter(withheld.map(|&delivery| (delivery, true)));
-    let mut deployments = Box::pin(crate::deployments::progress(&app.database, &shown)).await?;
-    Ok(ids.into_iter().map(|id| (id, deployments.remove(&id))).collect())
+    let withheld: Vec<&Delivery> = deliveries.iter().copied().filter(|delivery| delivery.is_withheld()).collect();
+    Ok(Box::pin(crate::deployments::progress(&app.database, &withheld)).await?)
 }
 
 async fn view(app: &App, delivery: Delivery) -> Result<DeliveryView, AppError> {

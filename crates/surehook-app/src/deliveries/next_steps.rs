@@ -1,8 +1,8 @@
 //! Diagnoses a delivery or dead letter: why it waits, why it failed, and which steps apply in its current state.
 
 use serde::{Deserialize, Serialize};
-use surehook_core::model::alerts::STALE_ALERT;
 use surehook_core::model::alerts::problem::advice::unhandled_event_steps;
+use surehook_outbox::model::end_reason::EndReason;
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::model::subject::subject_of;
 use surehook_outbox::store::operate::dead_letters::find_dead_letter;
@@ -13,7 +13,6 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use crate::diagnosis::Action;
-use crate::diagnosis::attempts::has_withheld;
 use crate::diagnosis::cause::{Cause, CauseKind, SIGNATURE_FIX, may_reject_signature};
 use crate::diagnosis::sql::states::{Explanation, LaneStatus};
 use crate::diagnosis::waiting::Waiting;
@@ -103,15 +102,18 @@ pub(super) async fn of_delivery(
             cause = cause.filter(|cause| cause.kind == CauseKind::Timeout);
             format!("Delivered {} after {attempts}.", when(delivery.published_at.unwrap_or(facts.as_of), facts.as_of))
         }
-        DeliveryStatus::Skipped if facts.attempts.last().is_some_and(has_withheld) => {
-            let mut deployments = Box::pin(deployments::progress(&app.database, &[(delivery, true)])).await?;
+        DeliveryStatus::Skipped if delivery.is_withheld() => {
+            let mut deployments = Box::pin(deployments::progress(&app.database, &[delivery])).await?;
             match deployments.remove(&delivery.delivery_id) {
                 Some(deployment) => format!("Withheld: {}.", deployment.detail),
                 None => "Withheld, because the CI server gets this event from the forge.".into(),
             }
         }
-        DeliveryStatus::Skipped if delivery.last_error.as_deref() == Some(STALE_ALERT) => {
+        DeliveryStatus::Skipped if delivery.end_reason == Some(EndReason::StaleAlert) => {
             "Skipped, because its alert was resolved before it could be delivered.".into()
+        }
+        DeliveryStatus::Skipped if delivery.end_reason == Some(EndReason::ForeignEvent) => {
+            "Skipped, because it is neither an event of the endpoint's owner nor in its scopes.".into()
         }
         DeliveryStatus::Skipped => "Skipped by an operator. It will not be sent.".into(),
         DeliveryStatus::Cancelled => "Cancelled because its endpoint was removed.".into(),

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::state::StateWord;
-use surehook_outbox::model::send_mode::{WITHHELD, WITHHELD_BY_GATE};
+use surehook_outbox::model::end_reason::EndReason;
 use surehook_outbox::store::operate::{Attempt, Delivery, DeliveryStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -14,8 +14,8 @@ use crate::deployments::DeploymentProgress;
 use crate::pushes::labels::{PushSummary, Pushes};
 use crate::{App, AppError, OpenEnum};
 
-/// The ids of withheld deliveries, with their state at an endpoint that deploys.
-pub(super) type Withheld = HashMap<Uuid, Option<DeploymentProgress>>;
+/// The state of each withheld delivery whose endpoint deploys.
+pub(super) type Withheld = HashMap<Uuid, DeploymentProgress>;
 
 row_view! {
     /// The delivery of one event to one endpoint.
@@ -40,14 +40,13 @@ row_view! {
         #[schema(value_type = String)]
         pub status: DeliveryStatus,
         /// It is `skipped` because of the endpoint's `send`, which is not a failure.
-        pub is_withheld: bool = withheld.contains_key(&delivery.delivery_id),
+        pub is_withheld: bool = delivery.end_reason.is_some_and(EndReason::is_withheld),
         /// If it is withheld by an endpoint that sends `latest` or `if-passed`, what it waits for or what has superseded it.
-        pub deployment: Option<DeploymentProgress> = withheld.get(&delivery.delivery_id).cloned().flatten(),
+        pub deployment: Option<DeploymentProgress> = withheld.get(&delivery.delivery_id).cloned(),
         /// Attempts made, including those of replays.
         pub attempts: i32,
         /// The last failure, or why it was skipped.
-        pub last_error: Option<String> =
-            delivery.last_error.filter(|error| delivery.status == DeliveryStatus::Skipped || ![WITHHELD, WITHHELD_BY_GATE].contains(&error.as_str())),
+        pub last_error: Option<String>,
         pub created_at: Timestamp,
         pub published_at: Option<Timestamp>,
         /// Set only if the delivery is first in its lane and not in flight.

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use surehook_core::model::deployments::DeploymentState;
+use surehook_outbox::model::end_reason::EndReason;
 use surehook_outbox::store::operate::{self, DeliveryStatus, ReplaySettings};
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
@@ -75,7 +76,7 @@ async fn release_cleared(database: &Database, deployed: &DeployedRef, row: &Depl
     let mut is_pending = false;
     for webhook in webhooks::list(database, deployed.endpoint_id, event_id).await? {
         is_pending |= webhook.status == DeliveryStatus::Pending;
-        if webhook.is_withheld_by_gate && webhook.ended_at >= Some(row.started_at) {
+        if webhook.end_reason == Some(EndReason::WithheldByGate) && webhook.ended_at >= Some(row.started_at) {
             // The outbox need not look for newer events, because the gate decides.
             let queued = operate::redeliver(database, webhook.delivery_id, &ReplaySettings::default()).await?;
             is_pending |= queued.skip_word().is_none();

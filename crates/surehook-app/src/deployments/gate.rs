@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use surehook_core::model::deployments::DeploymentState;
+use surehook_outbox::model::wait_reason::WaitReason;
 use surehook_outbox::worker::{Gate, GateFuture, GatedRequest, Passage};
 use surehook_runtime::{Database, DatabaseError};
 use tokio::time::{Instant, sleep};
@@ -15,7 +16,6 @@ use uuid::Uuid;
 use super::selection;
 use super::sql::{AdmittedRequest, DECISION_AGE_MAX_S, DeployedRef, Deployment, Push};
 
-pub(super) const AWAITS_TIMEOUT: &str = "an abandoned request may still be running, so this one waits for its time-out";
 /// A worker keeps its lane for this long while the server decides. Only the pauses between its polls count, so it waits
 /// longer on a slow database, where the decision takes longer too.
 const DECISION_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -88,7 +88,7 @@ async fn admit(database: &Database, request: &GatedRequest) -> Result<Passage, D
             row => {
                 deployed.ask(&database.session().await?, &push.event, row.as_ref()).await?;
                 if row.is_some_and(|row| row.awaits_recapture) {
-                    return Ok(Passage::Wait("it waits for a capture after the restore"));
+                    return Ok(Passage::Wait(WaitReason::AwaitsCapture));
                 }
                 let pause = DECISION_POLL_MIN.max(paused / 4);
                 sleep(pause).await;
@@ -101,9 +101,9 @@ async fn admit(database: &Database, request: &GatedRequest) -> Result<Passage, D
             return Ok(Passage::Withhold);
         }
         if row.is_busy {
-            return Ok(Passage::Wait(AWAITS_TIMEOUT));
+            return Ok(Passage::Wait(WaitReason::AbandonedRequest));
         }
         return Ok(Passage::Send(Box::new(AdmittedRequest::new(database.session().await?, request, &push, row))));
     }
-    Ok(Passage::Wait("it waits for the repository's server to confirm that it is the newest update"))
+    Ok(Passage::Wait(WaitReason::AwaitsDecision))
 }

@@ -6,12 +6,12 @@ use std::collections::hash_map::Entry;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::deployments::DeploymentState;
 use surehook_core::model::pushes::result::ProgressResult;
+use surehook_outbox::model::wait_reason::WaitReason;
 use surehook_outbox::store::operate::{Delivery, DeliveryStatus};
 use surehook_runtime::{Database, DatabaseError};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::gate::AWAITS_TIMEOUT;
 use super::sql::{self, DeployedRef, Deployment};
 use crate::builds::sql::events::inspect_pushes;
 
@@ -58,28 +58,24 @@ impl DeploymentStage {
     }
 }
 
-/// A delivery, and whether it was withheld.
-pub(crate) type ShownDelivery<'a> = (&'a Delivery, bool);
-
 /// By delivery, for those whose endpoints deploy. An empty detail means that the delivery's own state is the reason.
 pub(crate) async fn progress(
     database: &Database,
-    deliveries: &[ShownDelivery<'_>],
+    deliveries: &[&Delivery],
 ) -> Result<HashMap<Uuid, DeploymentProgress>, DatabaseError> {
     if deliveries.is_empty() {
         return Ok(HashMap::new());
     }
-    let deploying =
-        sql::deploying(database, &Vec::from_iter(deliveries.iter().map(|(own, _)| own.endpoint_id))).await?;
-    let deliveries = Vec::from_iter(deliveries.iter().filter(|(own, _)| deploying.contains(&own.endpoint_id)));
+    let deploying = sql::deploying(database, &Vec::from_iter(deliveries.iter().map(|own| own.endpoint_id))).await?;
+    let deliveries = Vec::from_iter(deliveries.iter().filter(|own| deploying.contains(&own.endpoint_id)));
 
     let mut updates = Vec::new();
-    let mut event_ids = Vec::from_iter(deliveries.iter().map(|(own, _)| own.event_id));
+    let mut event_ids = Vec::from_iter(deliveries.iter().map(|own| own.event_id));
     event_ids.sort_unstable();
     event_ids.dedup();
     inspect_pushes(database, &event_ids, |event_id, _, push| {
-        for &&shown in deliveries.iter().filter(|(own, _)| own.event_id == event_id) {
-            updates.push((shown, DeployedRef::of(shown.0.endpoint_id, &push), push.sequence, push.after.clone()));
+        for &&shown in deliveries.iter().filter(|own| own.event_id == event_id) {
+            updates.push((shown, DeployedRef::of(shown.endpoint_id, &push), push.sequence, push.after.clone()));
         }
     })
     .await?;
@@ -94,18 +90,14 @@ pub(crate) async fn progress(
         let (state, detail) = describe(shown, sequence, &after, row.as_ref());
         let is_undecided = |row: &Deployment| row.sequence == sequence && row.state == DeploymentState::Waiting;
         let awaits_checks = state == DeploymentStage::Waiting && row.as_ref().is_some_and(is_undecided);
-        found.insert(shown.0.delivery_id, DeploymentProgress { state, detail, awaits_checks });
+        found.insert(shown.delivery_id, DeploymentProgress { state, detail, awaits_checks });
     }
     Ok(found)
 }
 
-fn describe(
-    (delivery, is_withheld): ShownDelivery<'_>,
-    sequence: i64,
-    after: &str,
-    row: Option<&Deployment>,
-) -> (DeploymentStage, String) {
+fn describe(delivery: &Delivery, sequence: i64, after: &str, row: Option<&Deployment>) -> (DeploymentStage, String) {
     use DeploymentStage::{Failed, Held, Sent, Superseded, Unneeded, Waiting};
+    let is_withheld = delivery.is_withheld();
     let by_delivery = match delivery.status {
         DeliveryStatus::Published => return (Sent, String::new()),
         DeliveryStatus::Pending => (Waiting, String::new()),
@@ -141,7 +133,7 @@ fn describe(
     let stage = match row.state {
         DeploymentState::Cleared if is_withheld && row.is_open => Waiting,
         DeploymentState::Cleared if row.is_busy && delivery.next_attempt_at.is_some() => {
-            return (Waiting, AWAITS_TIMEOUT.to_owned());
+            return (Waiting, WaitReason::AbandonedRequest.description().to_owned());
         }
         DeploymentState::Cleared => return by_delivery,
         DeploymentState::Waiting => Waiting,

@@ -9,7 +9,6 @@ use super::cause::Cause;
 use super::sql::causes::last_failures;
 use super::sql::states::{Explanation, Summary, summaries};
 use super::waiting::{WaitKind, Waiting};
-use crate::deliveries::sql::webhooks::withheld_among;
 use crate::health::sql::delivery::workers_alive;
 use crate::{App, AppError};
 
@@ -22,7 +21,6 @@ pub(crate) struct Brief {
     /// For a pending delivery, the failure of the first one in its lane.
     pub(crate) cause: Option<Cause>,
     pub(crate) waiting: Option<WaitKind>,
-    pub(crate) is_withheld: bool,
 }
 
 /// Returns the briefs by delivery id. Unknown and expired deliveries have none.
@@ -30,8 +28,6 @@ pub(crate) async fn of_deliveries(app: &App, ids: &[Uuid]) -> Result<HashMap<Uui
     let summaries = summaries(&app.database, ids).await?;
     let failed = Vec::from_iter(summaries.iter().filter_map(|summary| failed_id(&summary.facts)));
     let failures = last_failures(&app.database, &failed).await?;
-    let deliveries = Vec::from_iter(summaries.iter().map(|summary| &summary.facts.delivery));
-    let withheld = withheld_among(&app.database, &deliveries).await?;
     let workers = workers_alive(&app.database).await?;
     let mut briefs = HashMap::new();
     let mut blockers = HashMap::new();
@@ -43,8 +39,7 @@ pub(crate) async fn of_deliveries(app: &App, ids: &[Uuid]) -> Result<HashMap<Uui
         let blocker = blockers.get(&locker).and_then(Option::as_ref);
         let waiting = Waiting::new(&facts, blocker, workers).filter(|_| is_pending).map(|waiting| waiting.kind);
         let cause = failed_id(&facts).and_then(|id| failures.get(&id)).cloned().map(Cause::new);
-        let is_withheld = withheld.contains(&facts.delivery.delivery_id);
-        briefs.insert(facts.delivery.delivery_id, Brief { facts, format, cause, waiting, is_withheld });
+        briefs.insert(facts.delivery.delivery_id, Brief { facts, format, cause, waiting });
     }
     Ok(briefs)
 }

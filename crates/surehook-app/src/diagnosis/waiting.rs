@@ -2,8 +2,8 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_outbox::model::delivery::DATABASE_IS_SLOW;
 use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::model::wait_reason::WaitReason;
 use surehook_outbox::store::operate::Blocker;
 use utoipa::ToSchema;
 
@@ -56,9 +56,10 @@ impl Waiting {
                 WaitKind::AwaitingCapture,
                 "The database was restored, and no server has captured the repository since.".into(),
             ),
-            _ if workers > 0 && facts.head_last_error.as_deref() == Some(DATABASE_IS_SLOW) => {
-                (WaitKind::Due, format!("A worker had to postpone it, because {DATABASE_IS_SLOW}."))
-            }
+            _ if workers > 0 && facts.head_wait_reason == Some(WaitReason::SlowDatabase) => (
+                WaitKind::Due,
+                format!("A worker had to postpone it, because {}.", WaitReason::SlowDatabase.description()),
+            ),
             (_, LaneStatus::Leased { owner, node, until }, _) => {
                 let worker = node.clone().unwrap_or_else(|| owner.to_string());
                 (WaitKind::InFlight, format!("Worker {worker} is sending now. Its lease expires {}.", at(until)))

@@ -278,7 +278,7 @@ async fn outcomes(app: &App, event: &Event) -> Result<Vec<EventOutcome>, AppErro
         let mut withheld = Vec::new();
         if endpoint.deliveries.iter().any(|delivery| delivery.status == "skipped") {
             let webhooks = webhooks::list(&app.database, endpoint.endpoint_id, event.event_id).await?;
-            withheld.extend(webhooks.iter().filter(|webhook| webhook.is_withheld).map(|webhook| webhook.delivery_id));
+            withheld.extend(webhooks.iter().filter(|webhook| webhook.is_withheld()).map(|webhook| webhook.delivery_id));
         }
         let deliveries =
             endpoint.deliveries.into_iter().map(|delivery| EventDelivery::new(delivery, &withheld)).collect();

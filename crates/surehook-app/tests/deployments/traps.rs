@@ -44,7 +44,7 @@ async fn a_worker_without_the_gate_sends_nothing() {
     let commit = stage.push(&work, "file").await;
 
     let library = Worker::start(test.database.clone(), WorkerSettings::default(), test.wake.clone());
-    test.until("EXISTS (SELECT FROM outbox_lanes WHERE last_error LIKE 'only surehook serve%')").await;
+    test.until("EXISTS (SELECT FROM outbox_lanes WHERE wait_code = 'no_gate')").await;
     library.stop().await;
     assert!(stage.hook.requests().is_empty());
 

@@ -4,10 +4,6 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use uuid::Uuid;
 
-/// The last error of a lane whose worker cannot confirm its right to send in time.
-#[doc(hidden)]
-pub const DATABASE_IS_SLOW: &str = "the database responds too slowly";
-
 /// A webhook to send.
 #[derive(Clone, Debug, Default)]
 pub struct Delivery {

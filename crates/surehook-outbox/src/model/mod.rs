@@ -6,6 +6,7 @@ pub mod clock;
 pub(crate) mod credentials;
 pub mod delivery;
 pub mod delivery_options;
+pub mod end_reason;
 pub mod endpoint;
 pub mod endpoint_url;
 #[doc(hidden)]
@@ -31,6 +32,7 @@ pub mod shared_failure;
 pub(crate) mod sql_enum;
 pub mod subject;
 pub mod target;
+pub mod wait_reason;
 pub(crate) mod waiting;
 
 #[doc(inline)]

@@ -6,13 +6,6 @@ use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 use super::option_value::Choice;
 use super::sql_enum::impl_sql_enum;
 
-/// The `cause_code` of the attempt that withholds a delivery. The SQL function `outbox_is_withheld` reads it.
-pub(crate) const WITHHELD_CODE: &str = "withheld";
-/// The `error` of that attempt. It must not change: old attempts and readers of `outbox_status` have only this text.
-pub const WITHHELD: &str = "withheld: the CI server gets this event from the forge";
-/// The `error` of an attempt that a gate has withheld. It must not change either.
-pub const WITHHELD_BY_GATE: &str = "withheld: the endpoint gets only the newest update that is ready";
-
 /// When an endpoint's webhooks are sent.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Display, EnumString, IntoStaticStr, VariantNames,

@@ -6,6 +6,8 @@ use futures_util::future::BoxFuture;
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
+use crate::model::wait_reason::WaitReason;
+
 /// Decides about every attempt at an endpoint that sends `latest` or `if-passed`, also for a retry, replay or redelivery.
 ///
 /// A surehook server provides it. A worker without one leaves those deliveries to other workers.
@@ -58,7 +60,7 @@ pub enum Passage {
     /// The request is made.
     Send(Box<dyn Admitted>),
     /// The delivery stays pending for this reason, and the worker asks again in a few seconds.
-    Wait(&'static str),
+    Wait(WaitReason),
     /// The delivery ends as withheld.
     Withhold,
 }

@@ -11,6 +11,7 @@ fn report(epoch: i64, done_seq: i64, release: Option<Release>) -> Report {
         head: crate::model::retry::Head::default(),
         first_tried_at: None,
         last_error: None,
+        wait_reason: None,
         release,
         lease: Duration::ZERO,
     };

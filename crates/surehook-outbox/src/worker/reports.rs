@@ -37,6 +37,7 @@ impl Report {
             head: lane.head,
             first_tried_at: None,
             last_error: None,
+            wait_reason: None,
             release: Some(Release::Now),
             lease: Duration::ZERO,
         };

@@ -120,6 +120,7 @@ impl EventPath {
                 head: lane.head,
                 first_tried_at: None,
                 last_error: None,
+                wait_reason: None,
                 release: Some(Release::Now),
                 lease: Duration::ZERO,
             });

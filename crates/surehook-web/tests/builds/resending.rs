@@ -68,7 +68,7 @@ async fn only_never_withholds_the_events_of_an_application() {
     deliver_commit(&test, &checkout, "main", "1").await;
     assert_eq!(Vec::from_iter(receiver.requests().iter().map(|request| request.text().to_owned())), ["{}"]);
     assert!(silent.requests().is_empty());
-    assert_eq!(test.count("SELECT count(*) FROM outbox_attempts WHERE cause_code = 'withheld'").await, 5);
+    assert_eq!(test.count("SELECT count(*) FROM outbox_attempts WHERE cause_code = 'left_to_forge'").await, 5);
 }
 
 #[tokio::test]

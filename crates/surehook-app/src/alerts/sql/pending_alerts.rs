@@ -1,6 +1,6 @@
 //! Reads the alerts that wait for a chat or a pager, and skips those that are no longer needed.
 
-use surehook_core::model::alerts::STALE_ALERT;
+use surehook_outbox::model::end_reason::EndReason;
 use surehook_outbox::store::lanes::unsent;
 use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, read_row, statement};
 use uuid::Uuid;
@@ -40,5 +40,5 @@ pub async fn list(transaction: &Transaction<'_>, endpoint_id: Uuid) -> Result<Ve
 pub async fn skip(transaction: &Transaction<'_>, alerts: &[&PendingAlert]) -> Result<bool, DatabaseError> {
     let Some(PendingAlert { lane_id, epoch, .. }) = alerts.first() else { return Ok(false) };
     let positions = Vec::from_iter(alerts.iter().map(|alert| alert.seq));
-    unsent::skip(transaction, *lane_id, *epoch, &positions, STALE_ALERT).await
+    unsent::skip(transaction, *lane_id, *epoch, &positions, EndReason::StaleAlert).await
 }

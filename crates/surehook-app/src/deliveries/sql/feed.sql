@@ -15,7 +15,7 @@ SELECT {ATTEMPT_COLUMNS}, NULL::bytea AS response_body,
        (SELECT aggregate_name FROM outbox_events
          WHERE event_id = d.event_id AND created_at = d.event_created_at) AS aggregate_name
   -- OFFSET 0 sorts first, so that the joins run only until the limit is reached.
-  FROM (SELECT attempt, outcome, ends, status_code, error, started_at, duration_ms, worker,
+  FROM (SELECT attempt, outcome, ends, cause_code, status_code, error, started_at, duration_ms, worker,
                lane_id, seq, created_at, delivery_id
           FROM outbox_attempts
          -- `duration_ms >= 0` is always true, and selects the index outbox_attempts_by_time.

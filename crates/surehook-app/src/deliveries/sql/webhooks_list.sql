@@ -2,13 +2,11 @@
 --
 -- $1  The endpoint.
 -- $2  The event.
--- $3  The error of an attempt that a gate has withheld.
 --
 -- Returns an EventWebhook for each, in the order of their lane.
 SELECT s.delivery_id, s.status, s.is_redelivery, a.created_at AS ended_at,
        coalesce(a.response_headers, '') AS response_headers,
-       outbox_is_withheld(a.ends, a.cause_code, a.worker) AS is_withheld,
-       a.error IS NOT DISTINCT FROM $3::text AS is_withheld_by_gate
+       outbox_end_reason(a.ends, a.cause_code, a.worker, a.error) AS end_reason
   FROM (SELECT DISTINCT ON (webhook_name) delivery_id, status, is_redelivery, lane_id, seq
           FROM (SELECT lane_id, seq, replay OR has_new_id AS is_redelivery FROM outbox_deliveries
                  WHERE event_id = $2) AS d,

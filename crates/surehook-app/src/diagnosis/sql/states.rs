@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::model::wait_reason::WaitReason;
 use surehook_outbox::store::operate::blocker::IS_LOCKED;
 use surehook_outbox::store::operate::deliveries::{Attempt, COLUMNS, Delivery, VIEW_COLUMNS, attempts, from_row};
 use surehook_runtime::postgres::reader_plans::fetch_planned;
@@ -71,6 +72,8 @@ pub struct Explanation {
     pub max_attempts: i32,
     /// The head's last error.
     pub head_last_error: Option<String>,
+    /// Why a worker last postponed the head without a request, unless a request has followed.
+    pub head_wait_reason: Option<WaitReason>,
     /// The attempts at this delivery, oldest first.
     pub attempts: Vec<Attempt>,
     /// The database time of this snapshot.
@@ -118,7 +121,8 @@ fn explanation(row: &Row) -> Result<Explanation, DatabaseError> {
     let head: Option<Uuid> = row.try_get("head_delivery_id")?;
     let head_delivery_id = head.filter(|head| *head != delivery.delivery_id);
     Ok(read_row!(row => Explanation {
-        endpoint_state, endpoint_state_reason, ahead, head_attempts, head_strikes, max_attempts, head_last_error;
+        endpoint_state, endpoint_state_reason, ahead, head_attempts, head_strikes, max_attempts, head_last_error,
+        head_wait_reason;
         delivery, lane, head_delivery_id, as_of, attempts: Vec::new(),
     }))
 }

@@ -10,6 +10,7 @@
 SELECT {COLUMNS}, ep.format,
        ep.state AS endpoint_state, ep.state_reason AS endpoint_state_reason, ep.max_attempts, l.owner, l.leased_until,
        w.node, l.attempts AS head_attempts, l.strikes AS head_strikes, l.last_error AS head_last_error,
+       l.wait_code AS head_wait_reason,
        -- In the result, `ready_at` is NULL both for an idle lane and for a blocked one.
        l.ready_at IS NULL AS idle, nullif(l.ready_at, 'infinity') AS ready_at, l.parked_for IS NOT NULL AS is_parked,
        greatest(s.seq - l.done_seq - 1, 0) AS ahead,
@@ -23,7 +24,7 @@ SELECT {COLUMNS}, ep.format,
                   FROM outbox_status WHERE delivery_id = id ORDER BY created_at DESC, seq DESC LIMIT 1) AS s,
        -- Each OFFSET 0 keeps its join one index lookup per delivery.
        LATERAL (SELECT xmax, lane_id, endpoint_id, done_seq, ready_at, owner, leased_until,
-                       attempts, strikes, last_error, parked_for
+                       attempts, strikes, last_error, wait_code, parked_for
                   FROM outbox_lanes WHERE lane_id = s.lane_id OFFSET 0) AS l
        LEFT JOIN outbox_workers AS w ON w.worker_id = l.owner,
        LATERAL (SELECT format, state, state_reason, max_attempts FROM endpoints

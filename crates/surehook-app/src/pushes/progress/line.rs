@@ -327,7 +327,7 @@ impl EndpointProgress {
         }
     }
 
-    pub(super) fn of_delivery(Brief { facts, cause, waiting, is_withheld, .. }: &Brief) -> Self {
+    pub(super) fn of_delivery(Brief { facts, cause, waiting, .. }: &Brief) -> Self {
         let delivery = &facts.delivery;
         let cause = cause.as_ref();
         let (state, detail) = match delivery.status {
@@ -340,7 +340,7 @@ impl EndpointProgress {
                 let attempts = count(delivery.attempts, "attempt", "attempts");
                 (ProgressState::Undelivered, format!("{}; gave up after {attempts}", failure(cause)))
             }
-            DeliveryStatus::Skipped if *is_withheld => (ProgressState::NotSent, LEFT_TO_FORGE.into()),
+            DeliveryStatus::Skipped if facts.delivery.is_withheld() => (ProgressState::NotSent, LEFT_TO_FORGE.into()),
             DeliveryStatus::Skipped => (ProgressState::Undelivered, SKIPPED.into()),
             DeliveryStatus::Cancelled => (ProgressState::NotSent, "the endpoint was removed".into()),
         };

@@ -55,7 +55,7 @@ async fn read_batch(app: &App, delivery_ids: &[Uuid]) -> Result<Vec<(Uuid, Vec<E
         by_event.entry(delivery.event_id).or_default().push(brief);
     }
     let builds = builds_of(app, &recipients).await?;
-    let shown = Vec::from_iter(by_event.values().flatten().map(|brief| (&brief.facts.delivery, brief.is_withheld)));
+    let shown = Vec::from_iter(by_event.values().flatten().map(|brief| &brief.facts.delivery));
     let deployed = Box::pin(deployments::progress(&app.database, &shown)).await?;
     let now = time::now(app).await?;
     let mut events = Vec::from_iter(

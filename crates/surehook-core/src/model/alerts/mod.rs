@@ -22,8 +22,6 @@ use self::problem::Kind;
 
 /// The event type of alerts. Only endpoints that subscribe to it by name receive them.
 pub const ALERT_EVENT: &str = "surehook.alert";
-/// The error that is recorded for a skipped alert.
-pub const STALE_ALERT: &str = "skipped because its alert was resolved before it could be delivered";
 
 /// The event type of further messages about a page's builds. Endpoints of the Slack format get them with their alerts.
 pub const FOLLOW_UP_EVENT: &str = "surehook.alert.follow_up";

@@ -109,4 +109,5 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0330_owned_scopes",
     "m0340_named_notices",
     "m0380_paused_by",
+    "m0370_reason_codes",
 ];

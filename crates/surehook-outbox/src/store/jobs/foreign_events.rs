@@ -5,10 +5,8 @@
 use surehook_runtime::{DatabaseError, RunStatement as _, Transaction, statement};
 use uuid::Uuid;
 
-use crate::store::lanes::record::Ends;
-use crate::store::lanes::unsent;
-
-const REASON: &str = "it is neither an event of the endpoint's owner nor in its scopes";
+use crate::model::end_reason::EndReason;
+use crate::store::lanes::unsent::{self, UnsentEnd};
 
 /// Whether the event `e` is neither one of the owner `$2` nor in the scopes of the endpoint `$1`.
 const IS_FOREIGN: &str = "
@@ -44,7 +42,7 @@ pub(super) async fn withdraw(transaction: &Transaction<'_>, endpoint_id: Uuid) -
              WHERE lane_id = $1 AND owner IS NOT NULL"
         );
         transaction.run(&END_LEASE, &[&lane_id]).await?;
-        unsent::end(transaction, (lane_id, done_seq), &positions, Ends::Skipped, REASON).await?;
+        unsent::end(transaction, (lane_id, done_seq), &positions, UnsentEnd::Skipped(EndReason::ForeignEvent)).await?;
     }
 
     statement!(

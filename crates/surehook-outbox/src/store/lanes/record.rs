@@ -24,6 +24,7 @@ use crate::model::clock::milliseconds;
 use crate::model::delivery::Delivery;
 use crate::model::failure::FailureCause;
 use crate::model::retry::{AttemptOutcome, DeadLetterReason, Head};
+use crate::model::wait_reason::WaitReason;
 use crate::store::column;
 use crate::store::operate::DeadLetterState;
 
@@ -53,6 +54,8 @@ pub struct LaneState {
     pub first_tried_at: Option<Timestamp>,
     /// The head's last error under this claim.
     pub last_error: Option<String>,
+    /// Set if `last_error` says why the head was postponed without a request.
+    pub wait_reason: Option<WaitReason>,
     /// `None` keeps the lane claimed.
     pub release: Option<Release>,
     /// The lease duration if the lane stays claimed. The lease is renewed when less than half remains.
@@ -80,7 +83,7 @@ pub struct Attempt {
     pub error: Option<String>,
     /// Why there was no response.
     pub cause: Option<FailureCause>,
-    /// A more precise code for `cause`, or the code of a withheld delivery.
+    /// A more precise code for `cause`, or the `EndReason` of a skip.
     pub cause_code: Option<&'static str>,
     /// The response's headers, as they are stored.
     pub response_headers: Option<Bytes>,
@@ -100,7 +103,7 @@ pub enum Ends {
     Published,
     /// It was dead-lettered.
     Failed,
-    /// An operator skipped it.
+    /// It was skipped, for an `EndReason`.
     Skipped,
 }
 
@@ -304,6 +307,7 @@ async fn write(sql: &impl Sql, worker: Uuid, batch: &Batch) -> Result<(Recorded,
                 &column(attempts, |a| a.cause.map(<&str>::from)),
                 &column(attempts, |a| a.response_headers.as_deref()),
                 &column(attempts, |a| a.cause_code),
+                &column(lanes, |l| l.wait_reason.map(WaitReason::as_str)),
             ],
         )
         .await?;

@@ -5,6 +5,15 @@ use uuid::Uuid;
 
 use super::failing_lanes::renumber;
 use super::record::Ends;
+use crate::model::end_reason::EndReason;
+
+/// How a delivery ends without a request.
+#[derive(Clone, Copy)]
+pub(in crate::store) enum UnsentEnd {
+    Skipped(EndReason),
+    /// It fails with this error. The caller stores its dead letter.
+    Failed(&'static str),
+}
 
 /// Skips the deliveries at the ascending `positions` of a lane. The others keep their order and their attempts.
 ///
@@ -14,7 +23,7 @@ pub async fn skip(
     lane_id: i64,
     epoch: i64,
     positions: &[i64],
-    reason: &str,
+    reason: EndReason,
 ) -> Result<bool, DatabaseError> {
     statement!(
         LOCK_UNCHANGED_LANE = "
@@ -28,7 +37,7 @@ pub async fn skip(
         return Ok(false);
     }
 
-    let delivery_ids = end(transaction, (lane_id, done_seq), positions, Ends::Skipped, reason).await?;
+    let delivery_ids = end(transaction, (lane_id, done_seq), positions, UnsentEnd::Skipped(reason)).await?;
 
     // Skipping a replay makes its dead letter unresolved again.
     statement!(
@@ -46,14 +55,18 @@ pub(in crate::store) async fn end(
     transaction: &Transaction<'_>,
     (lane_id, done_seq): (i64, i64),
     positions: &[i64],
-    end: Ends,
-    reason: &str,
+    end: UnsentEnd,
 ) -> Result<Vec<Uuid>, DatabaseError> {
     // A lane advances only over its first deliveries.
     renumber(transaction, lane_id, done_seq, positions).await?;
 
+    let (ends, error, cause_code) = match end {
+        UnsentEnd::Skipped(reason) => (Ends::Skipped, reason.stored_error(), Some(reason.as_str())),
+        UnsentEnd::Failed(error) => (Ends::Failed, error, None),
+    };
     statement!(RECORD_UNSENT = include_str!("sql/unsent_record.sql"));
-    let rows = transaction.fetch_all(&RECORD_UNSENT, &[&lane_id, &positions, &reason, &end.as_str()]).await?;
+    let rows =
+        transaction.fetch_all(&RECORD_UNSENT, &[&lane_id, &positions, &error, &ends.as_str(), &cause_code]).await?;
     statement!(PASS_UNSENT = include_str!("sql/unsent_advance.sql"));
     transaction.run(&PASS_UNSENT, &[&lane_id, &positions]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()

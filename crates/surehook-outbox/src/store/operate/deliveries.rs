@@ -9,6 +9,7 @@ use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, sta
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use crate::model::end_reason::EndReason;
 use crate::model::sql_enum::impl_sql_enum;
 
 /// The `status` column of `outbox_status`.
@@ -26,7 +27,7 @@ pub enum DeliveryStatus {
     /// It is a dead letter.
     #[serde(alias = "dead letter", alias = "dead-letter", alias = "dead_letter")]
     Failed,
-    /// An operator skipped it.
+    /// It was ended without a request, for an [`EndReason`].
     Skipped,
     /// Its endpoint was removed.
     Cancelled,
@@ -47,6 +48,8 @@ pub struct Delivery {
     pub endpoint_name: String,
     pub webhook_url: String,
     pub status: DeliveryStatus,
+    /// Why it was skipped. Set exactly if that is its status.
+    pub end_reason: Option<EndReason>,
     pub attempts: i32,
     pub last_error: Option<String>,
     pub created_at: Timestamp,
@@ -59,13 +62,22 @@ pub struct Delivery {
     pub seq: i64,
 }
 
-/// A row of `outbox_attempts`.
+impl Delivery {
+    /// Whether it was skipped because of its endpoint's `send`.
+    pub fn is_withheld(&self) -> bool {
+        self.end_reason.is_some_and(EndReason::is_withheld)
+    }
+}
+
+/// A row of `outbox_attempts`: a request, or the decision that ended a delivery without one.
 #[derive(Clone, Debug, Serialize)]
 #[expect(missing_docs, reason = "each field is the column of the same name, which the schema comments")]
 pub struct Attempt {
     pub attempt: i32,
     pub outcome: String,
     pub ends: Option<String>,
+    /// Why the delivery was skipped, if this row records that.
+    pub end_reason: Option<EndReason>,
     pub status_code: Option<i32>,
     pub error: Option<String>,
     /// The stored part of the response body, decoded as UTF-8.
@@ -75,6 +87,13 @@ pub struct Attempt {
     pub worker: Option<Uuid>,
     pub lane_id: i64,
     pub seq: i64,
+}
+
+impl Attempt {
+    /// Whether this attempt delivered its webhook.
+    pub fn has_delivered(&self) -> bool {
+        self.ends.as_deref() == Some(DeliveryStatus::Published.as_str())
+    }
 }
 
 /// Selects deliveries. All conditions that are set must match.
@@ -95,10 +114,17 @@ pub struct DeliveryFilter {
 }
 
 /// The columns of a [`Delivery`], from the row `s` of `outbox_status`.
+///
+/// `OFFSET 0` reads a skip by its position, and not through the index of all skips.
 pub const COLUMNS: &str = "
     s.delivery_id, s.event_id, s.aggregate_id, s.aggregate_name, s.event_type, s.webhook_name, s.endpoint_id,
     s.endpoint_name, s.webhook_url, s.status, s.attempts, s.last_error, s.created_at, s.published_at,
-    nullif(s.next_attempt_at, 'infinity') AS next_attempt_at, s.is_head, s.replay, s.lane_id, s.seq";
+    nullif(s.next_attempt_at, 'infinity') AS next_attempt_at, s.is_head, s.replay, s.lane_id, s.seq,
+    CASE WHEN s.status = 'skipped' THEN
+        (SELECT outbox_end_reason(ends, cause_code, worker, error)
+           FROM (SELECT ends, cause_code, worker, error FROM outbox_attempts
+                  WHERE lane_id = s.lane_id AND seq = s.seq OFFSET 0) AS of_delivery
+          WHERE ends = 'skipped' LIMIT 1) END AS end_reason";
 
 /// The columns that `s` must have for [`COLUMNS`], if it is a subquery of `outbox_status`.
 pub const VIEW_COLUMNS: &str = "
@@ -107,8 +133,9 @@ pub const VIEW_COLUMNS: &str = "
     seq";
 
 /// The columns of an [`Attempt`] other than `response_body`, from the row `a` of `outbox_attempts`.
-pub const ATTEMPT_COLUMNS: &str =
-    "a.attempt, a.outcome, a.ends, a.status_code, a.error, a.started_at, a.duration_ms, a.worker, a.lane_id, a.seq";
+pub const ATTEMPT_COLUMNS: &str = "
+    a.attempt, a.outcome, a.ends, a.status_code, a.error, a.started_at, a.duration_ms, a.worker, a.lane_id, a.seq,
+    outbox_end_reason(a.ends, a.cause_code, a.worker, a.error) AS end_reason";
 
 /// Returns a delivery, or `None` if the id is unknown or expired.
 pub async fn show_delivery(database: &Database, delivery_id: Uuid) -> Result<Option<Delivery>, DatabaseError> {
@@ -128,7 +155,7 @@ pub async fn attempts(database: &Database, delivery_id: Uuid) -> Result<Vec<Atte
     statement!(
         LIST_ATTEMPTS = "
         SELECT {ATTEMPT_COLUMNS}, a.response_body
-          FROM (SELECT {ATTEMPT_COLUMNS}, a.response_body, a.created_at
+          FROM (SELECT {ATTEMPT_COLUMNS}, a.cause_code, a.response_body, a.created_at
                   FROM outbox_deliveries AS entry
                   JOIN outbox_attempts AS a ON a.lane_id = entry.lane_id AND a.seq = entry.seq
                  WHERE entry.delivery_id = $1
@@ -164,7 +191,7 @@ pub async fn response_headers(
 pub fn attempt_from_row(row: &Row) -> Result<Attempt, DatabaseError> {
     let body: Option<Vec<u8>> = row.try_get("response_body")?;
     Ok(read_row!(row => Attempt {
-        attempt, outcome, ends, status_code, error, started_at, duration_ms, worker, lane_id, seq;
+        attempt, outcome, ends, end_reason, status_code, error, started_at, duration_ms, worker, lane_id, seq;
         response_body: body.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()),
     }))
 }
@@ -174,6 +201,6 @@ pub fn from_row(row: &Row) -> Result<Delivery, DatabaseError> {
     Ok(read_row!(row => Delivery {
         delivery_id, event_id, aggregate_id, aggregate_name, event_type, webhook_name, endpoint_id, endpoint_name,
         webhook_url, status, attempts, last_error, created_at, published_at, next_attempt_at, is_head, replay, lane_id,
-        seq,
+        seq, end_reason,
     }))
 }

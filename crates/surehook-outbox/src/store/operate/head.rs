@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::deliveries::DeliveryStatus;
 use super::outdated::is_blocker_outdated;
+use crate::model::end_reason::EndReason;
 use crate::store::endpoints::undelivered;
 use crate::store::lanes::repeats;
 
@@ -130,13 +131,13 @@ pub async fn skip(database: &Database, delivery_id: Uuid, force: bool) -> Result
     if !lane.head_ended {
         statement!(
             RECORD_SKIP = "
-            INSERT INTO outbox_attempts (lane_id, seq, attempt, delivery_id, outcome, ends, error, started_at,
-                                         duration_ms, created_at)
-            SELECT l.lane_id, l.done_seq + 1, l.attempts, $2, 'not_sent', 'skipped', 'skipped by an operator',
-                   t, 0, t
+            INSERT INTO outbox_attempts (lane_id, seq, attempt, delivery_id, outcome, ends, cause_code, error,
+                                         started_at, duration_ms, created_at)
+            SELECT l.lane_id, l.done_seq + 1, l.attempts, $2, 'not_sent', 'skipped', $3, $4, t, 0, t
               FROM outbox_lanes AS l, clock_timestamp() AS t WHERE l.lane_id = $1"
         );
-        transaction.run(&RECORD_SKIP, &[&lane.lane_id, &delivery_id]).await?;
+        let reason = EndReason::Operator;
+        transaction.run(&RECORD_SKIP, &[&lane.lane_id, &delivery_id, &reason.as_str(), &reason.stored_error()]).await?;
     }
     remember_arrival_of_head(&transaction, lane.lane_id).await?;
     statement!(

@@ -15,8 +15,7 @@ use super::outdated::rule::{COUNTED_DELIVERY, Counted, OutdatedRule};
 use crate::model::retry::DeadLetterReason;
 use crate::store::column;
 use crate::store::lanes::body_keys::STORED_WEBHOOK;
-use crate::store::lanes::record::Ends;
-use crate::store::lanes::unsent;
+use crate::store::lanes::unsent::{self, UnsentEnd};
 
 const OUTDATED_PUSH: &str = "not sent after a restore, because its ref has a newer push";
 
@@ -76,7 +75,7 @@ pub async fn release(transaction: &Transaction<'_>, aggregate_id: &str) -> Resul
         let lane_id: i64 = lane.try_get("lane_id")?;
         let done_seq: i64 = lane.try_get("done_seq")?;
         let positions: Vec<i64> = lane.try_get("positions")?;
-        unsent::end(transaction, (lane_id, done_seq), &positions, Ends::Failed, OUTDATED_PUSH).await?;
+        unsent::end(transaction, (lane_id, done_seq), &positions, UnsentEnd::Failed(OUTDATED_PUSH)).await?;
         transaction
             .run(&STORE_LETTERS, &[&lane_id, &done_seq, &DeadLetterReason::Outdated.as_str(), &OUTDATED_PUSH])
             .await?;

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use super::LaneRun;
 use super::sending::NotSent;
 use crate::model::delivery::Delivery;
+use crate::model::wait_reason::WaitReason;
 use crate::store::lanes::record::Release;
 use crate::worker::assess::QUERY_TIMEOUT;
 use crate::worker::settings_checks::SettingsState;
@@ -90,8 +91,7 @@ impl LaneRun {
 
     async fn ask_gate(&self, delivery: &Delivery) -> Result<Box<dyn Admitted>, NotSent> {
         let Some(gate) = &self.shared.settings.gate else {
-            let reason = "only surehook serve or surehook worker can send for this endpoint";
-            return Err(NotSent::Waiting(reason, ASK_AGAIN_AFTER));
+            return Err(NotSent::Waiting(WaitReason::NoGate, ASK_AGAIN_AFTER));
         };
         let Delivery { event_id, delivery_id, .. } = *delivery;
         let request = GatedRequest {

@@ -28,12 +28,12 @@ use super::assess::log;
 use super::feed::{Feed, Prefetched};
 use super::fence::Generation;
 use super::held::Lease;
-use super::reports::{Report, Reports};
+use super::reports::Reports;
 use super::settings_checks::{ClaimedSettings, SettingsState};
 use super::unrecorded::LaneAccount;
 use crate::model::delivery::Delivery;
+use crate::model::end_reason::EndReason;
 use crate::model::retry::{AttemptOutcome, DeadLetterReason, Head};
-use crate::model::send_mode::{WITHHELD, WITHHELD_BY_GATE};
 use crate::model::target::Target;
 use crate::store::lanes::claim::{ClaimedLane, Range};
 use crate::store::lanes::record::Release;
@@ -314,7 +314,7 @@ impl LaneRun {
         };
 
         if self.is_withheld(&delivery) {
-            return self.withhold(&delivery, *head, WITHHELD);
+            return self.withhold(&delivery, *head, EndReason::LeftToForge);
         }
 
         if self.lane.crashes >= CRASHES_MAX && seq == self.lane.done_seq + 1 {
@@ -342,11 +342,9 @@ impl LaneRun {
         let seq = delivery.seq;
         match not_sent {
             NotSent::Dead(reason, message) => return self.dead_letter_unsent(delivery, seq, head, reason, &message),
-            NotSent::Withheld => return self.withhold(&delivery, head, WITHHELD_BY_GATE),
+            NotSent::Withheld => return self.withhold(&delivery, head, EndReason::WithheldByGate),
             NotSent::Postponed(release) => self.release_unless_lost(seq - 1, head, release),
-            NotSent::Waiting(reason, release) => {
-                self.report(seq - 1, head, Some(reason.into()), Report::default(), Some(release));
-            }
+            NotSent::Waiting(reason, release) => self.postpone(seq - 1, head, reason, release),
         }
         Step::Released
     }

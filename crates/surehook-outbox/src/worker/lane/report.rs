@@ -8,9 +8,10 @@ use super::{LaneRun, Step, jitter};
 use crate::http::{Details, Sent};
 use crate::model::delivery::Delivery;
 use crate::model::delivery_options::OnDead;
+use crate::model::end_reason::EndReason;
 use crate::model::failure::FailureCause;
 use crate::model::retry::{AttemptOutcome, DeadLetterReason, Head, Next, Verdict};
-use crate::model::send_mode::{WITHHELD, WITHHELD_CODE};
+use crate::model::wait_reason::WaitReason;
 use crate::store::lanes::claim;
 use crate::store::lanes::failing_lanes::OrdinaryDelivery;
 use crate::store::lanes::record::{Attempt, DeadLetter, Ends, LaneState, Release};
@@ -140,7 +141,7 @@ impl LaneRun {
     }
 
     /// Skips a delivery because of the endpoint's `send`.
-    pub(super) fn withhold(&self, delivery: &Delivery, head: Head, reason: &str) -> Step {
+    pub(super) fn withhold(&self, delivery: &Delivery, head: Head, reason: EndReason) -> Step {
         // This may have been the probe, and the next request can be weeks away.
         self.shared.limiter.close_circuit(self.target.endpoint_id);
         let mut report = Report::default();
@@ -157,15 +158,15 @@ impl LaneRun {
         let mut seq = self.lane.done_seq;
         for delivery in moved {
             seq += 1;
-            self.add_withheld(&mut report, seq, delivery.delivery_id, Head::default(), WITHHELD);
+            self.add_withheld(&mut report, seq, delivery.delivery_id, Head::default(), EndReason::LeftToForge);
         }
         self.report(seq, Head::default(), None, report, None);
         seq
     }
 
-    fn add_withheld(&self, report: &mut Report, seq: i64, delivery_id: Uuid, head: Head, reason: &str) {
-        let attempt = self.unsent_attempt(seq, delivery_id, head, Ends::Skipped, reason);
-        report.attempts.push(Attempt { cause_code: Some(WITHHELD_CODE), ..attempt });
+    fn add_withheld(&self, report: &mut Report, seq: i64, delivery_id: Uuid, head: Head, reason: EndReason) {
+        let attempt = self.unsent_attempt(seq, delivery_id, head, Ends::Skipped, reason.stored_error());
+        report.attempts.push(Attempt { cause_code: Some(reason.as_str()), ..attempt });
     }
 
     fn unsent_attempt(&self, seq: i64, delivery_id: Uuid, head: Head, ends: Ends, message: &str) -> Attempt {
@@ -231,30 +232,45 @@ impl LaneRun {
         }
     }
 
+    /// Releases the lane without an attempt, and records why its head waits.
+    pub(super) fn postpone(&self, done_seq: i64, head: Head, reason: WaitReason, release: Release) {
+        let last_error = Some(reason.description().to_owned());
+        let lane = self.lane_state(done_seq, head, Some(release));
+        self.send_report(LaneState { last_error, wait_reason: Some(reason), ..lane }, Report::default());
+    }
+
     pub(super) fn report(
         &self,
         done_seq: i64,
         head: Head,
         last_error: Option<String>,
-        mut report: Report,
+        report: Report,
         release: Option<Release>,
     ) {
         let first_tried_at = match report.attempts.first() {
             Some(attempt) if head.attempts > 0 => Some(attempt.started_at),
             _ => None,
         };
-        report.endpoint_id = self.target.endpoint_id;
-        report.lane = Some(LaneState {
+        self.send_report(LaneState { first_tried_at, last_error, ..self.lane_state(done_seq, head, release) }, report);
+    }
+
+    fn lane_state(&self, done_seq: i64, head: Head, release: Option<Release>) -> LaneState {
+        LaneState {
             lane_id: self.lane.lane_id,
             epoch: self.lane.epoch,
             done_seq,
             head,
-            first_tried_at,
-            last_error,
+            first_tried_at: None,
+            last_error: None,
+            wait_reason: None,
             release,
             lease: claim::lease(self.target.timeout(), self.shared.settings.deliveries_per_read),
-        });
+        }
+    }
 
+    fn send_report(&self, lane: LaneState, mut report: Report) {
+        report.endpoint_id = self.target.endpoint_id;
+        report.lane = Some(lane);
         report.charges = vec![self.shared.unrecorded.charge(&self.unrecorded, report.content_bytes())];
         self.reports.send(report);
     }

@@ -21,10 +21,11 @@ use surehook_runtime::crash::point;
 
 use super::{LaneRun, jitter};
 use crate::http::{Details, Sent};
-use crate::model::delivery::{DATABASE_IS_SLOW, Delivery};
+use crate::model::delivery::Delivery;
 use crate::model::endpoint_url::subscriber_name;
 use crate::model::retry::{self, AttemptResponse, DeadLetterReason, Head, Next};
 use crate::model::target::request::{CheckedRequest, Obstacle, PathState};
+use crate::model::wait_reason::WaitReason;
 use crate::store::lanes::record::Release;
 use crate::store::operate::new_paths::{PathUpdate, update_path};
 use crate::worker::settings_checks::SettingsState;
@@ -45,7 +46,7 @@ pub(super) enum NotSent {
     /// It stays pending.
     Postponed(Release),
     /// It stays pending, and its lane shows this reason.
-    Waiting(&'static str, Release),
+    Waiting(WaitReason, Release),
     /// The endpoint's gate does not want it.
     Withheld,
     /// It cannot be sent.
@@ -57,10 +58,7 @@ impl From<Obstacle> for NotSent {
         match obstacle {
             Obstacle::MissingBody => Self::Dead(DeadLetterReason::RowMissing, "its body is missing".into()),
             Obstacle::FailedRendering(error) => Self::Dead(DeadLetterReason::MaxAttempts, error),
-            Obstacle::OutdatedPath => Self::Waiting(
-                "its URL has changed, and only surehook serve or surehook worker can render the new one",
-                Release::After(RETRY_AFTER),
-            ),
+            Obstacle::OutdatedPath => Self::Waiting(WaitReason::OutdatedPath, Release::After(RETRY_AFTER)),
             // The next claim has the current settings.
             Obstacle::OutdatedSettings => Self::Postponed(Release::Now),
         }
@@ -104,7 +102,7 @@ impl LaneRun {
         if !self.may_send().await {
             let is_database_slow = self.shared.settings.pulse.failures().iter().any(|failure| failure.is_slow);
             if is_database_slow {
-                return Err(NotSent::Waiting(DATABASE_IS_SLOW, Release::Now));
+                return Err(NotSent::Waiting(WaitReason::SlowDatabase, Release::Now));
             }
             return Err(NotSent::Postponed(Release::Now));
         }

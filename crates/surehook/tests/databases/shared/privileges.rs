@@ -109,6 +109,7 @@ async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
     let expected = [
         "outbox_delivery_hash",
         "outbox_enqueue", // The application's overload.
+        "outbox_end_reason",
         "outbox_event_source",
         "outbox_find_by_scope",
         "outbox_fingerprint",

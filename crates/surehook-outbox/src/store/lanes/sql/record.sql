@@ -20,6 +20,7 @@
 -- $11  Whether to release the lane.
 -- $12  The milliseconds until a released lane is due. A negative number blocks it until an operator acts.
 -- $24  The milliseconds of a full lease, for a lane that is kept.
+-- $28  Why the head was postponed without a request, if $10 says that.
 --
 -- Arrays with one element for each attempt:
 -- $13 to $23  The columns of outbox_attempts from `lane_id` to `duration_ms`, as step 4 lists them. `ends` says how
@@ -36,11 +37,11 @@
 WITH said AS (
     -- 1. Turn the worker's report into one row for each lane.
     SELECT lane_id, epoch, done_seq, attempts, strikes, unanswered, may_have_arrived, first_tried_at, last_error,
-           release, delay_ms, lease_ms
+           release, delay_ms, lease_ms, wait_code
       FROM unnest($2::bigint[], $3::bigint[], $4::bigint[], $5::integer[], $6::integer[], $7::integer[], $8::boolean[],
-                  $9::timestamptz[], $10::text[], $11::boolean[], $12::bigint[], $24::bigint[])
+                  $9::timestamptz[], $10::text[], $11::boolean[], $12::bigint[], $24::bigint[], $28::text[])
         AS s (lane_id, epoch, done_seq, attempts, strikes, unanswered, may_have_arrived, first_tried_at, last_error,
-              release, delay_ms, lease_ms)
+              release, delay_ms, lease_ms, wait_code)
 ), held AS MATERIALIZED (
     -- 2. Lock the lanes in the order of their ids, and check that each claim is still valid. A later claim raises the
     -- epoch, and so does an operator who takes the lane away, as by skipping its head. An append or the mere end of the
@@ -69,6 +70,8 @@ WITH said AS (
            first_tried_at = CASE WHEN s.attempts = 0 THEN NULL
                                  WHEN s.done_seq = l.done_seq THEN coalesce(l.first_tried_at, s.first_tried_at)
                                  ELSE s.first_tried_at END,
+           -- The trigger outbox_lanes_end_wait clears this code when `last_error` changes without it.
+           wait_code = coalesce(s.wait_code, l.wait_code),
            -- Any progress shows that the lane does not crash its workers.
            crashes = CASE WHEN s.done_seq > l.done_seq OR s.attempts > l.attempts THEN 0 ELSE l.crashes END,
            -- A lane without pending deliveries is released even if the worker wanted to keep it.
@@ -82,7 +85,7 @@ WITH said AS (
            updated_at = clock_timestamp()
       -- OFFSET 0 makes the planner join `held` and `said` first, and only then fetch each lane.
       FROM (SELECT s.done_seq, s.attempts, s.strikes, s.unanswered, s.may_have_arrived, s.first_tried_at, s.last_error,
-                   s.release, s.delay_ms, s.lease_ms,
+                   s.release, s.delay_ms, s.lease_ms, s.wait_code,
                    h.done_seq AS previous_seq, h.attempts AS tried, h.leased_until, h.place
               FROM held AS h JOIN said AS s ON s.lane_id = h.lane_id WHERE h.mine OFFSET 0) AS s
      -- The lease is renewed only when less than half of it remains, because a new `ready_at` costs new index entries.

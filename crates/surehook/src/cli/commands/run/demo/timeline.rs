@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use surehook_app::builds::statuses::{CommitStatus, Reporter, StatusState};
-use surehook_app::diagnosis::attempts::has_delivered;
 use surehook_outbox::store::operate::{self, DeliveryFilter, EventFilter};
 use surehook_receiver::store::{self, Build};
 use surehook_runtime::Database;
@@ -84,7 +83,7 @@ impl Progress {
     /// Whether the build has a result, and the flaky receiver has recovered.
     fn is_finished(&self) -> bool {
         let delivered = self.delivery.as_ref().is_some_and(|delivery| delivery.published_at.is_some());
-        let recovered = self.flaky_attempts.iter().any(has_delivered);
+        let recovered = self.flaky_attempts.iter().any(operate::Attempt::has_delivered);
         let has_result = self.statuses.first().is_some_and(|status| status.state != StatusState::Pending);
         delivered && recovered && has_result
     }
