@@ -1,8 +1,12 @@
 -- Stores as codes why a delivery was skipped and why a lane waits, so that no reader compares their sentences. No existing
 -- row is rewritten: outbox_end_reason classifies the skips of earlier releases.
 
--- A skip is no failure, so its reason stops being the last error once the delivery is sent again. The view comes first,
--- because its readers also lock it before its tables.
+-- A skip is no failure, so its reason stops being the last error once the delivery is sent again. Replacing a view resets
+-- its options, so they are set again.
+DO $$
+DECLARE
+    options text := (SELECT array_to_string(reloptions, ', ') FROM pg_class WHERE oid = 'outbox_status'::regclass);
+BEGIN
 CREATE OR REPLACE VIEW outbox_status AS
 SELECT d.event_id, d.aggregate_id, e.event_type, ep.url AS webhook_url,
        CASE WHEN d.seq > l.done_seq AND l.ready_at < 'infinity' THEN 'pending' -- also a dead head that was started afresh
@@ -30,6 +34,10 @@ SELECT d.event_id, d.aggregate_id, e.event_type, ep.url AS webhook_url,
                       ORDER BY a.created_at DESC LIMIT 1) AS ended ON true
  WHERE NOT EXISTS (SELECT 1 FROM outbox_deliveries AS newer
                     WHERE newer.delivery_id = d.delivery_id AND newer.lane_id = d.lane_id AND newer.seq > d.seq);
+    IF options <> '' THEN
+        EXECUTE format('ALTER VIEW outbox_status SET (%s)', options);
+    END IF;
+END $$;
 
 COMMENT ON COLUMN outbox_attempts.cause_code IS
     'A more precise code for cause, such as connection_refused or certificate_expired. For a skip, its reason: left_to_forge, withheld_by_gate, stale_alert, operator or foreign_event. Releases up to 0.12.0 store withheld for the first two, and nothing for the others. NULL if none is known.';
