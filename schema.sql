@@ -115,7 +115,8 @@
 -- 100. crates/surehook-outbox/migrations/m0321_required_statuses.sql
 -- 101. crates/surehook-outbox/migrations/m0330_owned_scopes.sql
 -- 102. crates/surehook-outbox/migrations/m0340_named_notices.sql
--- 103. crates/surehook-outbox/migrations/m0380_paused_by.sql
+-- 103. crates/surehook-outbox/migrations/m0350_addresses.sql
+-- 104. crates/surehook-outbox/migrations/m0380_paused_by.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -781,6 +782,12 @@ CREATE TABLE outbox_identity (
     staged_floor bigint NOT NULL DEFAULT 0,
     -- The value of outbox_location() in the database that may send this data. Any other is a copy.
     home jsonb NOT NULL DEFAULT outbox_location(),
+    -- The addresses by which servers and workers have used this database, the latest first. While it is empty, any
+    -- address is adopted.
+    addresses text[] NOT NULL DEFAULT '{}'::text[],
+    -- Identifies the running PostgreSQL that they used last, by the epoch of its start. Any address of that server is
+    -- adopted.
+    server_start numeric,
     CONSTRAINT outbox_identity_pkey PRIMARY KEY (singleton),
     CONSTRAINT outbox_identity_singleton_check CHECK (singleton)
 );
@@ -1404,17 +1411,20 @@ SELECT d.event_id, d.aggregate_id, e.event_type, ep.url AS webhook_url,
  WHERE NOT EXISTS (SELECT 1 FROM outbox_deliveries AS newer
                     WHERE newer.delivery_id = d.delivery_id AND newer.lane_id = d.lane_id AND newer.seq > d.seq);
 
--- Lets workers send from this copy of a database. Does nothing in the original.
+-- Lets workers send from this copy of a database, or at its new address. Does nothing in an original that is in use.
 CREATE OR REPLACE FUNCTION outbox_accept_copy()
  RETURNS void
  LANGUAGE plpgsql
  SET search_path TO 'public', 'pg_temp'
 AS $function$
 BEGIN
-    -- The original may have sent any delivery that is pending here.
-    UPDATE outbox_identity SET identity = outbox_database_identity(), since = clock_timestamp(), restored = true
-     WHERE outbox_is_copy();
-    IF FOUND THEN
+    -- The original may have sent any delivery that is pending here. The caller's address need not be that of a worker,
+    -- so the addresses are forgotten, and the next worker's is adopted.
+    UPDATE outbox_identity
+       SET identity = outbox_database_identity(), since = clock_timestamp(), restored = true,
+           addresses = '{}', server_start = NULL
+     WHERE outbox_is_copy() OR server_start <> extract(epoch FROM pg_postmaster_start_time());
+    IF outbox_is_copy() THEN
         PERFORM outbox_move_home();
     END IF;
 END $function$;
@@ -1810,9 +1820,17 @@ CREATE OR REPLACE FUNCTION outbox_database_identity()
  LANGUAGE plpgsql
  SET search_path TO 'public', 'pg_temp'
 AS $function$
+DECLARE
+    timeline bigint;
 BEGIN
-    RETURN concat_ws('/', 'outbox_lanes'::regclass::oid,
-                     (SELECT system_identifier FROM pg_control_system()), (SELECT timeline_id FROM pg_control_checkpoint()));
+    BEGIN
+        -- The name of any WAL file starts with the current timeline. The control file has it only after a checkpoint.
+        timeline := ('x' || left(pg_walfile_name('1/0'), 8))::bit(32)::bigint;
+    -- A standby writes no WAL, and some managed services hide theirs.
+    EXCEPTION WHEN object_not_in_prerequisite_state OR insufficient_privilege OR feature_not_supported OR undefined_function THEN
+        timeline := (SELECT timeline_id FROM pg_control_checkpoint());
+    END;
+    RETURN concat_ws('/', 'outbox_lanes'::regclass::oid, (SELECT system_identifier FROM pg_control_system()), timeline);
 EXCEPTION WHEN insufficient_privilege OR feature_not_supported OR undefined_function THEN
     RETURN 'outbox_lanes'::regclass::oid::text;
 END $function$;
@@ -2595,10 +2613,14 @@ END $function$;
 CREATE OR REPLACE FUNCTION outbox_is_copy()
  RETURNS boolean
  LANGUAGE plpgsql
+ SET enable_seqscan TO 'off'
  SET search_path TO 'public', 'pg_temp'
 AS $function$
 BEGIN
-    RETURN NOT EXISTS (SELECT FROM outbox_identity WHERE home - 'version' = outbox_location() - 'version');
+    -- Every claim calls this. The floor only rises, so the end of its index has the live version of the row, and the dead
+    -- ones that an old snapshot keeps are not visited.
+    RETURN (SELECT home - 'version' FROM outbox_identity ORDER BY staged_floor DESC LIMIT 1)
+           IS DISTINCT FROM outbox_location() - 'version';
 END $function$;
 
 -- Whether an element of endpoints.excluded_scopes matches an aggregate. Internal.

@@ -21,6 +21,9 @@ DO $$ BEGIN
     IF to_regproc('outbox_location') IS NOT NULL THEN
         UPDATE outbox_identity SET home = outbox_location();
     END IF;
+    IF EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('outbox_identity') AND attname = 'addresses') THEN
+        UPDATE outbox_identity SET addresses = '{}', server_start = NULL;
+    END IF;
 END $$
 """
 

@@ -303,9 +303,17 @@ RETURNS text
 LANGUAGE plpgsql
 SET search_path FROM CURRENT
 AS $$
+DECLARE
+    timeline bigint;
 BEGIN
-    RETURN concat_ws('/', 'outbox_lanes'::regclass::oid,
-                     (SELECT system_identifier FROM pg_control_system()), (SELECT timeline_id FROM pg_control_checkpoint()));
+    BEGIN
+        -- The name of any WAL file starts with the current timeline. The control file has it only after a checkpoint.
+        timeline := ('x' || left(pg_walfile_name('1/0'), 8))::bit(32)::bigint;
+    -- A standby writes no WAL, and some managed services hide theirs.
+    EXCEPTION WHEN object_not_in_prerequisite_state OR insufficient_privilege OR feature_not_supported OR undefined_function THEN
+        timeline := (SELECT timeline_id FROM pg_control_checkpoint());
+    END;
+    RETURN concat_ws('/', 'outbox_lanes'::regclass::oid, (SELECT system_identifier FROM pg_control_system()), timeline);
 EXCEPTION WHEN insufficient_privilege OR feature_not_supported OR undefined_function THEN
     RETURN 'outbox_lanes'::regclass::oid::text;
 END $$;
@@ -328,14 +336,18 @@ COMMENT ON FUNCTION outbox_location IS 'Internal. Identifies this installation''
 -- A dump, logical replication    new         any            a copy
 -- CREATE DATABASE with TEMPLATE  same        new            a copy
 -- A failover, pg_upgrade         same        same
--- A physical clone               same        same
+-- A physical clone               same        same           told by its address; see outbox_identity.addresses
 CREATE OR REPLACE FUNCTION outbox_is_copy()
 RETURNS boolean
 LANGUAGE plpgsql
+SET enable_seqscan = off
 SET search_path FROM CURRENT
 AS $$
 BEGIN
-    RETURN NOT EXISTS (SELECT FROM outbox_identity WHERE home - 'version' = outbox_location() - 'version');
+    -- Every claim calls this. The floor only rises, so the end of its index has the live version of the row, and the dead
+    -- ones that an old snapshot keeps are not visited.
+    RETURN (SELECT home - 'version' FROM outbox_identity ORDER BY staged_floor DESC LIMIT 1)
+           IS DISTINCT FROM outbox_location() - 'version';
 END $$;
 COMMENT ON FUNCTION outbox_is_copy IS 'Internal. Whether this data was copied from another database, and has not been accepted since.';
 
@@ -365,14 +377,18 @@ LANGUAGE plpgsql
 SET search_path FROM CURRENT
 AS $$
 BEGIN
-    -- The original may have sent any delivery that is pending here.
-    UPDATE outbox_identity SET identity = outbox_database_identity(), since = clock_timestamp(), restored = true
-     WHERE outbox_is_copy();
-    IF FOUND THEN
+    -- The original may have sent any delivery that is pending here. The caller's address need not be that of a worker,
+    -- so the addresses are forgotten, and the next worker's is adopted.
+    UPDATE outbox_identity
+       SET identity = outbox_database_identity(), since = clock_timestamp(), restored = true,
+           addresses = '{}', server_start = NULL
+     WHERE outbox_is_copy() OR server_start <> extract(epoch FROM pg_postmaster_start_time());
+    IF outbox_is_copy() THEN
         PERFORM outbox_move_home();
     END IF;
 END $$;
-COMMENT ON FUNCTION outbox_accept_copy IS 'Lets workers send from this copy of a database. Does nothing in the original.';
+COMMENT ON FUNCTION outbox_accept_copy IS
+    'Lets workers send from this copy of a database, or at its new address. Does nothing in an original that is in use.';
 
 CREATE OR REPLACE FUNCTION outbox_reset_for_tests()
 RETURNS void

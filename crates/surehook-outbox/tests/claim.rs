@@ -190,11 +190,12 @@ async fn lane_changed_during_a_claim_hides_no_rendering_of_another_lane() {
     let quota = outbox.quota(endpoint, 2).await;
     let claim = async |session: &Session| {
         let (worker, limit) = (Uuid::new_v4(), 1000_i64);
+        let server: Option<jiff::Timestamp> = None;
         let (endpoints, lanes, after, versions) = (vec![endpoint], vec![2_i64], vec![quota.after], vec![quota.version]);
         session
             .query_one(
                 &claim::CLAIM.to_string(),
-                &[&worker, &endpoints, &lanes, &after, &versions, &limit, &limit, &not_before, &false, &limit],
+                &[&worker, &endpoints, &lanes, &after, &versions, &limit, &limit, &not_before, &false, &limit, &server],
             )
             .await
             .unwrap()
@@ -328,7 +329,7 @@ async fn three_worker_crashes_dead_letter_only_the_head() {
                     .is_empty()
             );
             let quotas = [outbox.quota(endpoint, 1).await];
-            claim::claim_of(&session, Uuid::new_v4(), &quotas, READING, true, i64::MAX).await.unwrap().lanes.pop()
+            claim::claim_of(&session, Uuid::new_v4(), None, &quotas, READING, true, i64::MAX).await.unwrap().lanes.pop()
         };
         let count = if crash == 0 { 3 } else { 1 };
         assert_eq!(claimed.unwrap().deliveries.len(), count, "after a crash one delivery at a time");

@@ -7,6 +7,7 @@ mod claim;
 mod client;
 mod common;
 mod concurrency;
+mod copies;
 mod damaged_rows;
 mod deliver;
 mod endpoints;

@@ -81,9 +81,9 @@ async fn hot_statements_cost_the_same_behind_a_hundred_thousand_deliveries() {
             let claim = explain(
                 &outbox,
                 claim,
-                "uuid, uuid[], bigint[], timestamptz[], timestamptz[], bigint, bigint, timestamptz, boolean, bigint",
+                "uuid, uuid[], bigint[], timestamptz[], timestamptz[], bigint, bigint, timestamptz, boolean, bigint, timestamptz",
                 &format!(
-                    "'{}', '{{{endpoint}}}', '{{16}}', '{{1970-01-01}}', '{{\"{version}\"}}', 20, 10000, now() - interval '1 day', false, 262144",
+                    "'{}', '{{{endpoint}}}', '{{16}}', '{{1970-01-01}}', '{{\"{version}\"}}', 20, 10000, now() - interval '1 day', false, 262144, pg_postmaster_start_time()",
                     Uuid::new_v4()
                 ),
             )
@@ -94,9 +94,9 @@ async fn hot_statements_cost_the_same_behind_a_hundred_thousand_deliveries() {
             let read = explain(
                 &outbox,
                 read,
-                "bigint[], bigint[], bigint[], timestamptz, text[], bigint",
+                "bigint[], bigint[], bigint[], timestamptz, text[], bigint, timestamptz",
                 &format!(
-                    "'{{{ids}}}', '{{{zeros}}}', '{{{twenties}}}', now() - interval '1 day', '{{{native}}}', 262144"
+                    "'{{{ids}}}', '{{{zeros}}}', '{{{twenties}}}', now() - interval '1 day', '{{{native}}}', 262144, pg_postmaster_start_time()"
                 ),
             )
             .await;
@@ -258,9 +258,9 @@ async fn pass(outbox: &Outbox, endpoint_id: Uuid, after: Timestamp) -> ([u64; 3]
     let claim = explain(
         outbox,
         CLAIM_NATIVE,
-        "uuid, uuid[], bigint[], timestamptz[], timestamptz[], bigint, bigint, timestamptz, boolean, bigint",
+        "uuid, uuid[], bigint[], timestamptz[], timestamptz[], bigint, bigint, timestamptz, boolean, bigint, timestamptz",
         &format!(
-            "'{owner}', '{{{endpoint_id}}}', '{{32}}', '{{\"{after}\"}}', '{{\"{}\"}}', 20, 10000, now() - interval '1 day', false, 262144",
+            "'{owner}', '{{{endpoint_id}}}', '{{32}}', '{{\"{after}\"}}', '{{\"{}\"}}', 20, 10000, now() - interval '1 day', false, 262144, pg_postmaster_start_time()",
             row.get::<_, String>(2)
         ),
     )
@@ -301,6 +301,9 @@ async fn old_snapshot_does_not_increase_the_cost_of_hot_statements() {
     let mut highest = [[0; 3]; 2];
     for half in &mut highest {
         for _ in 0..30 {
+            // Under load, the fan-out changes this row every second, and each claim reads it.
+            let raise_floor = "DO $$ BEGIN FOR i IN 1..100 LOOP UPDATE outbox_identity SET staged_floor = staged_floor + 1; END LOOP; END $$";
+            outbox.sql.batch_execute(raise_floor).await.unwrap();
             let cost;
             (cost, after) = pass(&outbox, endpoint, after).await;
             *half = std::array::from_fn(|nth| half[nth].max(cost[nth]));
@@ -326,10 +329,9 @@ async fn polls_and_claims_cost_the_same_beside_ten_thousand_idle_endpoints() {
     let version: String = outbox.sql.query_one("SELECT updated_at::text FROM endpoints", &[]).await.unwrap().get(0);
     let cost = async || {
         let poll = explain(&outbox, POLL_DUE_ENDPOINTS.text(), "uuid[]", &format!("'{{{endpoint}}}'")).await;
-        let types =
-            "uuid, uuid[], bigint[], timestamptz[], timestamptz[], bigint, bigint, timestamptz, boolean, bigint";
+        let types = "uuid, uuid[], bigint[], timestamptz[], timestamptz[], bigint, bigint, timestamptz, boolean, bigint, timestamptz";
         let values = format!(
-            "'{endpoint}', '{{{endpoint}}}', '{{1}}', '{{1970-01-01}}', '{{\"{version}\"}}', 1, 10000, now() - interval '1 day', false, 262144"
+            "'{endpoint}', '{{{endpoint}}}', '{{1}}', '{{1970-01-01}}', '{{\"{version}\"}}', 1, 10000, now() - interval '1 day', false, 262144, pg_postmaster_start_time()"
         );
         [buffers(&poll), buffers(&explain(&outbox, CLAIM_NATIVE, types, &values).await)]
     };

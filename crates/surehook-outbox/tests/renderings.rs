@@ -117,7 +117,8 @@ async fn inspection_returns_both_sides_without_secrets() {
     let session = outbox.database.session().await.unwrap();
     let target = claim::target_of(&session, lane.get(1)).await.unwrap().unwrap();
     let range = Range { lane_id: lane.get(0), after_seq: 0, until_seq: 1, format: "gitlab".into() };
-    let deliveries = claim::read_anywhere(&session, &[range], i64::MAX).await.unwrap().into_values().next().unwrap();
+    let deliveries =
+        claim::read_anywhere(&session, None, &[range], i64::MAX).await.unwrap().into_values().next().unwrap();
 
     let exchange = Sender::new().inspect(&target, &deliveries[0], BODY.into(), 1).await;
     assert!(exchange.accepted && exchange.response_headers.contains(&("x-reason".into(), "other branch".into())));

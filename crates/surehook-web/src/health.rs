@@ -23,6 +23,7 @@ use surehook_core::telemetry::metrics::{BUSY_TABLES, CONTENT_TYPE, Metrics, Rete
 use surehook_core::telemetry::{endpoints, sections};
 use surehook_outbox::store::publishing::unmatched::unmatched_events;
 use surehook_outbox::store::retention;
+use surehook_runtime::postgres::pause::{self, PauseState};
 use surehook_runtime::{Database, DatabaseError};
 use surehook_store::alerts;
 use surehook_store::forges::remotes;
@@ -57,7 +58,7 @@ pub struct Health {
     pub problems: LocalProblems,
     /// The most endpoints that get their own metrics.
     pub endpoints_max: u16,
-    /// False during shutdown.
+    /// False during shutdown, and once the work has stopped in a replaced database.
     pub ready: Arc<AtomicBool>,
 }
 
@@ -101,8 +102,10 @@ async fn ready_for_git(State(health): State<Health>) -> Response {
 
 /// Ready means that this process can do its job. The client is not authenticated, so no reason names a path or a host.
 async fn ready(State(health): State<Health>) -> Response {
+    let state = pause::last_state(&health.database);
     if !health.ready.load(Ordering::SeqCst) {
-        return (StatusCode::SERVICE_UNAVAILABLE, "stopping\n").into_response();
+        let reason = state.problem().unwrap_or("stopping");
+        return (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response();
     }
     let ping = async {
         let session = with_timeout(health.database.session()).await?;
@@ -133,11 +136,14 @@ async fn ready(State(health): State<Health>) -> Response {
         reasons.push(format!("{}: the storage cannot be used", Kind::SelfCheckFailing.name()));
     }
     let down = health.loops.loops.down();
-    // A server still accepts pushes on a slow database, and a load balancer would otherwise drop all servers at once.
+    // Only a process that was paused on purpose is still running in a replaced database.
+    let awaits_decision = matches!(state, PauseState::Copy | PauseState::NewAddress | PauseState::Reverted);
+    // A server still accepts pushes on a slow database or a copy, and a load balancer would otherwise drop all servers at once.
     let is_server = health.lease.is_some();
     let is_ready = reasons.is_empty()
-        && (is_server || slow.is_empty())
+        && (is_server || (slow.is_empty() && !awaits_decision))
         && !down.iter().any(|(name, _)| ESSENTIAL_LOOPS.contains(name));
+    reasons.extend(state.problem().map(str::to_owned));
     reasons.extend(slow.into_iter().map(|failure| failure.cause));
     reasons.extend(down.iter().map(|(name, _)| format!("{name} is down and restarting")));
     if health.lease.as_ref().is_some_and(|lease| !lease.is_active()) {

@@ -12,6 +12,7 @@ use surehook_outbox::http::Sender;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::model::endpoint::NATIVE;
 use surehook_outbox::model::random::generate_secret;
+use surehook_runtime::postgres::pause;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnFailure, PeriodicTask, TaskSpec};
 use surehook_runtime::{Database, DatabaseError};
@@ -50,6 +51,7 @@ impl HeartbeatTask {
     async fn faults(&self) -> Vec<String> {
         let mut faults = self.loops.faults();
         faults.extend(self.loops.self_check.fault(Instant::now()));
+        faults.extend(pause::last_state(&self.database).problem().map(str::to_owned));
         if faults.is_empty() {
             match tokio::time::timeout(READ_TIMEOUT, self.is_pager_failing()).await {
                 Ok(Ok(false)) => {}

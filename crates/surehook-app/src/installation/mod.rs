@@ -98,7 +98,7 @@ pub async fn accept_database(app: &App) -> Result<WithWarnings<AcceptedDatabase>
     Ok(WithWarnings { value: AcceptedDatabase { has_started_over, missing_repositories }, warnings })
 }
 
-/// Whether the installation must contact nobody, because it is paused, or is a copy that has not been resumed.
+/// Whether the installation must contact nobody, because it is paused, or may be a copy that has not been resumed.
 pub async fn is_paused(database: &Database) -> Result<bool, AppError> {
     Ok(installation::is_paused(database).await?)
 }
@@ -124,12 +124,14 @@ pub async fn pause(app: &App) -> Result<PauseChange, AppError> {
     Ok(PauseChange { was_paused })
 }
 
-/// Lets a paused installation or a copy send. Running servers and workers notice it by themselves. Idempotent.
+/// Lets a paused installation, a copy, or a database at a new address send. Running servers and workers notice it by
+/// themselves. Idempotent.
 pub async fn resume(app: &App) -> Result<PauseChange, AppError> {
     let database = &app.database;
     let state = pause::stored_state(database).await?;
     let change = async {
-        // A copy may be older than the repositories. A pause has already made them wait for a capture.
+        // A copy may be older than the repositories. A pause has already made them wait for a capture. A new address
+        // counts as a failover.
         if state == PauseState::Copy {
             surehook_store::repositories::recapture::begin(database).await?;
         }
@@ -167,7 +169,7 @@ pub(crate) async fn has_delivering_worker(database: &Database) -> Result<bool, A
 pub(super) async fn require_resumed(database: &Database) -> Result<(), AppError> {
     if is_paused(database).await? {
         return Err(AppError::conflict(
-            "This installation is a copy that has not been resumed, and changes no repository.",
+            "This installation is a copy that has not been resumed, or is at a new address, and changes no repository.",
         )
         .hint("If it is to replace the original one, run: surehook restore --resume"));
     }

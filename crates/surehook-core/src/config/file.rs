@@ -102,6 +102,8 @@ section! {
         pub connections_max: usize = 16,
         /// Set to `transaction` behind a transaction pooler.
         pub pooler: PoolerKind = PoolerKind::None,
+        /// Send at a new address without a confirmation, even from a clone.
+        pub trust_new_addresses: bool = false,
     }
 }
 

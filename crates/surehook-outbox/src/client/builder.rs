@@ -22,6 +22,7 @@ pub struct OutboxBuilder {
     pooler: Pooler,
     pool_size: usize,
     master_key_file: Option<PathBuf>,
+    trust_new_addresses: bool,
 }
 
 impl OutboxBuilder {
@@ -32,6 +33,7 @@ impl OutboxBuilder {
             pooler: Pooler::None,
             pool_size: POOL_SIZE_DEFAULT,
             master_key_file: None,
+            trust_new_addresses: false,
         }
     }
 
@@ -56,6 +58,12 @@ impl OutboxBuilder {
         Self { master_key_file: Some(path.into()), ..self }
     }
 
+    /// Lets a worker send at a new address of a newly started PostgreSQL, for a host that changes the database's URL
+    /// during maintenance. It then also sends from a physical clone. Default: it waits for `SELECT outbox_accept_copy()`.
+    pub fn trust_new_addresses(self, trust_new_addresses: bool) -> Self {
+        Self { trust_new_addresses, ..self }
+    }
+
     /// Connects. Fails if an option is invalid, the server is unavailable, or an undeclared transaction pooler is detected.
     pub async fn connect(self) -> Result<Outbox, Error> {
         if self.pool_size < POOL_SIZE_MIN {
@@ -70,6 +78,7 @@ impl OutboxBuilder {
             let keys = MasterKeys::read(path).map_err(|error| Error::invalid("master_key_file", error))?;
             settings = settings.with_master_keys(keys);
         }
+        let settings = settings.trusting_new_addresses(self.trust_new_addresses);
         let database = Database::connect_with(self.pooler, settings, APPLICATION_NAME, self.pool_size)?;
         database.refuse_unknown_pooler().await?;
         // The pool is lazy, and the check above is skipped behind a declared pooler.

@@ -103,8 +103,8 @@ impl WorkerBuilder {
     }
 
     /// Starts the worker in the background, where it retries through database outages. In a copy of a database that
-    /// `surehook restore --paused` has paused, it delivers nothing. If a copy later replaces its database, it stops
-    /// delivering until that copy is resumed, and reports that in [`WorkerHandle::problems`].
+    /// `surehook restore --paused` has paused, it delivers nothing. If the database is at a new address, or a copy
+    /// later replaces it, the worker waits until that is accepted, and reports it in [`WorkerHandle::problems`].
     ///
     /// Fails if the database is [a copy](Error::DatabaseIsCopy) that is not paused, an option is invalid, the outbox's
     /// tables cannot be read or decrypted, or a handler has no subscriber.
@@ -113,7 +113,12 @@ impl WorkerBuilder {
         let count = match pause::watch(&self.database).await? {
             PauseState::Sending => 1,
             PauseState::Copy => return Err(Error::DatabaseIsCopy),
-            PauseState::Paused | PauseState::Replaced => {
+            // The worker's heartbeat notices the confirmation.
+            state @ PauseState::NewAddress => {
+                tracing::warn!("{}", state.problem().unwrap_or_default());
+                1
+            }
+            PauseState::Paused | PauseState::Reverted | PauseState::Replaced => {
                 tracing::warn!("this database is a paused copy; to send, run `surehook restore --resume` and restart");
                 0
             }

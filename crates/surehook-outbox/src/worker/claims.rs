@@ -257,7 +257,8 @@ impl Claimer<'_> {
         };
         point("claim.chosen");
         let bytes_max = self.shared.bytes_per_read(quotas.iter().map(|quota| quota.lanes).sum());
-        let claimed = claim::claim_of(session, self.shared.id, &quotas, reading, false, bytes_max).await;
+        let server = Some(self.shared.fence.server());
+        let claimed = claim::claim_of(session, self.shared.id, server, &quotas, reading, false, bytes_max).await;
         let claimed = claimed.inspect_err(|_| self.shared.orphans.scan_all())?;
 
         let is_more = self.note_claimed(state, &quotas, &claimed, requested_at, some_are_full);

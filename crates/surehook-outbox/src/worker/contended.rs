@@ -63,7 +63,11 @@ pub(super) async fn claim_one_suspect(
     known: &PolledEndpoint,
 ) -> Result<Option<ClaimedLane>, DatabaseError> {
     let reading = Reading { deliveries_max: 1, ..reading(shared) };
-    Ok(claim_of(client, shared.id, &[quota(known, 1)], reading, true, shared.bytes_per_read(1)).await?.lanes.pop())
+    let server = Some(shared.fence.server());
+    Ok(claim_of(client, shared.id, server, &[quota(known, 1)], reading, true, shared.bytes_per_read(1))
+        .await?
+        .lanes
+        .pop())
 }
 
 /// Claims a skipped lane, if there is one. Returns how long to pause.
@@ -101,7 +105,9 @@ async fn claim(shared: &Shared, link: &WorkerLink, workload: &Workload, lanes: &
     let claimed_at = Instant::now();
     let quotas = [quota(known, free)];
     let bytes_max = shared.bytes_per_read(free);
-    let claimed = in_time(claim_of(&transaction, shared.id, &quotas, reading(shared), false, bytes_max)).await?;
+    let server = Some(shared.fence.server());
+    let claimed =
+        in_time(claim_of(&transaction, shared.id, server, &quotas, reading(shared), false, bytes_max)).await?;
 
     // The lanes are held before the commit, so that they are never taken for orphans, and start after it.
     let has_claimed = !claimed.lanes.is_empty();

@@ -125,11 +125,12 @@ pub(super) async fn read_ranges(
     ranges: &[Range],
 ) -> Result<HashMap<i64, Vec<Delivery>>, DatabaseError> {
     let bytes_max = shared.bytes_per_read(ranges.len());
-    let mut found = claim::read(session, ranges, recent(shared), bytes_max).await?;
+    let server = Some(shared.fence.server());
+    let mut found = claim::read(session, server, ranges, recent(shared), bytes_max).await?;
     let gaps: Vec<Range> =
         ranges.iter().filter(|range| begins_with_gap(range, found.get(&range.lane_id))).cloned().collect();
     if !gaps.is_empty() {
-        found.extend(claim::read_anywhere(session, &gaps, bytes_max).await?);
+        found.extend(claim::read_anywhere(session, server, &gaps, bytes_max).await?);
     }
     Ok(found)
 }

@@ -3,6 +3,8 @@
 //! Other workers wait at least [`PRESUMED_ALIVE`] after first seeing a heartbeat counter value. A worker is therefore
 //! safe for that long after *sending* a heartbeat that was acknowledged. The check needs only the monotonic clock, so
 //! it also protects a process that resumes after being suspended.
+//!
+//! The fence also names the PostgreSQL on which a heartbeat has confirmed the database. Claims and reads present that.
 
 use std::time::{Duration, Instant};
 
@@ -27,6 +29,7 @@ struct State {
     started_at: Option<Timestamp>,
     generation: u64,
     open_until: Option<Instant>,
+    server: Timestamp,
 }
 
 /// The effect of a heartbeat on the fence.
@@ -45,6 +48,15 @@ impl Fence {
     pub(super) fn generation(&self) -> Option<Generation> {
         let state = self.0.lock();
         state.open_until.filter(|until| Instant::now() < *until).map(|_| Generation(state.generation))
+    }
+
+    /// When the PostgreSQL started on which the database was last confirmed. Before that, no server matches it.
+    pub(super) fn server(&self) -> Timestamp {
+        self.0.lock().server
+    }
+
+    pub(super) fn confirm_server(&self, server: Timestamp) {
+        self.0.lock().server = server;
     }
 
     /// Stops claims and requests until the next heartbeat.

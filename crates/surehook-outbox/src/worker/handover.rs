@@ -95,11 +95,12 @@ impl WorkerLink {
 impl Open {
     /// The endpoints and the number of lanes that a fan-out batch may claim.
     pub(super) fn offer(&self) -> Offer<'_> {
-        let Shared { id, limiter, settings, .. } = &*self.shared;
+        let Shared { id, fence, limiter, settings, .. } = &*self.shared;
         let free = self.targets.iter().map(|(target, _)| limiter.free(target));
         let room = settings.lanes_in_flight_max.saturating_sub(limiter.active()) / self.targets.len().max(1);
         Offer {
             worker: *id,
+            server: fence.server(),
             targets: &self.targets,
             lanes_max: free.fold(room.min(settings.lanes_per_claim), usize::min),
         }

@@ -79,17 +79,21 @@ async fn watch(
     loop {
         let sent = Instant::now();
         shared.progress.heartbeat.mark_busy();
-        let Beat { count, started_at, is_copy, others } =
+        let Beat { count, started_at, is_copy, server, others } =
             tracker.record(workers::beat(&session, shared.id, &shared.settings.node, stalled(shared)).await)?;
         shared.liveness.heartbeat.beat();
         delays.record_delay(sent.elapsed(), HEARTBEAT_TIME_MAX);
 
         // A restore can replace the tables under an open connection. The new ones have no row of this worker.
-        // A pooler can also switch that connection to a copy, which has the row.
-        let is_in_doubt = count == 1 || is_copy || pause::last_state(&shared.database) != PauseState::Sending;
+        // A pooler can also switch that connection to a copy or to another server, which have the row.
+        let is_in_doubt = count == 1
+            || is_copy
+            || server != shared.fence.server()
+            || pause::last_state(&shared.database) != PauseState::Sending;
         if is_in_doubt && !confirm_database(shared, &session, tracker).await? {
             return Ok(());
         }
+        shared.fence.confirm_server(server);
         handle_fence_change(shared, shared.fence.record_heartbeat(sent, count, started_at));
 
         // Store the concurrency limits for operators, and clean up.
@@ -119,8 +123,8 @@ async fn watch(
     }
 }
 
-/// Closes the fence, and returns whether a heartbeat may open it again. It may not in a copy, or in a paused or replaced
-/// database.
+/// Closes the fence, and returns whether a heartbeat may open it again. It may not in a copy, at a new address, or in a
+/// paused or replaced database.
 async fn confirm_database(shared: &Shared, session: &Session, tracker: &mut Tracker) -> Result<bool, DatabaseError> {
     shared.fence.close();
     // A successful read must not hide that heartbeats keep failing.

@@ -82,8 +82,8 @@ pub struct Worker {
 impl Worker {
     /// Starts the worker on the current Tokio runtime. The database need not be available yet.
     ///
-    /// In a [copy of a database](crate::Error::DatabaseIsCopy), it logs a warning and delivers nothing until the copy is
-    /// accepted.
+    /// In a [copy of a database](crate::Error::DatabaseIsCopy), or at a new address of one, it logs a warning and
+    /// delivers nothing until `SELECT outbox_accept_copy()`.
     pub fn start(database: Database, settings: WorkerSettings, wake: Wake) -> Self {
         let shared = Arc::new(Shared::new(database, settings, wake.clone()));
         let (reports, inbox) = reports::channel(shared.active_lanes_max());

@@ -183,6 +183,13 @@ impl Database {
         Self { quota: Some(Arc::new(Semaphore::new(sessions_max.clamp(1, Semaphore::MAX_PERMITS)))), ..self.clone() }
     }
 
+    /// A separate pool for the same database, which shares what this process remembers about its data.
+    #[doc(hidden)]
+    pub fn another(&self, application_name: &str, sessions_max: usize) -> Result<Self, DatabaseError> {
+        let other = Self::connect_with(self.pooler(), self.settings().clone(), application_name, sessions_max)?;
+        Ok(Self { pause_memory: Arc::clone(&self.pause_memory), ..other })
+    }
+
     /// The settings that it connects with.
     #[doc(hidden)]
     pub fn settings(&self) -> &ConnectionSettings {

@@ -13,6 +13,7 @@ pub mod workers;
 
 use std::collections::{HashMap, HashSet};
 
+use surehook_runtime::postgres::pause::{self, PauseState};
 use surehook_runtime::{Database, DatabaseError, RunStatement as _, read_row, statement};
 use tokio_postgres::error::SqlState;
 use uuid::Uuid;
@@ -40,10 +41,9 @@ pub async fn id(database: &Database) -> Result<Uuid, DatabaseError> {
     database.session().await?.fetch_value(&READ_ID, &[]).await
 }
 
-/// Whether the installation must contact nobody, because it is paused, or is a copy that has not been resumed.
+/// Whether the installation must contact nobody, because it is paused, or may be a copy that has not been resumed.
 pub async fn is_paused(database: &Database) -> Result<bool, DatabaseError> {
-    statement!(CHECK_PAUSED = "SELECT is_paused OR outbox_is_copy() FROM surehook_installation");
-    database.session().await?.fetch_value(&CHECK_PAUSED, &[]).await
+    Ok(pause::stored_state(database).await? != PauseState::Sending)
 }
 
 /// Pauses the installation, and marks it as a copy of its own.

@@ -16,6 +16,7 @@ use surehook_core::model::alerts::problem::LocalProblems;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_outbox::{Listener, Subscribers, Wake, WorkerBuilder, WorkerHandle, WorkerParts, WorkerSettings};
 use surehook_runtime::Database;
+use surehook_runtime::postgres::pause::PauseState;
 use surehook_runtime::supervision::liveness::Liveness;
 use surehook_runtime::supervision::loops::Loops;
 use surehook_store::installation::leases::Lease;
@@ -28,7 +29,7 @@ use super::health::HealthChecks;
 use super::lease::Keeper;
 use super::listeners::Listeners;
 use super::self_check::{CheckRoute, CheckedProcess, CheckedStorage, SelfCheck};
-use super::watchdog::{self, WatchdogSettings, WatchdogThread};
+use super::watchdog::{self, RunningWatchdog, WatchdogSettings};
 
 /// The time that the loops get to stop, beyond the grace period. One that waits for a hung disk never stops.
 const LOOPS_STOP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -39,7 +40,7 @@ pub(super) struct Engine {
     pub(super) wake: Wake,
     pub(super) metrics: Metrics,
     pub(super) loops: LoopHealth,
-    /// The requests of the API and the dashboard, and a watchdog that has no thread of its own.
+    /// The requests of the API and the dashboard.
     pub(super) tasks: TaskTracker,
     pub(super) problems: LocalProblems,
     /// A worker has none.
@@ -47,9 +48,10 @@ pub(super) struct Engine {
     /// Like `storage`.
     pub(super) keeper: Option<Arc<Keeper>>,
     pub(super) ready: Arc<AtomicBool>,
-    watchdog: Option<WatchdogThread>,
-    /// The installation was restored as paused. No worker, watchdog or task that contacts anybody runs.
-    pub(super) is_paused: bool,
+    /// A paused process has none.
+    watchdog: Option<RunningWatchdog>,
+    /// Workers, and tasks that contact anybody, run only if this is `Sending`.
+    pub(super) started_in: PauseState,
 }
 
 fn worker_settings(config: &Config, metrics: &Metrics, liveness: &Liveness) -> WorkerSettings {
@@ -78,7 +80,7 @@ impl Engine {
         storage: Option<Storage>,
         config: &Config,
         watchdog: Option<WatchdogSettings>,
-        is_paused: bool,
+        started_in: PauseState,
     ) -> Result<Self, ServeError> {
         #[cfg(feature = "crash-points")]
         enable_loop_control();
@@ -92,7 +94,7 @@ impl Engine {
         // The name is a label of the metrics about loops, on which users' monitoring depends.
         let listener = Listener { name: "news", observer: Some(Arc::new(move |state| observed.observe_news(state))) };
         let workers = WorkerParts {
-            count: if is_paused { 0 } else { config.worker.count.into() },
+            count: if started_in == PauseState::Sending { config.worker.count.into() } else { 0 },
             wake: wake.clone(),
             loops: loops.clone(),
             listener: config.worker.notify.then_some(listener),
@@ -121,21 +123,27 @@ impl Engine {
             problems: problems.clone(),
             counts: metrics.watchdog(),
         };
-        let tasks = TaskTracker::new();
-        let watchdog = if is_paused {
-            tracing::warn!("this installation is paused, and sends nothing until: surehook restore --resume");
+        if started_in == PauseState::Sending {
+            Arc::new(context).start_tasks(&loops.runner);
+        }
+        let watchdog = if started_in == PauseState::Paused {
             None
         } else {
-            Arc::new(context).start_tasks(&loops.runner);
-            watchdog::start(basic, watchdog, &tasks, loops.runner.child_token()).map_err(ServeError::Watchdog)?
+            Some(watchdog::start(basic, watchdog).map_err(ServeError::Watchdog)?)
         };
+        let tasks = TaskTracker::new();
         // No request is served until the start is complete.
         let ready = Arc::new(AtomicBool::new(true));
-        Ok(Self { workers, wake, metrics, loops, tasks, problems, storage, keeper: None, watchdog, ready, is_paused })
+        Ok(Self { workers, wake, metrics, loops, tasks, problems, storage, keeper: None, watchdog, ready, started_in })
+    }
+
+    /// Whether the process has started without the tasks that contact anybody.
+    pub(super) fn is_paused(&self) -> bool {
+        self.started_in != PauseState::Sending
     }
 
     pub(super) fn start_health_checks(&self, database: &Database, config: &Config) {
-        if self.is_paused {
+        if self.is_paused() {
             return;
         }
         let app = self.app(database);
@@ -196,7 +204,7 @@ impl Engine {
         }
     }
 
-    /// Without a `grace` period, aborts the requests in flight.
+    /// Stops everything but the watchdog. Without a `grace` period, aborts the requests in flight.
     pub(super) async fn stop(&self, grace: Option<Duration>) {
         self.ready.store(false, Ordering::SeqCst);
         self.loops.runner.begin_stop();
@@ -209,8 +217,11 @@ impl Engine {
             }
         };
         tokio::join!(workers, loops);
+    }
+
+    pub(super) async fn stop_watchdog(&self) {
         if let Some(watchdog) = &self.watchdog {
-            watchdog.join().await;
+            watchdog.stop().await;
         }
     }
 }

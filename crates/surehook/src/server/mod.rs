@@ -144,7 +144,7 @@ impl Server {
             tracing::warn!("{warning}");
         }
         store::prepare(&database).await?;
-        let is_paused = pauses::check_start(&database).await?;
+        let state = pauses::check_start(&database).await?;
         let public_url_route = public_url_router(store::installation::id(&database).await?);
         let storage = Storage::open(&data, &database).await?.with_git(git.clone());
         let listeners = Listeners::bind(Some(listen), &config).await?;
@@ -153,7 +153,7 @@ impl Server {
             configured => configured.to_owned(),
         };
         let keeper = Keeper::open(&database, &storage, &public_url).await?;
-        let mut engine = Engine::start(&database, Some(storage.clone()), &config, watchdog, is_paused)?;
+        let mut engine = Engine::start(&database, Some(storage.clone()), &config, watchdog, state)?;
         let wake = engine.wake.clone();
         let capturer =
             Capturer::new(database.clone(), storage.root.clone(), Arc::new(move || wake.wake()), Limits::default());
@@ -173,7 +173,7 @@ impl Server {
             problems: engine.problems.clone(),
             self_check: engine.loops.self_check.clone(),
             scan_beat: engine.loops.liveness.of("scan"),
-            is_paused,
+            is_paused: engine.is_paused(),
         });
         let backend = Arc::new(backend::Backend::new(Arc::clone(&context)));
         let service = GitService::new(engine.problems.clone(), git, backend, git_settings(&config));
@@ -194,10 +194,10 @@ impl Server {
         watchdog: Option<WatchdogSettings>,
     ) -> Result<Self, ServeError> {
         store::prepare(&database).await?;
-        let is_paused = pauses::check_start(&database).await?;
+        let state = pauses::check_start(&database).await?;
         let public_url_route = public_url_router(store::installation::id(&database).await?);
         let listeners = Listeners::bind(listen, &config).await?;
-        let engine = Engine::start(&database, None, &config, watchdog, is_paused)?;
+        let engine = Engine::start(&database, None, &config, watchdog, state)?;
         engine.start_health_checks(&database, &config);
         let router =
             listen.map(|_| web::router(&database, &config, &engine).merge(public_url_route)).unwrap_or_default();
@@ -230,7 +230,7 @@ impl Server {
                 git.stop(grace).await;
             }
         };
-        tokio::join!(pushes, self.engine.stop(Some(grace)));
+        tokio::join!(pushes, self.engine.stop(Some(grace)), self.engine.stop_watchdog());
         self.release_lease().await;
         self.close_http(Duration::from_secs(2)).await;
         self.database.close().await;
@@ -238,12 +238,12 @@ impl Server {
 
     /// Aborts requests and pushes in flight. Accepted pushes are delivered after the next start.
     pub(crate) async fn stop_now(&mut self) {
-        self.abort_work().await;
+        tokio::join!(self.abort_work(), self.engine.stop_watchdog());
         self.close_http(Duration::ZERO).await;
         self.database.close().await;
     }
 
-    /// Stops everything except the listener and the pool.
+    /// Stops everything except the listener, the watchdog and the pool.
     async fn abort_work(&self) {
         let pushes = async {
             if let Some(git) = &self.git {

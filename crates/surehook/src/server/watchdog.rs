@@ -10,7 +10,7 @@ use surehook_outbox::http::direct::Direct;
 use surehook_runtime::Database;
 use surehook_runtime::supervision::loops::LoopProgress;
 use surehook_runtime::supervision::periodic::{NextRun, OnStall, PeriodicTask, TaskSpec};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::context::ProcessContext;
@@ -26,45 +26,53 @@ pub(crate) struct WatchdogSettings {
     pub database: Database,
 }
 
-/// The watchdog's thread. Dropping this cancels it.
-pub(super) struct WatchdogThread {
+/// The watchdog's thread or task. It outlasts the other loops, so that it can report why they were stopped. Dropping this
+/// cancels it.
+pub(super) struct RunningWatchdog {
     thread: Mutex<Option<std::thread::JoinHandle<()>>>,
-    _stop: DropGuard,
+    task: TaskTracker,
+    stop: CancellationToken,
 }
 
 /// With `settings`, the watchdog gets its own thread, runtime and connection, so that it survives a stall of the main
 /// runtime. Otherwise it is a task that needs no further connection.
-pub(super) fn start(
-    watchdog: Watchdog,
-    settings: Option<WatchdogSettings>,
-    tasks: &TaskTracker,
-    stop: CancellationToken,
-) -> std::io::Result<Option<WatchdogThread>> {
+pub(super) fn start(watchdog: Watchdog, settings: Option<WatchdogSettings>) -> std::io::Result<RunningWatchdog> {
+    let stop = CancellationToken::new();
+    let running = RunningWatchdog { thread: Mutex::new(None), task: TaskTracker::new(), stop: stop.clone() };
     let Some(WatchdogSettings { to, database }) = settings else {
-        tasks.spawn(watchdog.run(stop));
-        return Ok(None);
+        running.task.spawn(watchdog.run(stop));
+        return Ok(running);
     };
+
     let watchdog = Watchdog { to: Some(to), database: database.clone(), ..watchdog };
-    let until = stop.clone();
     let run = move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime.block_on(async {
-            watchdog.run(until).await;
+            watchdog.run(stop).await;
             database.close().await;
         }),
         Err(error) => tracing::error!(%error, "cannot start the watchdog's runtime"),
     };
-    let thread = std::thread::Builder::new().name("watchdog".into()).spawn(run)?;
-    Ok(Some(WatchdogThread { thread: Mutex::new(Some(thread)), _stop: stop.drop_guard() }))
+    *running.thread.lock() = Some(std::thread::Builder::new().name("watchdog".into()).spawn(run)?);
+    Ok(running)
 }
 
-impl WatchdogThread {
-    /// Waits for the thread, which must have been cancelled.
-    pub(super) async fn join(&self) {
+impl RunningWatchdog {
+    /// Waits for its last messages. Idempotent.
+    pub(super) async fn stop(&self) {
+        self.stop.cancel();
+        self.task.close();
+        self.task.wait().await;
         let thread = self.thread.lock().take();
         if let Some(thread) = thread {
             // A panic has already been logged.
             let _ = surehook_core::blocking::run(move || thread.join()).await;
         }
+    }
+}
+
+impl Drop for RunningWatchdog {
+    fn drop(&mut self) {
+        self.stop.cancel();
     }
 }
 

@@ -1,7 +1,7 @@
 //! Reports a copy of a database, and keeps `doctor` from advising to start a process on one.
 //!
-//! When staging is refreshed from a physical clone of production, its running processes notice that and stop sending. A
-//! new process cannot notice it. The command `doctor` is a new process too, so it has to ask.
+//! A physical clone can have the address of its original, such as `localhost`. Running processes notice a refresh from
+//! it and stop sending. A new process cannot notice it. The command `doctor` is a new process too, so it has to ask.
 
 use surehook_core::model::alerts::problem::Kind;
 use surehook_runtime::Database;
@@ -15,15 +15,23 @@ use crate::{AppError, installation};
 
 const IF_COPY: &str = "If it replaces the original, stop that and run: surehook restore --resume\n\
     If it is for staging or a test: surehook restore --paused";
-const IF_CLONE: &str = "If this database is a physical clone, a new process would call the original's receivers. \
+const IF_CLONE: &str = "If this database is a physical clone at its original's address, a new process would call the original's receivers. \
     Pause it first: surehook restore --paused\n\
     If it is not, and a running process has logged that the database was replaced: surehook restore --resume";
+const IF_NEW_ADDRESS: &str = "If it has moved, or has taken over from the original: surehook restore --resume\n\
+    If it is a clone for staging or a test: surehook restore --paused\n\
+    If only you use this address, as for a tunnel, start a server or worker at the usual one.";
 const IF_PAUSED: &str = "Leave a copy paused. Only if it is to replace the original: surehook restore --resume";
 
-/// The finding about an installation that sends nothing because it is a copy.
+/// The finding about an installation that sends nothing because it may be a copy.
 pub(super) async fn check(database: &Database) -> Result<Option<Finding>, AppError> {
     Ok(match pause::stored_state(database).await? {
-        PauseState::Sending | PauseState::Replaced => None,
+        PauseState::Sending | PauseState::Reverted | PauseState::Replaced => None,
+        PauseState::NewAddress => Some(Finding::fail(
+            "installation",
+            "this database is at a new address and may be a clone, so nothing is sent from there",
+            IF_NEW_ADDRESS,
+        )),
         PauseState::Copy => Some(Finding::fail("installation", "this database is a copy, and sends nothing", IF_COPY)),
         PauseState::Paused => Some(Finding::warn(
             "installation",
@@ -47,7 +55,10 @@ pub(super) async fn guard_starts(database: &Database, deadline: Instant, finding
             PauseState::Sending => format!("{IF_CLONE}\nOtherwise:\n{start}"),
             PauseState::Paused => IF_PAUSED.to_owned(),
             PauseState::Copy => format!("This database is a copy.\n{IF_COPY}"),
-            PauseState::Replaced => format!("The database was replaced, so this process sends nothing.\n{IF_COPY}"),
+            PauseState::NewAddress => format!("This database is at a new address.\n{IF_NEW_ADDRESS}"),
+            PauseState::Reverted | PauseState::Replaced => {
+                format!("The database was replaced, so this process sends nothing.\n{IF_COPY}")
+            }
         });
     }
 }

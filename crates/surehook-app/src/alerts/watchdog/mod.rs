@@ -1,10 +1,12 @@
 //! The watchdog sends alerts directly while the outbox cannot: when the database is unavailable, unwritable or a
 //! copy, no worker runs, or the alerting loop fails. It sends to the alert endpoints, which it keeps in memory, and to
 //! the configured destination, which also learns of a stalled process and of long overdue deliveries.
+//! `copies` has what it sends while its process may not send from the database.
 //!
 //! It cannot report the loss of its own process or host. The heartbeat and the Prometheus rules cover that.
 
 mod channel;
+mod copies;
 mod local;
 mod markers;
 mod recipient;
@@ -29,7 +31,7 @@ use surehook_outbox::http::Sender;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::model::clock::DatabaseClock;
 use surehook_outbox::store::installation::encryption::require_key;
-use surehook_runtime::postgres::pause;
+use surehook_runtime::postgres::pause::{self, PauseState};
 use surehook_runtime::{Database, DatabaseError};
 use surehook_store::alerts::changes;
 use tokio_util::sync::CancellationToken;
@@ -99,7 +101,8 @@ enum Unusable {
         reason: String,
         cause: Cause,
     },
-    /// Its alerts and their endpoints are not read either, because they may be those of another installation.
+    /// The process may not send from its data. Its alerts and their endpoints are not read either, because they may be
+    /// those of another installation.
     Copy,
 }
 
@@ -110,10 +113,10 @@ impl Unusable {
             Self::Unreadable { reason, cause } => {
                 (format!("{name}: {reason}, for more than {after_s} s; pushes are refused, deliveries wait"), *cause)
             }
-            Self::Copy => {
-                let remedy = "if it replaces the original, run: surehook restore --resume";
-                (format!("{name}: the database is now a copy, so deliveries wait; {remedy}"), Cause::Unspecified)
-            }
+            Self::Copy => (
+                format!("{name}: the database is now a copy, so deliveries wait; {}", copies::REMEDY),
+                Cause::DatabaseCopy,
+            ),
         }
     }
 }
@@ -125,12 +128,21 @@ impl Watchdog {
         runner.run(move || WatchdogTask::new(self.clone())).await;
     }
 
-    async fn check(&self, outlet: &mut Outlet, every: Duration) -> Situation {
+    /// `None` if nothing may be sent, not even a resolve.
+    async fn check(&self, outlet: &mut Outlet, every: Duration) -> Option<Situation> {
         let mut began = outlet.context.instant();
         let mut vitals = self.read_vitals().await;
         if outlet.context.instant() - began > SUSPENDED_AFTER {
             began = outlet.context.instant();
             vitals = self.read_vitals().await;
+        }
+
+        // The last state also holds while the database is unavailable, as it is during the next refresh of staging.
+        match pause::last_state(&self.database) {
+            PauseState::Sending | PauseState::Copy | PauseState::Reverted => {}
+            PauseState::NewAddress => return Some(self.at_new_address(outlet, began).await),
+            PauseState::Paused => return Some(self.without_problems(outlet, began)),
+            PauseState::Replaced => return None,
         }
 
         if let Ok(vitals) = &vitals {
@@ -166,7 +178,7 @@ impl Watchdog {
         let is_failing = self.loops.self_check.is_failing();
         let graces = [(is_stopped, confirmation_hold), (is_impaired, outage_hold), (is_failing, alerting_delay)];
 
-        Situation {
+        Some(Situation {
             measured,
             local,
             known,
@@ -178,17 +190,19 @@ impl Watchdog {
             alerting_delay,
             check: began..outlet.context.instant(),
             now,
-        }
+        })
     }
 
     async fn read_vitals(&self) -> Result<DeliveryFacts, Unusable> {
         let read = async {
-            let vitals = delivery::sample(&self.database.session().await?).await?;
-            Ok::<_, DatabaseError>((vitals, pause::is_copy(&self.database).await?))
+            if pause::watch(&self.database).await? != PauseState::Sending {
+                return Ok(None);
+            }
+            Ok::<_, DatabaseError>(Some(delivery::sample(&self.database.session().await?).await?))
         };
         let (reason, cause) = match tokio::time::timeout(CHECK_TIMEOUT, read).await {
-            Ok(Ok((_, true))) => return Err(Unusable::Copy),
-            Ok(Ok((vitals, false))) => return Ok(vitals),
+            Ok(Ok(None)) => return Err(Unusable::Copy),
+            Ok(Ok(Some(vitals))) => return Ok(vitals),
             Ok(Err(error)) => {
                 tracing::debug!(error = &error as &dyn std::error::Error, "the watchdog cannot reach the database");
                 // The driver's message may name hosts and roles, which must not reach a third party.
@@ -227,6 +241,10 @@ impl Watchdog {
 
         let endpoints = alert_endpoints(&session).await?;
         drop(session);
+        // These reads may have waited for a restore.
+        if pause::watch(&self.database).await? != PauseState::Sending {
+            return Ok(());
+        }
         outlet.update(stored, endpoints);
 
         local::check_writable(&self.problems, &self.loops, &self.database).await?;

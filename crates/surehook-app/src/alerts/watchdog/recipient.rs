@@ -156,7 +156,8 @@ impl Recipient {
             match (&self.channel.direct, problem.kind) {
                 // An alert endpoint gets the stored alert instead.
                 (Some(_), kind) => problem.is_tentative |= is_endpoint && situation.known_of(kind).next().is_some(),
-                (None, Kind::DatabaseAway) => problem.subject = DATABASE_SUBJECT.into(),
+                (None, Kind::DatabaseAway) if problem.subject.is_empty() => problem.subject = DATABASE_SUBJECT.into(),
+                (None, Kind::DatabaseAway) => {}
                 (None, _) => continue,
             }
             problems.push(OpenProblem::unstored(problem, situation.now));

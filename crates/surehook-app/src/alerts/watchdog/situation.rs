@@ -26,7 +26,7 @@ pub(super) struct Stored {
 }
 
 pub(super) struct Situation {
-    /// The problems that the watchdog has measured itself. Their subject is empty.
+    /// The problems that the watchdog has measured itself. Their subject is empty, except for a new address.
     pub(super) measured: Vec<Problem>,
     /// The problems that other code in this process has detected.
     pub(super) local: Vec<Problem>,

@@ -108,6 +108,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0321_required_statuses",
     "m0330_owned_scopes",
     "m0340_named_notices",
+    "m0350_addresses",
     "m0380_paused_by",
     "m0370_reason_codes",
 ];

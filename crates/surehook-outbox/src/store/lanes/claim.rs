@@ -177,7 +177,8 @@ pub struct Claimed {
     pub some_changed: bool,
 }
 
-/// Claims due lanes for `worker` until their leases expire, except lanes suspected of crashing workers.
+/// Claims due lanes for `worker` until their leases expire, except lanes suspected of crashing workers. It also
+/// claims in a copy of the database, so a worker that sends calls [`claim_of`].
 ///
 /// After an error the claim may still have committed. [`owned_lanes`](super::workers::owned_lanes) finds such lanes.
 pub async fn claim(
@@ -186,14 +187,18 @@ pub async fn claim(
     quotas: &[Quota],
     reading: Reading,
 ) -> Result<Claimed, DatabaseError> {
-    claim_of(session, worker, quotas, reading, false, READ_BYTES_MAX).await
+    claim_of(session, worker, None, quotas, reading, false, READ_BYTES_MAX).await
 }
 
 /// Claims either suspect lanes or all others, and reads up to `bytes_max` of each. A larger body is left out.
 /// The caller of a suspect claim must hold no other lane, so that a crash counts only against this one.
+///
+/// `server` is when the PostgreSQL started on which the worker has confirmed its database. With it, nothing is claimed on
+/// another server or in a copy.
 pub async fn claim_of(
     session: &impl Sql,
     worker: Uuid,
+    server: Option<Timestamp>,
     quotas: &[Quota],
     reading: Reading,
     suspects: bool,
@@ -213,6 +218,7 @@ pub async fn claim_of(
                 &reading.not_before,
                 &suspects,
                 &bytes_max,
+                &server,
             ],
         )
         .await?;
@@ -285,28 +291,33 @@ pub struct Range {
 
 /// Reads deliveries in order: for each range at least one, and as many as `bytes_max` allows. Leaves a larger body out.
 /// Omits rows created before `not_before`, and deliveries whose event has moved to another ctid.
+///
+/// Fails where [`claim_of`] would claim nothing for this `server`.
 pub(crate) async fn read(
     session: &Session,
+    server: Option<Timestamp>,
     ranges: &[Range],
     not_before: Timestamp,
     bytes_max: i64,
 ) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
     let statement = if ranges.iter().all(|range| range.format == NATIVE) { &READ_NATIVE_RANGES } else { &READ_RANGES };
-    read_by(statement, session, ranges, not_before, bytes_max).await
+    read_by(statement, session, server, ranges, not_before, bytes_max).await
 }
 
 /// Like `read`, but searches all rows. A delivery whose event was deleted has no body.
 pub async fn read_anywhere(
     session: &Session,
+    server: Option<Timestamp>,
     ranges: &[Range],
     bytes_max: i64,
 ) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
-    read_by(&READ_RANGES_ANYWHERE, session, ranges, Timestamp::UNIX_EPOCH, bytes_max).await
+    read_by(&READ_RANGES_ANYWHERE, session, server, ranges, Timestamp::UNIX_EPOCH, bytes_max).await
 }
 
 async fn read_by(
     statement: &Statement,
     session: &Session,
+    server: Option<Timestamp>,
     ranges: &[Range],
     not_before: Timestamp,
     bytes_max: i64,
@@ -321,9 +332,13 @@ async fn read_by(
                 &not_before,
                 &column(ranges, |r| r.format.as_str()),
                 &bytes_max,
+                &server,
             ],
         )
         .await?;
+    if rows.first().is_some_and(|row| !row.get::<_, bool>("is_confirmed")) {
+        return Err(DatabaseError::Unsuitable("the database has changed since the worker's last heartbeat".into()));
+    }
 
     let mut lanes: HashMap<i64, Vec<delivery::Delivery>> = HashMap::new();
     for row in &rows {

@@ -63,14 +63,24 @@ statement!(
     SETTINGS_COLUMNS
 );
 
-const CLAIM_TEMPLATE: Fragment = fragment!(include_str!("sql/claim.sql"), TIMEOUT_MS);
+/// Whether the statement runs in the database that the worker's heartbeat has confirmed: on the PostgreSQL that started
+/// at `{SERVER}`, and not in a copy. A restore or a pooler can replace the data between two heartbeats, even under an
+/// open connection. NULL is for callers that send nothing. As a subquery, it runs once.
+const IS_CONFIRMED: &str = "
+    (SELECT {SERVER}::timestamptz IS NULL OR pg_postmaster_start_time() = {SERVER} AND NOT outbox_is_copy())";
+
+const CLAIM_TEMPLATE: Fragment = fragment!(include_str!("sql/claim.sql"), TIMEOUT_MS, IS_CONFIRMED, SERVER = "$11");
 /// The deliveries `d` that a claim reads from lane `c`: the first `$6`, or only the head after a crash.
 const CLAIMED_RANGE: &str = "d.seq > c.done_seq AND d.seq <= c.done_seq + CASE WHEN c.crashes > 0 THEN 1 ELSE $6 END";
 
-const READ_TEMPLATE: &str = "
-    SELECT c.lane_id, r.*
-      FROM unnest($1::bigint[], $2::bigint[], $3::bigint[], $5::text[]) AS c (lane_id, after_seq, until_seq, format)
-     CROSS JOIN LATERAL ({DELIVERIES}) AS r";
+/// Other data has the same lane ids and numbers. The outer join returns `is_confirmed` even without a delivery.
+const READ_TEMPLATE: Fragment = fragment!(
+    "SELECT c.lane_id, r.*, {IS_CONFIRMED} AS is_confirmed
+       FROM unnest($1::bigint[], $2::bigint[], $3::bigint[], $5::text[]) AS c (lane_id, after_seq, until_seq, format)
+       LEFT JOIN LATERAL ({DELIVERIES}) AS r ON true",
+    IS_CONFIRMED,
+    SERVER = "$7"
+);
 /// The deliveries `d` in range `c`.
 const GIVEN_RANGE: &str = "d.seq > c.after_seq AND d.seq <= c.until_seq";
 

@@ -82,7 +82,7 @@ impl TemporaryEndpoint {
         let Self { endpoint_id, version } = *self;
         let quota = Quota { endpoint_id, version, lanes: 1, after: Timestamp::UNIX_EPOCH };
         let reading = Reading { deliveries_max: 1, not_before: version, only_native: false };
-        let claimed = claim::claim_of(transaction, endpoint_id, &[quota], reading, false, i64::MAX).await?;
+        let claimed = claim::claim_of(transaction, endpoint_id, None, &[quota], reading, false, i64::MAX).await?;
         let missing = || DatabaseError::Unsuitable("the event has no delivery that can be claimed".into());
         let lane = claimed.lanes.into_iter().next().ok_or_else(missing)?;
         let delivery = lane.deliveries.into_iter().next().ok_or_else(missing)?;

@@ -54,6 +54,8 @@ pub struct Beat {
     pub(crate) started_at: Timestamp,
     /// Whether the heartbeat has reached a copy of a database.
     pub(crate) is_copy: bool,
+    /// When PostgreSQL started.
+    pub(crate) server: Timestamp,
     /// The counters of all other workers.
     pub(crate) others: Vec<Heartbeat>,
 }
@@ -68,7 +70,13 @@ pub async fn beat(session: &Session, worker: Uuid, node: &str, stalled: Option<&
     let ids: Vec<Uuid> = row.get("other_ids");
     let counts: Vec<i64> = row.get("other_counts");
     let others = ids.into_iter().zip(counts).map(|(worker_id, count)| Heartbeat { worker_id, count }).collect();
-    Ok(Beat { count: row.get("heartbeat"), started_at: row.get("started_at"), is_copy: row.get("is_copy"), others })
+    Ok(Beat {
+        count: row.get("heartbeat"),
+        started_at: row.get("started_at"),
+        is_copy: row.get("is_copy"),
+        server: row.get("server"),
+        others,
+    })
 }
 
 /// The counters of all other workers.

@@ -64,7 +64,7 @@ pub async fn read_excerpt(
     range: Range,
     bytes_max: usize,
 ) -> Result<Option<DeliveryExcerpt>, DatabaseError> {
-    let found = claim::read_anywhere(session, std::slice::from_ref(&range), 1).await?;
+    let found = claim::read_anywhere(session, None, std::slice::from_ref(&range), 1).await?;
     let Some(mut delivery) = found.into_values().flatten().next() else { return Ok(None) };
     let key = BodyKey::new(&delivery, &range.format);
     let Some(body_bytes) = key.size(session).await? else { return Ok(None) };

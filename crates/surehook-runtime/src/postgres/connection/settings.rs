@@ -58,6 +58,7 @@ pub struct ConnectionSettings {
     parameters: Parameters,
     schema: Option<Schema>,
     master_keys: Option<MasterKeys>,
+    pub(crate) trusts_new_addresses: bool,
     /// Shared by all pools that are made from these settings, so that they make room for each other.
     pub(crate) last_refusal: LastRefusal,
     /// The driver's settings that all servers share.
@@ -131,6 +132,25 @@ impl ConnectionSettings {
     /// The keys given to [`Self::with_master_keys`].
     pub fn master_keys(&self) -> Option<&MasterKeys> {
         self.master_keys.as_ref()
+    }
+
+    /// Lets workers send at an address that the database does not know, although that may be a physical clone's.
+    #[must_use]
+    pub fn trusting_new_addresses(self, trusts_new_addresses: bool) -> Self {
+        Self { trusts_new_addresses, ..self }
+    }
+
+    /// One address for each listed host, with all that selects a server there. Names are not resolved, because a
+    /// failover can change their meaning.
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        let database = self.driver.get_dbname().unwrap_or_default();
+        // A pooler that a provider's customers share selects the server by the end of the user name.
+        let tenant = self.user().rsplit_once('.').map(|(_, tenant)| format!("{tenant}@")).unwrap_or_default();
+        let address = |server: &Server| {
+            let host = server.address.map_or_else(|| server.host.to_lowercase(), |address| address.to_string());
+            format!("{tenant}{}:{}/{database}", host.trim_end_matches(['.', '/']), server.port)
+        };
+        self.servers.iter().map(address).collect()
     }
 
     /// The role that connects.
@@ -250,6 +270,7 @@ impl ConnectionSettings {
             parameters,
             schema: None,
             master_keys: None,
+            trusts_new_addresses: false,
             last_refusal: LastRefusal::default(),
         })
     }

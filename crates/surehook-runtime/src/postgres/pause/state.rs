@@ -1,10 +1,12 @@
 //! Decides whether a process may send from the data that its database has now. Pure.
 //!
-//! The database itself reports whether it is a copy, unless it is a physical clone. A running process also remembers
-//! values that travel with the data. A crash and a failover keep them, and any refresh from another database changes them.
+//! The database itself reports whether it is a copy, and `addresses` finds physical clones. A running process also
+//! remembers values that travel with the data. A crash and a failover keep them, and a refresh changes them.
 
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
+
+use super::addresses::AddressStatus;
 
 /// How long after its recorded time a resume may become visible.
 const COMMIT_DELAY_MAX: SignedDuration = SignedDuration::from_secs(60);
@@ -19,7 +21,12 @@ pub enum PauseState {
     /// Its database is a copy that is neither paused nor resumed. If the process was sending, it is a copy of the database
     /// that it sent from, so that its receivers are now waiting.
     Copy,
-    /// Its database now has the data of another one, which is not paused.
+    /// Its database is at a new address, so it is either a physical clone or the original after a move.
+    NewAddress,
+    /// It was not paused, and its database now has its installation's data from before a resume or an upgrade of
+    /// PostgreSQL. That is production after a restore, or a resumed copy after a refresh.
+    Reverted,
+    /// Its database now has another installation's data, or data that has overwritten its pause.
     Replaced,
 }
 
@@ -30,6 +37,9 @@ pub(crate) struct PauseReading {
     pub(crate) home_hash: Option<i64>,
     /// That database is not this one.
     pub(crate) is_copy: bool,
+    pub(super) address: AddressStatus,
+    /// When PostgreSQL started.
+    pub(super) server: Timestamp,
     /// `None` if there is only an outbox, which also lacks the fields about pauses.
     pub(crate) installation_id: Option<Uuid>,
     pub(crate) pause_id: Option<Uuid>,
@@ -60,6 +70,16 @@ impl PauseState {
                  --resume`, or `SELECT outbox_accept_copy()` if you use only the library. For staging or a test, run \
                  `surehook restore --paused`, or start no worker",
             ),
+            Self::NewAddress => Some(
+                "the database is at a new address and may be a clone, so this process sends nothing. If it has moved, run \
+                 `surehook restore --resume`, or `SELECT outbox_accept_copy()` if you use only the library. For staging or \
+                 a test, run `surehook restore --paused`, or start no worker",
+            ),
+            Self::Reverted => Some(
+                "the database was replaced by a copy of this installation, so this process sends nothing. To send from it, \
+                 run `surehook restore --resume`. For staging or a test, run `surehook restore --paused` before any \
+                 process restarts",
+            ),
             Self::Replaced => Some(
                 "the database was replaced by another one, so this process sends nothing. If it is a copy, run `surehook \
                  restore --paused` before any process restarts. To send from it, run `surehook restore --resume`",
@@ -75,6 +95,8 @@ impl PauseReading {
             PauseState::Paused
         } else if self.is_copy {
             PauseState::Copy
+        } else if self.address == AddressStatus::New {
+            PauseState::NewAddress
         } else {
             PauseState::Sending
         }
@@ -92,11 +114,17 @@ impl PauseMemory {
             *self = Self::new(found);
             return self.state;
         }
+
         // A refresh of staging brings the home of production, whereas a switch to a copy keeps the process's own.
         // The home alone is not enough, because new clusters assign the same oids.
         let has_own_home = found.home_hash == self.own.home_hash && self.has_own_ids(&found);
-        let is_copy_of_own = found.is_copy && !self.own.is_paused && has_own_home;
-        self.state = if is_copy_of_own { PauseState::Copy } else { PauseState::Replaced };
+        self.state = if self.own.is_paused || found.installation_id != self.own.installation_id {
+            PauseState::Replaced
+        } else if found.is_copy && has_own_home {
+            PauseState::Copy
+        } else {
+            PauseState::Reverted
+        };
         self.recent_since = self.recent_since.clamp(found.read_at - COMMIT_DELAY_MAX, found.read_at);
         self.state
     }
@@ -125,7 +153,7 @@ impl PauseMemory {
 
 #[cfg(test)]
 mod tests {
-    use super::PauseState::{Copy, Paused, Replaced, Sending};
+    use super::PauseState::{Copy, NewAddress, Paused, Replaced, Reverted, Sending};
     use super::*;
 
     #[test]
@@ -134,6 +162,8 @@ mod tests {
         let production = PauseReading {
             home_hash: Some(1),
             is_copy: false,
+            address: AddressStatus::Recorded,
+            server: at(0),
             installation_id: Some(Uuid::nil()),
             pause_id: None,
             is_paused: false,
@@ -147,6 +177,7 @@ mod tests {
             |second| PauseReading { installation_id: Some(Uuid::max()), created_at: Some(at(second)), ..production };
         let copy = |data| PauseReading { is_copy: true, ..data };
         let accepted = |data| PauseReading { home_hash: Some(2), ..data };
+        let cloned = |data| PauseReading { address: AddressStatus::New, ..data };
         let outbox = PauseReading { installation_id: None, created_at: None, ..production };
         // The readings are taken at 100 s, 200 s and 300 s.
         for (story, readings, expected) in [
@@ -157,9 +188,15 @@ mod tests {
             ("a switch and a resume", vec![production, copy(production), accepted(resumed(production, 250))], Sending),
             ("a switch back", vec![production, copy(production), production], Sending),
             ("a dump refreshes a paused copy", vec![copy(paused(1)), copy(production)], Replaced),
-            ("a dump refreshes a resumed copy", vec![accepted(resumed(production, 50)), copy(production)], Replaced),
+            ("a dump refreshes a resumed copy", vec![accepted(resumed(production, 50)), copy(production)], Reverted),
+            ("a dump from before pg_upgrade", vec![accepted(production), copy(production)], Reverted),
+            ("the same and a resume", vec![accepted(production), copy(production), resumed(production, 250)], Sending),
             ("a dump refreshes an installation with the same oids", vec![other(50), copy(production)], Replaced),
-            ("a dump refreshes a resumed clone", vec![resumed(paused(1), 50), copy(production)], Replaced),
+            ("a dump refreshes a resumed clone", vec![resumed(paused(1), 50), copy(production)], Reverted),
+            ("a start on a clone", vec![cloned(production), cloned(production)], NewAddress),
+            ("a start on a paused clone", vec![cloned(paused(1))], Paused),
+            ("a move is confirmed", vec![cloned(production), production], Sending),
+            ("a clone refreshes a paused clone", vec![cloned(paused(1)), cloned(production)], Replaced),
             ("a library's copy is accepted", vec![copy(outbox), accepted(outbox)], Sending),
             ("the binary joins a library", vec![outbox, production], Sending),
             ("a failover", vec![production, production], Sending),
@@ -170,7 +207,7 @@ mod tests {
             ("a pause", vec![production, paused(1)], Paused),
             ("a resume with a wrong clock", vec![paused(1), resumed(paused(1), 50)], Sending),
             ("a refresh", vec![paused(1), production, production], Replaced),
-            ("a refresh of a resumed copy", vec![resumed(paused(1), 50), production], Replaced),
+            ("a refresh of a resumed copy", vec![resumed(paused(1), 50), production], Reverted),
             ("a refresh from a promoted copy", vec![paused(1), resumed(paused(2), 50)], Replaced),
             ("a refresh with a time in the future", vec![paused(1), resumed(production, 900)], Replaced),
             ("the original resumes between refreshes", vec![paused(1), production, resumed(production, 110)], Replaced),

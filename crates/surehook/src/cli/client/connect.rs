@@ -310,6 +310,9 @@ fn create_pool(
     if let Some(keys) = keys {
         settings = settings.with_master_keys(keys);
     }
+    // The embedded server's socket can move at any start.
+    let trusts_new_addresses = embedded.is_some() || globals.configuration.settings.database.trust_new_addresses;
+    let settings = settings.trusting_new_addresses(trusts_new_addresses);
     let database = Database::connect_with(pooler, settings, "surehook", sessions)?;
     if embedded.is_some() {
         database.skip_pooler_check();
@@ -350,11 +353,6 @@ fn absolute_data_dir(globals: &Globals) -> PathBuf {
 }
 
 impl Connected {
-    /// A separate pool for the same database.
-    pub(crate) fn another(&self, sessions_max: usize) -> Result<Database, CliError> {
-        Ok(Database::connect_with(self.database.pooler(), self.database.settings().clone(), "surehook", sessions_max)?)
-    }
-
     async fn close_on_error(self, result: Result<(), AppError>) -> Result<Self, CliError> {
         let Err(error) = result else { return Ok(self) };
         self.close().await;

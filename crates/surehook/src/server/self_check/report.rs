@@ -148,7 +148,7 @@ async fn with_new_connection<T, Work: Future<Output = Result<T, DatabaseError>>>
     like: &Database,
     work: impl FnOnce(Database) -> Work,
 ) -> Result<T, DatabaseError> {
-    let database = Database::connect_with(like.pooler(), like.settings().clone(), "surehook", 1)?;
+    let database = like.another("surehook", 1)?;
     let result = work(database.clone()).await;
     database.close().await;
     result

@@ -4,6 +4,7 @@ use surehook_outbox::{Outbox, Wake, Worker, WorkerSettings};
 use surehook_runtime::Database;
 use surehook_testkit::{DEADLINE, eventually, postgres};
 
+use super::refused_copies::until_readiness;
 use super::{empty_world, execute, run, subscribe};
 use crate::databases::assert_mentions;
 use crate::world::{World, payloads};
@@ -115,6 +116,7 @@ async fn a_running_worker_sends_from_a_refresh_only_after_a_resume() {
     refresh(&staging, &dump).await;
     until_logged(&staging, "the database was replaced", 1).await;
     staging.until("the worker's halt", "SELECT (count(*) = 0)::integer::bigint FROM hooks.outbox_workers").await;
+    until_readiness(&worker, 200, "the database was replaced").await;
     assert_eq!(advised_commands(&staging), ["restore --resume", "restore --paused"]);
     staging.run(&["restore", "--paused"]);
     assert_eq!(advised_commands(&staging), ["restore --resume"]);
@@ -127,7 +129,7 @@ async fn a_running_worker_sends_from_a_refresh_only_after_a_resume() {
     refresh(&staging, &without_events).await;
     until_logged(&staging, "the database was replaced", 2).await;
     execute(&staging, "SELECT hooks.outbox_publish('T', 'a', '2')").await;
-    eventually(DEADLINE, async || (worker.get("/readyz").await == (503, "stopping\n".into())).then_some(())).await;
+    until_readiness(&worker, 503, "the database was replaced").await;
     assert_eq!((worker.get("/healthz").await.0, receiver.requests().len()), (200, 1));
     staging.run(&["restore", "--resume"]);
     assert_eq!(payloads(&receiver.wait_for(2).await), [1, 2]);

@@ -1,5 +1,6 @@
 //! surehook inside an application's database: schemas, privileges, migrations and copies.
 
+mod clones;
 mod copies;
 mod default_privileges;
 mod migrations;

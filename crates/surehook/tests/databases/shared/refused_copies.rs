@@ -4,6 +4,7 @@ use surehook_outbox::store::installation::migrate::OUTBOX;
 use surehook_outbox::{Error, Outbox, Wake, Worker, WorkerSettings};
 use surehook_runtime::Database;
 use surehook_runtime::migrate::migrate;
+use surehook_runtime::postgres::pause::{self, PauseState};
 use surehook_testkit::postgres::{self, Cluster, Settings};
 use surehook_testkit::receiver::Receiver;
 use surehook_testkit::{DEADLINE, eventually};
@@ -14,15 +15,16 @@ use crate::databases::assert_mentions;
 use crate::world::{NEVER, Running, SECRET, World, payloads};
 
 const PUBLISH: &str = "SELECT outbox_publish('T', 'a', '1')";
-const UNCLAIMED_LANES: &str = "SELECT count(*) FROM outbox_lanes WHERE ready_at IS NOT NULL AND owner IS NULL";
+/// Gives the marker a new oid, as the load of a dump does.
+const BECOME_COPY: &str = "DROP VIEW outbox_marker; CREATE VIEW outbox_marker AS SELECT true AS is_marker";
 
-async fn switch_to(world: &mut World, url: String) {
+pub(super) async fn switch_to(world: &mut World, url: String) {
     world.sql = postgres::connect(&url).await;
     world.database_url = url;
 }
 
 /// Writes a configuration with these keys in `[watchdog]`, and returns its option.
-fn watchdog_option(world: &World, keys: &str) -> String {
+pub(super) fn watchdog_option(world: &World, keys: &str) -> String {
     let path = world.data().join("watchdog.toml");
     std::fs::write(&path, format!("[watchdog]\nevery_s = 1\n{keys}")).unwrap();
     format!("--config={}", path.display())
@@ -32,16 +34,30 @@ fn destination(receiver: &Receiver) -> String {
     format!("url = '{}'\nsecret = '{SECRET}'\nallow_private = true", receiver.url("/"))
 }
 
-fn start_worker(world: &World, config: &str) -> Running {
+pub(super) fn start_worker(world: &World, config: &str) -> Running {
     world.start_with(&world.database_url, &["worker", "--listen=127.0.0.1:0", config])
 }
 
-fn start_plain_worker(world: &World) -> Worker {
-    Worker::start(
-        Database::connect(&world.database_url, "test", 4).unwrap(),
-        WorkerSettings::default(),
-        Wake::default(),
-    )
+pub(super) async fn add_pager(world: &World, name: &str) -> Receiver {
+    let pager = Receiver::accepting().await;
+    world.run(&["endpoint", "add", name, "--alerts", "--allow-private", "--url", &pager.url("/")]);
+    pager
+}
+
+/// Waits until `/readyz` has this status and mentions `words`, and returns its text.
+pub(super) async fn until_readiness(process: &Running, status: u16, words: &str) -> String {
+    let is_awaited = |(found, text): &(u16, String)| *found == status && text.contains(words);
+    eventually(DEADLINE, async || Some(process.get("/readyz").await).filter(is_awaited)).await.1
+}
+
+/// Runs the watchdog until this pager has a message about `database_away`, and returns that.
+async fn until_paged(world: &World, pager: &Receiver, state: &str) -> String {
+    let is_awaited = |page: &serde_json::Value| page["kind"] == "database_away" && page["state"] == state;
+    let check = async || {
+        world.run_loop("watchdog").await;
+        payloads(&pager.requests()).into_iter().find(is_awaited)
+    };
+    eventually(DEADLINE, check).await.to_string()
 }
 
 async fn assert_refused(world: &World) {
@@ -72,8 +88,9 @@ async fn a_loaded_dump_sends_only_after_a_resume() {
     let doctor = copy.command(&copy.database_url, &["doctor"]).output().unwrap();
     assert_mentions(&String::from_utf8_lossy(&doctor.stdout), &["this database is a copy"]);
 
-    let worker = start_plain_worker(&copy);
-    copy.until("the fan-out", UNCLAIMED_LANES).await;
+    let database = Database::connect(&copy.database_url, "test", 4).unwrap();
+    let worker = Worker::start(database.clone(), WorkerSettings::default(), Wake::default());
+    eventually(DEADLINE, async || (pause::last_state(&database) == PauseState::Copy).then_some(())).await;
     assert_eq!((copy.count("SELECT count(*) FROM outbox_workers").await, receiver.requests().len()), (0, 0));
     assert_eq!(copy.json(&["restore", "--resume"])["was_paused"], false);
     assert_eq!(payloads(&receiver.wait_for(1).await), [1]);
@@ -125,20 +142,19 @@ async fn a_copy_with_the_oids_of_its_original_is_refused() {
 }
 
 #[tokio::test]
-async fn a_promoted_standby_is_no_copy() {
+async fn a_promoted_standby_is_no_copy_and_is_noticed_before_its_checkpoint() {
     let primary = Cluster::start(Settings::default()).await;
     let mut world = World::new().await;
     switch_to(&mut world, primary.url("postgres")).await;
+    // The standby has many pages to write, so the checkpoint that follows its promotion takes minutes.
+    let standby = primary.replica().await;
     run(&world, 0, &["migrate"]);
     let receiver = subscribe(&world).await;
-    let standby = primary.replica().await;
     execute(&world, PUBLISH).await;
     primary.kill().await;
     standby.promote().await;
 
     switch_to(&mut world, standby.url("postgres")).await;
-    // The control file has the new timeline only after a checkpoint.
-    execute(&world, "CHECKPOINT").await;
     let _worker = world.worker();
     assert_eq!(payloads(&receiver.wait_for(1).await), [1]);
     until_logged(&world, "has failed over", 1).await;
@@ -183,70 +199,116 @@ async fn a_library_worker_starts_beside_the_server_tables_of_an_early_release() 
 
 /// A pooler can switch a connection to a replica, which has the worker's row.
 #[tokio::test]
-async fn a_worker_notices_a_copy_on_an_open_connection() {
+async fn a_worker_takes_no_work_from_a_copy_before_its_heartbeat_notices_it() {
     let world = World::new().await;
     let receiver = subscribe(&world).await;
-    let worker = start_plain_worker(&world);
-    world.until("a heartbeat", "SELECT count(*) FROM outbox_workers WHERE heartbeat > 1").await;
-    execute(&world, "UPDATE outbox_identity SET home = home || jsonb_build_object('database', 0)").await;
-    world.until("the worker's halt", "SELECT (count(*) = 0)::integer::bigint FROM outbox_workers").await;
+    let worker = world.worker();
     execute(&world, PUBLISH).await;
-    world.until("the fan-out", UNCLAIMED_LANES).await;
-    assert!(receiver.requests().is_empty());
-    worker.stop().await;
+    receiver.wait_for(1).await;
+    world.drained().await;
+
+    let heartbeat_lock = postgres::connect(&world.database_url).await;
+    heartbeat_lock.batch_execute("BEGIN; SELECT FROM outbox_workers FOR UPDATE").await.unwrap();
+    execute(&world, &format!("{BECOME_COPY}; SELECT outbox_publish('T', 'a', '2'), outbox_enqueue('T', 'b', '3')"))
+        .await;
+    until_logged(&world, "the database is a copy", 1).await;
+    heartbeat_lock.batch_execute("COMMIT").await.unwrap();
+    world.until("the worker's halt", "SELECT (count(*) = 0)::integer::bigint FROM outbox_workers").await;
+    assert_eq!(payloads(&receiver.requests()), [1]);
+    assert_eq!(world.count("SELECT count(*) FROM outbox_staged_events").await, 1);
+    until_readiness(&worker, 503, "the database is a copy").await;
+}
+
+#[tokio::test]
+async fn a_server_on_a_copy_of_its_database_stays_ready_and_names_the_cause() {
+    let world = World::new().await;
+    let server = world.serve();
+    assert_eq!(server.get("/readyz").await, (200, "ready\n".into()));
+    execute(&world, BECOME_COPY).await;
+    until_logged(&world, "the database is a copy", 1).await;
+    let (status, text) = server.get("/readyz").await;
+    assert_eq!(status, 200);
+    assert_mentions(&text, &["the database is a copy", "restore --resume"]);
+}
+
+/// A world whose watchdog runs only on request, so that it does not take the load of a dump for an outage.
+async fn world_with_stepped_watchdog() -> World {
+    let mut world = empty_world(Some("hooks")).await;
+    world.enable_loop_control();
+    world.set_loop_interval("watchdog", NEVER);
+    world
 }
 
 #[tokio::test]
 async fn a_process_that_is_switched_to_a_copy_of_its_database_stops_sending_and_pages() {
-    let mut world = empty_world(Some("hooks")).await;
-    // The watchdog must not take the load of the dump for an outage.
-    world.enable_loop_control();
-    world.set_loop_interval("watchdog", NEVER);
+    let world = world_with_stepped_watchdog().await;
     let receiver = subscribe(&world).await;
-    let pager = Receiver::accepting().await;
-    world.run(&["endpoint", "add", "pager", "--alerts", "--allow-private", "--url", &pager.url("/")]);
+    let pager = add_pager(&world, "pager").await;
     let _worker = start_worker(&world, &watchdog_option(&world, "database_unavailable_s = 2"));
     world.run_loop("watchdog").await;
     refresh(&world, &postgres::dump(&world.database_url, &[])).await;
     until_logged(&world, "the database is a copy", 1).await;
     execute(&world, "SELECT hooks.outbox_publish('T', 'a', '1')").await;
 
-    let until_paged = async |state: &str| {
-        let is_awaited = |page: &serde_json::Value| page["kind"] == "database_away" && page["state"] == state;
-        let check = async || {
-            world.run_loop("watchdog").await;
-            payloads(&pager.requests()).into_iter().find(is_awaited)
-        };
-        eventually(DEADLINE, check).await
-    };
-    assert_mentions(&until_paged("open").await.to_string(), &["is now a copy", "restore --resume"]);
+    assert_mentions(&until_paged(&world, &pager, "open").await, &["is now a copy", "restore --resume"]);
     assert!(receiver.requests().is_empty());
 
     world.run(&["restore", "--resume"]);
     assert_eq!(payloads(&receiver.wait_for(1).await), [1]);
-    until_paged("resolved").await;
+    until_paged(&world, &pager, "resolved").await;
 }
 
 #[tokio::test]
-async fn a_refresh_of_staging_pages_nobody() {
+async fn a_dump_from_before_a_resume_pages_the_pagers_that_the_process_knew() {
+    let world = world_with_stepped_watchdog().await;
+    let receiver = subscribe(&world).await;
+    let former_pager = add_pager(&world, "former").await;
+    let dump = postgres::dump(&world.database_url, &[]);
+    refresh(&world, &dump).await;
+    world.run(&["restore", "--resume"]);
+    execute(&world, "UPDATE hooks.endpoints SET state = 'removed' WHERE name = 'former'").await;
+    let pager = add_pager(&world, "pager").await;
+    let worker = start_worker(&world, &watchdog_option(&world, "database_unavailable_s = 2"));
+    world.run_loop("watchdog").await;
+
+    refresh(&world, &dump).await;
+    execute(&world, "SELECT hooks.outbox_publish('T', 'a', '1')").await;
+    until_logged(&world, "the database was replaced", 1).await;
+    assert_mentions(&until_paged(&world, &pager, "open").await, &["is now a copy", "restore --resume"]);
+    until_readiness(&worker, 503, "the database was replaced").await;
+    assert!(receiver.requests().is_empty() && former_pager.requests().is_empty());
+
+    // The worker restarts, and resolves its page first.
+    world.run(&["restore", "--resume"]);
+    assert_eq!(payloads(&receiver.wait_for(1).await), [1]);
+    assert_eq!(payloads(&pager.wait_for(2).await)[1]["state"], "resolved");
+}
+
+#[tokio::test]
+async fn a_refresh_of_a_paused_copy_or_of_another_installation_pages_nobody() {
     let production = empty_world(Some("hooks")).await;
-    let pager = Receiver::accepting().await;
-    production.run(&["endpoint", "add", "pager", "--alerts", "--allow-private", "--url", &pager.url("/")]);
+    let pager = add_pager(&production, "pager").await;
     let dump = postgres::dump(&production.database_url, &[]);
     // Production may also run an earlier release than staging.
     let earlier_dump = format!("{dump}\nALTER TABLE hooks.outbox_identity DROP COLUMN home;");
 
-    for (choice, dump) in [("--paused", &dump), ("--resume", &dump), ("--resume", &earlier_dump)] {
-        let staging = copy_of(&production, Some("hooks"), &[]).await;
-        staging.run(&["restore", choice]);
-        let worker = start_worker(&staging, &watchdog_option(&staging, &destination(&pager)));
-        refresh(&staging, dump).await;
-        until_logged(&staging, "the database was replaced", 1).await;
-        // A paused process has no watchdog, and a sending one now stops it.
-        if choice == "--resume" {
-            let is_stopped = async || worker.get("/readyz").await == (503, "stopping\n".into());
-            eventually(DEADLINE, async || is_stopped().await.then_some(())).await;
+    for (is_paused, refreshed) in [(true, &dump), (false, &dump), (false, &earlier_dump)] {
+        let staging = world_with_stepped_watchdog().await;
+        if is_paused {
+            postgres::load(&staging.database_url, &dump);
+            staging.run(&["restore", "--paused"]);
         }
-        assert!(pager.requests().is_empty(), "{choice}");
+        let keys = format!("database_unavailable_s = 1\n{}", destination(&pager));
+        let worker = start_worker(&staging, &watchdog_option(&staging, &keys));
+        refresh(&staging, refreshed).await;
+        until_readiness(&worker, if is_paused { 200 } else { 503 }, "replaced by another one").await;
+
+        // A paused process has no watchdog, and any other restarts without one after a pause.
+        if !is_paused && refreshed == &dump {
+            staging.run(&["restore", "--paused"]);
+            until_logged(&staging, "delivering", 2).await;
+            until_readiness(&worker, 200, "is paused").await;
+        }
+        assert!(pager.requests().is_empty());
     }
 }

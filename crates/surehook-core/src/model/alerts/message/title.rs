@@ -79,6 +79,7 @@ impl<'a> Topic<'a> {
     fn headline(&self, kind: Kind) -> &'static str {
         match (kind, self.cause) {
             (Kind::ForgeRejected, Cause::CredentialsExpiring) => "A forge's token is about to expire",
+            (Kind::DatabaseAway, Cause::DatabaseCopy) => "The database may be a copy, so no webhook is sent",
             _ => kind.headline(),
         }
     }

@@ -84,6 +84,10 @@ impl Kind {
             ],
             (Cause::Proxy, DeadLetters) => vec![PROXY_FIX, "Then replay them: surehook dlq replay --endpoint {name}"],
             (Cause::Proxy, _) => [&[PROXY_FIX], self.remedy()].concat(),
+            (Cause::DatabaseCopy, _) => vec![
+                "If this database replaces the original, stop that and run: surehook restore --resume",
+                "If it is for staging or a test: surehook restore --paused",
+            ],
             (Cause::Restored, DeadLetters) => vec![
                 "List them: surehook dlq list --endpoint {name}",
                 "After a restore, only the newest push of each ref is sent. If that is enough: \

@@ -78,6 +78,7 @@ causes! {
     DatabaseLogin = "database login rejected",
     DatabaseMissing = "database does not exist",
     DatabaseRestarting = "database starting or stopping",
+    DatabaseCopy = "database may be a copy",
     TooManyConnections = "too many database connections",
     PoolExhausted = "all database connections busy",
     Locked = "blocked by a lock",

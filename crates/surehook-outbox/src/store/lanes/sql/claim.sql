@@ -18,11 +18,13 @@
 -- $9   True claims only suspect lanes, and false only the others. A lane is suspect after two crashes. A worker holds
 --      such a lane alone, so that a further crash counts against no other.
 -- $10  The maximum bytes of bodies to read from each lane.
+-- $11  When the PostgreSQL started on which the worker's heartbeat has confirmed the database.
 --
 -- claim_statements.rs defines the placeholders:
--- {TIMEOUT_MS}  The request timeout in force at endpoint `e`.
--- {DELIVERIES}  claim_deliveries.sql, for the first $6 pending deliveries of lane `c`, or only its head after a crash.
---               It uses the fast search, from the time $8.
+-- {TIMEOUT_MS}    The request timeout in force at endpoint `e`.
+-- {IS_CONFIRMED}  Whether this is still that database. Otherwise nothing is claimed.
+-- {DELIVERIES}    claim_deliveries.sql, for the first $6 pending deliveries of lane `c`, or only its head after a crash.
+--                 It uses the fast search, from the time $8.
 --
 -- Returns one row for each delivery, with the columns of its lane, in no order. A claimed lane of which no delivery was
 -- read has one row with a NULL `seq`. If no lane was claimed, there is one row in which only `chosen` is set.
@@ -33,6 +35,7 @@ WITH quota AS MATERIALIZED (
         AS q (endpoint_id, quota, after, version)
       JOIN endpoints AS e ON e.endpoint_id = q.endpoint_id AND e.state = 'active' AND e.updated_at = q.version
       LEFT JOIN endpoint_successes AS s ON s.endpoint_id = q.endpoint_id
+     WHERE {IS_CONFIRMED}
 ), chosen AS MATERIALIZED (
     -- 2. Lock the due lanes of each, through the index outbox_lanes_ready. Lanes that another worker or a producer has
     -- locked are skipped. Steps 1 and 2 are materialized, because a subquery in a nested loop could run once per row

@@ -32,7 +32,8 @@ use crate::model::target::Target;
 use crate::store::column;
 use crate::store::lanes::claim::{ClaimedLane, lease};
 
-// `$1` is the floor, which applies only on the server that started at `$12`.
+// `$1` is the floor, which applies only on the server that started at `$12`. Lanes are claimed only on the one that
+// started at `$13`. In a copy, the function is not called: a restore may have loaded the events and not yet the endpoints.
 statement!(
     FAN_OUT = "
     SELECT outcome, events, last_id, has_unclaimed, needs_router,
@@ -40,7 +41,10 @@ statement!(
            delivery_id, event_id, event_type, aggregate_id, aggregate_name, payload, created_at, event_position,
            pg_postmaster_start_time() AS server
       FROM outbox_fan_out_batch(CASE WHEN pg_postmaster_start_time() = $12::timestamptz THEN $1::bigint ELSE 0 END,
-                                 $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
+                                 $2, $3, $4, $5, $6, $7,
+                                 CASE WHEN pg_postmaster_start_time() = $13::timestamptz THEN $8::integer ELSE 0 END,
+                                 $9, $10, $11)
+     WHERE (SELECT NOT outbox_is_copy())"
 );
 
 /// Events per batch. The SQL function also limits bytes and deliveries.
@@ -77,6 +81,8 @@ pub(crate) enum Selection<'a> {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Offer<'a> {
     pub(crate) worker: Uuid,
+    /// When the PostgreSQL started on which the worker has confirmed its database.
+    pub(crate) server: Timestamp,
     /// The endpoints, with the versions of their settings.
     pub(crate) targets: &'a [(Arc<Target>, Timestamp)],
     /// How many more lanes each of them can take.
@@ -90,7 +96,7 @@ pub(crate) enum BatchOutcome {
     Done,
     /// The batch was full.
     More,
-    /// Another worker is running a batch.
+    /// Another worker is running a batch, or the database is a copy.
     Busy,
     /// A lock was not granted in time, and nothing was changed.
     Locked,
@@ -112,7 +118,6 @@ pub(crate) struct Batch {
     server: Timestamp,
 }
 
-#[cfg(test)]
 impl Batch {
     pub(crate) fn empty(outcome: BatchOutcome) -> Self {
         let claimed = Vec::new();
@@ -156,17 +161,18 @@ pub(crate) async fn fan_out(
         &versions,
         &leases_ms,
         &server,
+        &offer.server,
     ];
     let rows = match via {
         Via::Dedicated(connection) => connection.fan_out(params).await?,
         Via::Pool(session) => session.fetch_all(&FAN_OUT, params).await?,
     };
-    read_batch(&rows, offer)
+    Ok(read_batch(&rows, offer))
 }
 
-fn read_batch(rows: &[Row], offer: Offer<'_>) -> Result<Batch, DatabaseError> {
-    let first = rows.first().ok_or_else(|| DatabaseError::Unsuitable("outbox_fan_out_batch returned no row".into()))?;
-    Ok(Batch {
+fn read_batch(rows: &[Row], offer: Offer<'_>) -> Batch {
+    let Some(first) = rows.first() else { return Batch::empty(BatchOutcome::Busy) };
+    Batch {
         outcome: match first.get("outcome") {
             "more" => BatchOutcome::More,
             "busy" => BatchOutcome::Busy,
@@ -179,7 +185,7 @@ fn read_batch(rows: &[Row], offer: Offer<'_>) -> Result<Batch, DatabaseError> {
         has_unclaimed: first.get::<_, Option<bool>>("has_unclaimed") == Some(true),
         needs_router: first.get::<_, Option<bool>>("needs_router") == Some(true),
         server: first.get("server"),
-    })
+    }
 }
 
 /// The ordering keys of the next batch, and its highest `staged_id`. In a backlog, this uses up their turn.

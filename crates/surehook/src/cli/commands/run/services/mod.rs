@@ -171,11 +171,11 @@ async fn connect(
         return Err(error.into());
     }
     let Some(to) = to else { return Ok((connected, None)) };
-    match connected.another(1) {
+    match connected.database.another("surehook", 1) {
         Ok(database) => Ok((connected, Some(WatchdogSettings { to, database }))),
         Err(error) => {
             connected.close().await;
-            Err(error)
+            Err(error.into())
         }
     }
 }
@@ -205,19 +205,19 @@ async fn close_and_report(connected: Connected, config: &Config, role: Role) {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stopped {
     BySignal,
-    /// It was paused, and starts again with all its tasks.
-    ToResume,
+    /// It was paused or resumed, and starts again with the tasks for that state.
+    ToRestart,
 }
 
 /// The first signal starts a graceful shutdown, and a second one stops immediately.
 async fn until_stopped(mut server: Server, connected: Connected, signals: &mut Signals) -> Stopped {
     let mut stopped = tokio::select! {
         () = signals.next() => Stopped::BySignal,
-        () = server.follow_pause() => Stopped::ToResume,
+        () = server.follow_pause() => Stopped::ToRestart,
     };
     match stopped {
         Stopped::BySignal => tracing::info!("stopping: finishing in-flight work; signal again to exit immediately"),
-        Stopped::ToResume => tracing::info!("the installation was resumed; restarting"),
+        Stopped::ToRestart => tracing::info!("the installation was paused or resumed; restarting"),
     }
     let is_graceful = tokio::select! {
         () = server.stop() => true,
