@@ -40,7 +40,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long)]
     paused: bool,
     /// Replace the original installation, and send to its receivers. Without DIR, resumes a copy or a paused
-    /// installation
+    /// installation, or confirms the new address of a database
     #[arg(long, conflicts_with = "paused")]
     resume: bool,
 }
