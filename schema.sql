@@ -1612,6 +1612,15 @@ BEGIN
     RETURN NEW;
 END $function$;
 
+-- Whether an endpoint with these event types is an alert endpoint, which gets alerts and nothing else. Internal.
+CREATE OR REPLACE FUNCTION outbox_carries_alerts(event_types text[])
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE PARALLEL SAFE
+AS $function$
+    SELECT $1 IS NOT NULL AND $1 = '{surehook.alert}'::text[]
+$function$;
+
 -- Internal. Advances a lagging sequence before an insert. Its arguments are the sequence and the column.
 CREATE OR REPLACE FUNCTION outbox_check_sequence()
  RETURNS trigger
@@ -3293,6 +3302,15 @@ BEGIN
     END IF;
     PERFORM outbox_publish_notice(transition, endpoint_id, name, owner, cause, began_at, jsonb_build_object('message', message));
 END $function$;
+
+-- The facts that decide an endpoint's purpose, as one column. Null if an outer join has found no endpoint. Internal.
+CREATE OR REPLACE FUNCTION outbox_purpose(owner text, send text, event_types text[])
+ RETURNS text[]
+ LANGUAGE sql
+ STABLE PARALLEL SAFE
+AS $function$
+    SELECT CASE WHEN $2 IS NOT NULL THEN ARRAY[($1 IS NOT NULL)::text, $2, outbox_carries_alerts($3)::text] END
+$function$;
 
 -- The ref of a push payload, or NULL if the payload is not valid. Internal.
 CREATE OR REPLACE FUNCTION outbox_push_ref(payload bytea)

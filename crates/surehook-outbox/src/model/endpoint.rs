@@ -22,6 +22,7 @@ use super::endpoint_url::{check_name, parse_url, subscriber_name};
 use super::invalid_setting::{InvalidReason, InvalidSetting, invalid};
 use super::option_value::{UnknownOptions, between, optional_limit, parsed};
 use super::pause::PausedBy;
+use super::purpose::Purpose;
 use super::ranges::AddressRanges;
 use super::scope::{self, MULTIPLE, Scope, Selector};
 use super::send_mode::SendMode;
@@ -211,6 +212,11 @@ macro_rules! define_endpoint {
 delivery_options!(define_endpoint);
 
 impl Endpoint {
+    /// What it is for, and whose it is.
+    pub fn purpose(&self) -> Purpose {
+        Purpose::of(self.owner.as_deref(), self.send, self.event_types.as_deref())
+    }
+
     /// The signing secret, which the receiver needs to verify webhooks.
     pub fn expose_secret(&self) -> &str {
         self.secret.expose_secret()

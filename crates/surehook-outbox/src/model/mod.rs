@@ -19,6 +19,7 @@ pub mod owner;
 pub mod pace;
 pub(crate) mod path_keys;
 pub mod pause;
+pub mod purpose;
 pub mod random;
 pub mod ranges;
 #[doc(hidden)]

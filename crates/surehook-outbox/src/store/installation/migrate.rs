@@ -5,7 +5,7 @@ use surehook_runtime::migrations;
 
 /// The outbox's migrations, in application order. The repository's `schema.sql` shows the result.
 pub const OUTBOX: &[Migration] = migrations![
-    functions: ["publish", "batches", "fan_out", "match", "lanes", "failures", "events", "maintenance", "access"];
+    functions: ["purpose", "publish", "batches", "fan_out", "match", "lanes", "failures", "events", "maintenance", "access"];
     "20261202_outbox",
     "20261202_windows",
     "20261202_retention",
