@@ -169,7 +169,7 @@ AS $$
            AS notices (types), surehook_migrations AS m JOIN endpoints AS e ON e.created_at < m.applied_at
      WHERE m.component = 'outbox' AND m.name = 'm0340_named_notices' AND m.applied_at > now() - interval '7 days'
        AND e.state <> 'removed' AND e.owner IS NULL AND e.format = 'native'
-       AND 'surehook.alert' = ANY (e.event_types) AND NOT e.event_types @> notices.types
+       AND outbox_receives_alerts(e.event_types) AND NOT e.event_types @> notices.types
        AND EXISTS (SELECT FROM endpoints WHERE owner IS NOT NULL AND state <> 'removed')
      GROUP BY notices.types
 $$;

@@ -30,6 +30,7 @@ mod plans;
 mod pooled;
 mod publish;
 mod purges;
+mod purpose;
 mod readme;
 mod rejections;
 mod removal;

@@ -96,7 +96,7 @@ SET search_path FROM CURRENT
 AS $$
 BEGIN
     IF EXISTS (SELECT FROM endpoints
-                WHERE endpoint_id = NEW.endpoint_id AND send = 'if-passed' AND require_status <> '{}')
+                WHERE endpoint_id = NEW.endpoint_id AND outbox_awaits_pass(send) AND require_status <> '{}')
        OR EXISTS (SELECT FROM deployment_ledgers AS l, jsonb_array_elements(l.ledger -> 'pushes') AS push
                    WHERE l.endpoint_id = NEW.endpoint_id AND l.repository_id = NEW.repository_id AND l.ref = NEW.ref
                      AND (push -> 'sequence')::bigint BETWEEN NEW.requested_sequence + 1 AND NEW.sequence - 1
@@ -120,7 +120,7 @@ SET enable_seqscan = off
 SET search_path FROM CURRENT
 AS $$
 BEGIN
-    IF NOT EXISTS (SELECT FROM endpoints WHERE endpoint_id = endpoint AND send = 'if-passed') THEN
+    IF NOT EXISTS (SELECT FROM endpoints WHERE endpoint_id = endpoint AND outbox_awaits_pass(send)) THEN
         RETURN false;
     END IF;
     RETURN EXISTS (SELECT FROM expected_builds AS b JOIN repositories AS r USING (repository_id)
@@ -128,12 +128,12 @@ BEGIN
         OR EXISTS (SELECT FROM expected_builds AS b JOIN endpoints AS e USING (endpoint_id)
                     WHERE b.event_id = event AND e.expect_status IS NOT NULL AND e.state <> 'removed'
                       AND (b.state IN ('expected', 'running', 'missing') OR b.state = 'dismissed' AND b.was_missed)
-                      AND (e.send <> 'if-passed' OR e.endpoint_id < endpoint))
+                      AND (NOT outbox_awaits_pass(e.send) OR e.endpoint_id < endpoint))
         -- The CI server has not even got its webhook.
         OR EXISTS (SELECT FROM outbox_deliveries AS d
                      JOIN outbox_lanes AS l ON l.lane_id = d.lane_id JOIN endpoints AS e USING (endpoint_id)
                     WHERE d.event_id = event AND d.seq > l.done_seq
-                      AND e.expect_status IS NOT NULL AND e.send = 'always' AND e.state = 'active');
+                      AND e.expect_status IS NOT NULL AND outbox_sends_every_event(e.send) AND e.state = 'active');
 END $$;
 COMMENT ON FUNCTION surehook_leaves_page_to_others IS
     'Internal. Whether a missing build opens no alert at an endpoint with send if-passed, because another endpoint '

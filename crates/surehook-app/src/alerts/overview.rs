@@ -2,11 +2,10 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_capture::routing::{Routing, configure};
+use surehook_capture::routing::Routing;
 use surehook_core::model::alerts::delivery::EndpointFacts;
 use surehook_core::model::alerts::problem::Problem;
 use surehook_outbox::model::endpoint::Endpoint;
-use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns};
 use surehook_outbox::store::jobs;
 use surehook_runtime::{DatabaseError, admission};
@@ -66,11 +65,11 @@ row_view! {
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
     pub struct EndpointSummary from (endpoint: Endpoint, backlog: &EndpointFacts, assessment: Assessment) {
         /// Whether it receives alerts instead of events.
-        pub is_for_alerts: bool = configure::is_for_alerts(&endpoint),
-        /// Whether its `send` is `if-missing` or `never`.
-        pub withholds_webhooks: bool = endpoint.send.leaves_to_forge(),
-        /// Whether its `send` is `never`.
-        pub only_alerts: bool = endpoint.send == SendMode::Never,
+        pub is_for_alerts: bool = endpoint.purpose().duty.carries_alerts(),
+        /// Whether it leaves a repository's webhooks to the forge.
+        pub withholds_webhooks: bool = endpoint.purpose().duty.leaves_to_forge(),
+        /// Whether it sends no webhooks, and only alerts about missing builds.
+        pub only_alerts: bool = endpoint.purpose().duty.sends_nothing(),
         pub endpoint_id: Uuid,
         pub name: String,
         pub health: HealthState = assessment.health,

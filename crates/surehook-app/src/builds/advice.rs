@@ -1,8 +1,8 @@
 //! The advice for a missing build whose cause is not a lost webhook.
 
 use surehook_core::model::builds::{BuildPer, BuildPolicy};
+use surehook_outbox::model::purpose::Duty;
 use surehook_outbox::model::scope::{SCOPES_MAX, Selector};
-use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
 use surehook_runtime::{Database, DatabaseError};
 use surehook_store::endpoints::scopes;
@@ -31,7 +31,7 @@ pub(super) async fn without_ci(database: &Database, build: &ExpectedBuild) -> Re
     // The command would reject the name of a deleted repository.
     let existing = |id: &str| names.get(id).filter(|(_, exists)| *exists).map(|(name, _)| name.clone());
     let arguments = without(repository, endpoint.scopes.iter().filter_map(|scope| scope.text(existing)).collect());
-    let remedy = remedy(&endpoint.name, endpoint.send, &arguments);
+    let remedy = remedy(&endpoint.name, endpoint.purpose().duty, &arguments);
     Ok(Some(format!("{repository} has never had a status. If it has no CI, {remedy}")))
 }
 
@@ -44,11 +44,11 @@ fn without(repository: &str, mut scopes: Vec<String>) -> Vec<String> {
     scopes
 }
 
-fn remedy(endpoint: &str, mode: SendMode, scopes: &[String]) -> String {
+fn remedy(endpoint: &str, duty: Duty, scopes: &[String]) -> String {
     let command = format!("surehook endpoint set {}", shell_quote(endpoint));
     if scopes.iter().all(|scope| scope.starts_with('!')) {
         // Such an endpoint cannot exist without an expected status.
-        if !matches!(mode, SendMode::Always | SendMode::Latest) {
+        if duty.watches_builds() {
             return format!("remove the endpoint with `surehook endpoint remove {}`", shell_quote(endpoint));
         }
         return format!("expect no builds with `{command} --expect-status none`");
@@ -99,7 +99,7 @@ mod tests {
             ("acme/handbook", "--expect-status none"),
         ] {
             let text =
-                remedy("ci", SendMode::Always, &without("acme/handbook", scopes.split(' ').map(Into::into).collect()));
+                remedy("ci", Duty::Sends, &without("acme/handbook", scopes.split(' ').map(Into::into).collect()));
             assert!(text.ends_with(&format!("`surehook endpoint set ci {options}`")), "{text}");
         }
     }

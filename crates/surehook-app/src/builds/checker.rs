@@ -15,7 +15,6 @@ use std::time::{Duration, Instant};
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::{BuildPolicy, BuildTarget, QueueEntry};
 use surehook_outbox::model::end_reason::EndReason;
-use surehook_outbox::model::send_mode::SendMode;
 use surehook_runtime::{Database, DatabaseError};
 use surehook_store::endpoints::build_policies;
 use uuid::Uuid;
@@ -299,9 +298,8 @@ impl Checker {
 /// already had one before the attempt.
 fn is_awaited(attempt: &RecordedAttempt, policies: &[BuildPolicy], known: &[Uuid]) -> bool {
     let is_withheld = attempt.attempt.end_reason.is_some_and(EndReason::is_withheld);
-    // With `latest`, the receiver builds only what it gets.
     let starts_build =
-        |policy: &BuildPolicy| attempt.attempt.has_delivered() || (is_withheld && policy.send != SendMode::Latest);
+        |policy: &BuildPolicy| attempt.attempt.has_delivered() || (is_withheld && !policy.builds_only_what_is_sent());
     // Only an expected build can release what a gate has withheld, so a later change of the endpoint must not hide it.
     let is_held_by_gate = attempt.attempt.end_reason == Some(EndReason::WithheldByGate);
     let was_in_force = |policy: &BuildPolicy| {

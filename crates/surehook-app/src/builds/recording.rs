@@ -11,7 +11,6 @@ use surehook_core::model::builds::{
     BuildPolicy, CiFile, Due, ExpectationState, Judgment, LabeledFacts, Lack, RecordedUpdate, RequestedFacts,
     StoredBuild, Update, judge, judge_for_deployment, step,
 };
-use surehook_outbox::model::send_mode::SendMode;
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -90,7 +89,7 @@ impl<'a> Recorder<'a> {
 
         let absent = Box::pin(self.save_absent(build, &labeled, update, &[])).await?;
         // Otherwise the record would forget each job that starts later than one deadline.
-        let judge = if self.policy.send == SendMode::IfPassed { judge_for_deployment } else { judge };
+        let judge = if self.policy.duty().awaits_pass() { judge_for_deployment } else { judge };
         if matches!(judge(&labeled, update, &absent, self.due.as_of), Judgment::Awaited(Lack::LaterJobs(_), _)) {
             return Ok(false);
         }

@@ -19,7 +19,6 @@ use surehook_core::model::builds::{
     BuildPolicy, FormerHead, RecordedUpdate, Update, UpdateClass, is_only_documentation, short_ref_name,
 };
 use surehook_forge::{LatestPulls, ListedPull};
-use surehook_outbox::model::send_mode::SendMode;
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -80,7 +79,7 @@ async fn survey(database: &Database, due: &DueSurvey, policy: &BuildPolicy) -> R
             recorder.change(|record| record.follow_rename(class, target.pushed_at)).await?;
         }
     }
-    if !policy.expects_only_usual() && policy.send != SendMode::IfPassed {
+    if !policy.expects_only_usual() && !policy.duty().awaits_pass() {
         return Ok(SurveyOutcome::Read { unrecorded: Box::pin(recorder.record_all(&updates)).await? });
     }
 
@@ -193,7 +192,7 @@ impl<'a> Survey<'a> {
         let mut seeds = self.seeds(recorder, &update.class, &former(LATEST_COMMITS_MAX)).await?;
 
         // One of several workflows can then be seen to stop at once. That is worth further reads only for one branch.
-        let deploys = self.policy.send == SendMode::IfPassed;
+        let deploys = self.policy.duty().awaits_pass();
         let can_lose_one =
             |seed: &RecordedUpdate| seed.has_several_reporters() || (deploys && seed.has_several_stages());
         let has_several = !seeds.is_empty() && seeds.iter().all(can_lose_one);
@@ -225,7 +224,7 @@ impl<'a> Survey<'a> {
     async fn read_statuses(&self, commits: &BTreeSet<&str>) -> Result<bool, ReadError> {
         let Some(source) = &self.source else { return Ok(true) };
         let client = client_of(self.database, source.connection_id).await?.keeping_reserve();
-        let terms = ReadTerms { interval: Duration::ZERO, may_overdraw: self.policy.send == SendMode::IfPassed };
+        let terms = ReadTerms { interval: Duration::ZERO, may_overdraw: self.policy.duty().awaits_pass() };
         for commit in commits {
             if status_reads::request_first(self.database, source.repository_id, commit).await?
                 && read_now(self.database, client.clone(), source, commit, terms).await? == ExtraRead::Failed

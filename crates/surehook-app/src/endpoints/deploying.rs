@@ -1,4 +1,4 @@
-//! The defaults, limits and view of an endpoint that deploys: one with `--send latest` or `--send if-passed`.
+//! The defaults, limits and view of a deploy hook.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use surehook_core::model::builds::short_ref_name;
 use surehook_core::model::message::{Part, Setting};
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_outbox::model::endpoint::{Endpoint, EndpointChange};
-use surehook_outbox::model::send_mode::SendMode;
+use surehook_outbox::model::purpose::Duty;
 use utoipa::ToSchema;
 
 use super::kinds::{PUSH_TYPE, carries_both};
@@ -53,7 +53,7 @@ impl DeployedRefView {
 
 /// Empty unless the endpoint deploys.
 pub(super) async fn refs(app: &App, endpoint: &Endpoint) -> Result<Vec<DeployedRefView>, AppError> {
-    if !endpoint.send.is_gated() {
+    if !endpoint.purpose().duty.deploys() {
         return Ok(Vec::new());
     }
     Ok(sql::last_sent(&app.database, endpoint.endpoint_id).await?.into_iter().map(Into::into).collect())
@@ -62,36 +62,35 @@ pub(super) async fn refs(app: &App, endpoint: &Endpoint) -> Result<Vec<DeployedR
 /// Selects only pushes if the change makes an endpoint deploy that would otherwise take every event.
 pub(super) fn select_pushes(change: &mut EndpointChange, stored_types: Option<&[String]>, format: &str) {
     let has_types = change.event_types.as_ref().map_or(stored_types.is_some(), Option::is_some);
-    if change.send.is_some_and(SendMode::is_gated) && !has_types && carries_both(Format::parse(format)) {
+    if change.send.map(Duty::of_mode).is_some_and(Duty::deploys) && !has_types && carries_both(Format::parse(format)) {
         change.event_types = Some(Some(vec![PUSH_TYPE.into()]));
     }
 }
 
-/// A deploy hook skips deletions by default, because many hooks deploy on any request. `stored` is the endpoint's `send`
-/// before the change.
+/// A deploy hook skips deletions by default, because many hooks deploy on any request. `before` is the stored endpoint.
 pub(super) fn skip_deletions_by_default(
     routing: &mut Routing,
     settings: &EndpointPatch,
-    send: SendMode,
-    stored: Option<SendMode>,
+    endpoint: &Endpoint,
+    before: Option<&Endpoint>,
 ) {
-    let takes_default = settings.clear_filters || !stored.is_some_and(SendMode::is_gated);
-    if send.is_gated() && takes_default && settings.skip_deletions.is_none() {
+    let takes_default = settings.clear_filters || !before.is_some_and(|before| before.purpose().duty.deploys());
+    if endpoint.purpose().duty.deploys() && takes_default && settings.skip_deletions.is_none() {
         routing.filter.skip_deletions = true;
     }
 }
 
 /// Whether the endpoint would deploy every ref that it does not exclude. Only a hook that was stored like that may.
-pub(super) fn lacks_refs(send: SendMode, routing: &Routing) -> bool {
-    send.is_gated() && !routing.filter.refs.has_inclusions()
+pub(super) fn lacks_refs(endpoint: &Endpoint, routing: &Routing) -> bool {
+    endpoint.purpose().duty.deploys() && !routing.filter.refs.has_inclusions()
 }
 
 /// Refuses a deploy hook that would get every topic branch.
-pub(crate) fn require_refs(send: SendMode, routing: &Routing) -> Result<(), AppError> {
-    if !lacks_refs(send, routing) {
+pub(crate) fn require_refs(endpoint: &Endpoint, routing: &Routing) -> Result<(), AppError> {
+    if !lacks_refs(endpoint, routing) {
         return Ok(());
     }
-    let problem = format!("An endpoint that sends {} must select the refs that it deploys.", send.as_str());
+    let problem = format!("An endpoint that sends {} must select the refs that it deploys.", endpoint.send);
     let main = Part::List(Setting::Branches, vec!["main".into()]);
     let hint = message!["For example, use ", main, ". You can also use ", Setting::Tags, " or ", Setting::Refs, "."];
     Err(AppError::missing(Setting::Branches, problem).hint(hint))
@@ -99,7 +98,6 @@ pub(crate) fn require_refs(send: SendMode, routing: &Routing) -> Result<(), AppE
 
 /// Only the updates of a ref replace each other, so any other event would never be sent.
 pub(super) fn check(endpoint: &Endpoint) -> Result<(), AppError> {
-    let send = endpoint.send;
     let is_ref_update = |name: &String| REF_UPDATE_TYPES.contains(&name.as_str());
     let has_other_events = match &endpoint.event_types {
         Some(names) => !names.iter().all(is_ref_update),
@@ -108,14 +106,14 @@ pub(super) fn check(endpoint: &Endpoint) -> Result<(), AppError> {
     // The id of a repository is a UUID.
     let has_application_scope = endpoint.has_default_scope
         || endpoint.aggregate_id.as_ref().is_some_and(|id| id.parse::<uuid::Uuid>().is_err());
-    if !send.is_gated() || !(has_other_events || has_application_scope) {
+    if !endpoint.purpose().duty.deploys() || !(has_other_events || has_application_scope) {
         return Ok(());
     }
 
     let problem = format!(
         "An endpoint that sends {} takes only the pushes of repositories: no pull requests, relayed events or events of \
          an application.",
-        send.as_str()
+        endpoint.send
     );
     let pushes = Part::List(Setting::EventTypes, vec![PUSH_TYPE.into()]);
     Err(AppError::invalid(problem).about(Setting::Send).hint(message![

@@ -11,7 +11,6 @@ use surehook_core::model::message::{Message, Part, Setting};
 pub use surehook_outbox::model::endpoint::APPLICATION_TYPES;
 use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::scope::Selector;
-use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::store::endpoints::event_kinds;
 use surehook_runtime::{DatabaseError, Sql};
 use surehook_store::endpoints::{routes, scopes};
@@ -54,7 +53,7 @@ pub(super) fn carries_both(format: Option<Format>) -> bool {
 
 /// The globs through which the endpoint would be sent both kinds, without having asked for both.
 pub(crate) fn undecided_globs(endpoint: &Endpoint) -> BTreeSet<&str> {
-    if endpoint.send == SendMode::Never || !carries_both(Format::parse(&endpoint.format)) {
+    if endpoint.purpose().duty.sends_nothing() || !carries_both(Format::parse(&endpoint.format)) {
         return BTreeSet::new();
     }
     endpoint.undecided_globs()

@@ -13,7 +13,7 @@ use crate::{App, AppError};
 
 /// A URL template that was stored before the endpoint had an owner must be replaced.
 pub(super) fn check_routing(endpoint: &Endpoint, routing: &Routing) -> Result<(), AppError> {
-    if endpoint.owner.is_some() && routing.template.path.is_some() {
+    if endpoint.purpose().audience.is_customer() && routing.template.path.is_some() {
         return Err(AppError::invalid("The URL of an owned endpoint cannot be a template.")
             .about(Setting::Url)
             .hint(message!["Set ", Setting::Url, " to a fixed URL."]));
@@ -23,7 +23,7 @@ pub(super) fn check_routing(endpoint: &Endpoint, routing: &Routing) -> Result<()
 
 /// Warns that an owner has turned off the endpoint's alerts, unless [`missing_builds_warning`] says so.
 pub(super) fn lost_alerts_warning(endpoint: &Endpoint, policy: &BuildPolicy) -> Option<Warning> {
-    let applies = endpoint.owner.is_some() && policy.expect_status.is_none();
+    let applies = endpoint.purpose().audience.is_customer() && policy.expect_status.is_none();
     applies.then(|| no_alerts("failures"))
 }
 
@@ -36,7 +36,7 @@ pub(super) fn ci_warning(endpoint: &Endpoint, policy: &BuildPolicy) -> Option<Wa
 
 /// Warns that an owned endpoint expects builds, although nobody is notified of a missing one.
 pub(super) fn missing_builds_warning(endpoint: &Endpoint, policy: &BuildPolicy) -> Option<Warning> {
-    let applies = endpoint.owner.is_some() && policy.expect_status.is_some();
+    let applies = endpoint.purpose().audience.is_customer() && policy.expect_status.is_some();
     applies.then(|| no_alerts("failures and missing builds"))
 }
 

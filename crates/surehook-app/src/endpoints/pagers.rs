@@ -1,7 +1,6 @@
 //! Warns when a change of the alert endpoints leaves an open page without a receiver that has it.
 
 use secrecy::ExposeSecret as _;
-use surehook_capture::routing::configure::is_for_alerts;
 use surehook_outbox::model::endpoint::{Endpoint, PAGERDUTY};
 use surehook_outbox::store::endpoints::endpoint_rows;
 
@@ -42,7 +41,7 @@ pub(crate) async fn open_pages_warning(
 
 /// The warning for one such endpoint. It reads nothing unless the endpoint receives alerts.
 pub(super) async fn replacement_warning(app: &App, endpoint: &Endpoint) -> Result<Option<String>, AppError> {
-    if !is_for_alerts(endpoint) {
+    if !endpoint.receives_alerts() {
         return Ok(None);
     }
     Box::pin(open_pages_warning(app, |pager| pager.endpoint_id == endpoint.endpoint_id)).await

@@ -25,7 +25,7 @@ pub(crate) async fn preview(
     let endpoint = endpoint_rows::add(&transaction, &request.name, format.as_str(), change).await?;
     let policy = build_policies::update(&transaction, endpoint.endpoint_id, request.settings.policy_change()?).await?;
     deploying::check(&endpoint)?;
-    deploying::skip_deletions_by_default(&mut routing, &request.settings, endpoint.send, None);
+    deploying::skip_deletions_by_default(&mut routing, &request.settings, &endpoint, None);
     let mut warnings = configure::save(&transaction, &endpoint, &policy, &routing).await?;
     warnings.extend(owned::ci_warning(&endpoint, &policy));
     warnings.extend(owned::missing_builds_warning(&endpoint, &policy));

@@ -4,7 +4,6 @@ use secrecy::ExposeSecret as _;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::payload::formats::Format;
-use surehook_capture::routing::configure::is_for_alerts;
 use surehook_capture::routing::preview;
 use surehook_core::config::network::ignored_proxy_variable;
 use surehook_core::manual;
@@ -144,7 +143,7 @@ async fn send_to(app: &App, endpoint: &Endpoint, subject: TestSubject, force: bo
     if endpoint.url.is_empty() {
         return Err(super::sending::lacks_url(name));
     }
-    if endpoint.send.is_gated() && !force {
+    if endpoint.purpose().duty.deploys() && !force {
         let message =
             format!("Endpoint {name} deploys, and a hook may deploy on any request, even a ping. Nothing was sent.");
         return Err(AppError::conflict(message).hint(format!(
@@ -248,7 +247,7 @@ fn caveat(endpoint: &Endpoint, subject: TestSubject) -> Option<String> {
     if has_unrelated_sample(endpoint, subject) {
         return Some(SAMPLE_CAVEAT.into());
     }
-    if !is_for_alerts(endpoint) || !matches!(subject, TestSubject::Ping) {
+    if !endpoint.purpose().duty.carries_alerts() || !matches!(subject, TestSubject::Ping) {
         return None;
     }
     let effect = match Format::parse(&endpoint.format)? {
@@ -264,7 +263,7 @@ fn caveat(endpoint: &Endpoint, subject: TestSubject) -> Option<String> {
 fn has_unrelated_sample(endpoint: &Endpoint, subject: TestSubject) -> bool {
     matches!(subject, TestSubject::Ping)
         && Format::parse(&endpoint.format) == Some(Format::Template)
-        && !is_for_alerts(endpoint)
+        && !endpoint.purpose().duty.carries_alerts()
         && !takes_pushes(endpoint.event_types.as_deref())
 }
 
@@ -398,7 +397,8 @@ async fn render(database: &Database, endpoint: &Endpoint, subject: TestSubject) 
         }
         (Some(reason), Some(id)) => format!("Endpoint {name} skips event {id}: {reason}."),
     };
-    let step = if is_for_alerts(endpoint) { "Send a ping" } else { "Push a matching change, or send a ping" };
+    let step =
+        if endpoint.purpose().duty.carries_alerts() { "Send a ping" } else { "Push a matching change, or send a ping" };
     Err(AppError::not_found(problem).hint(format!("{step} with: surehook endpoint test {name}")))
 }
 

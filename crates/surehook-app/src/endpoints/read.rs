@@ -5,15 +5,13 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::payload::formats::Format;
-use surehook_capture::routing::{Routing, configure, warnings};
-use surehook_core::model::alerts::ALERT_EVENT;
+use surehook_capture::routing::{Routing, warnings};
 use surehook_core::model::alerts::delivery::EndpointFacts;
 use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::builds::keys::describe_accepted;
 use surehook_core::model::message::Warning;
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::model::scope::{MULTIPLE, Selector};
-use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns, EndpointName};
 use surehook_runtime::{Session, admission};
 use surehook_store::endpoints::{build_policies, routes, scopes};
@@ -100,7 +98,7 @@ pub struct EndpointDetail {
     /// With `expect_builds` set to `usual`, the updates that it has learned not to expect builds of. It covers the
     /// 5,000 newest combinations of a person and a path pattern.
     pub excused_updates: Vec<ExcusedUpdates>,
-    /// With `send` set to `latest` or `if-passed`, the last commit sent of the 20 refs that were pushed last.
+    /// At a deploy hook, the last commit sent of the 20 refs that were pushed last.
     pub deployed_refs: Vec<DeployedRefView>,
     /// Settings that are valid but probably unintended, and steps left for the operator.
     #[schema(value_type = Vec<String>)]
@@ -139,18 +137,6 @@ impl EndpointView {
         self
     }
 
-    /// Whether it subscribes to alerts instead of repositories.
-    pub fn is_for_alerts(&self) -> bool {
-        let EndpointRecord { aggregate_id, aggregate_group, event_types, .. } = &self.record;
-        let has_no_scope = aggregate_id.is_none() && aggregate_group.is_none();
-        has_no_scope && event_types.as_ref().is_some_and(|types| types == &[ALERT_EVENT])
-    }
-
-    /// Whether it sends no webhooks, and only alerts about missing builds.
-    pub fn only_alerts(&self) -> bool {
-        self.record.options.send == SendMode::Never
-    }
-
     /// Its [`Self::scopes`] in one line.
     pub fn scope(&self) -> String {
         self.scopes().join(", ")
@@ -162,7 +148,7 @@ impl EndpointView {
             (Some(id), _) => self.repository.as_ref().unwrap_or(id).clone(),
             (None, Some(group)) if group == MULTIPLE || group.starts_with('!') => return self.repositories.clone(),
             (None, Some(group)) => format!("{group}/*"),
-            _ if self.is_for_alerts() => "alerts".into(),
+            _ if self.record.purpose().duty.carries_alerts() => "alerts".into(),
             _ => "*".into(),
         };
         vec![scope]
@@ -228,7 +214,7 @@ pub async fn receivers_of(app: &App, repository_id: Uuid, limit: usize) -> Resul
         shown,
         total: all.len(),
         selects_pushes: all.iter().any(|subscriber| subscriber.selects_pushes),
-        sends_pushes: all.iter().any(|subscriber| subscriber.selects_pushes && !subscriber.only_alerts),
+        sends_pushes: all.iter().any(|subscriber| subscriber.selects_pushes && !subscriber.sends_nothing),
     })
 }
 
@@ -367,7 +353,7 @@ impl Reader {
     fn scope_names(&self, endpoint: &Endpoint) -> Vec<String> {
         let name_of = |id: &str| self.repositories.get(id);
         let name = |scope: &Selector| match scope {
-            Selector::Pattern(glob) if glob == "*" && configure::is_for_alerts(endpoint) => None,
+            Selector::Pattern(glob) if glob == "*" && endpoint.purpose().duty.carries_alerts() => None,
             // The name of a deleted repository would claim that its successor is excluded.
             Selector::Exclusion(_) => {
                 scope.text(|id| name_of(id).filter(|(_, exists)| *exists).map(|(name, _)| name.clone()))
@@ -395,7 +381,7 @@ impl Reader {
             filter_options: routing.filter.options(),
             branches_and_tags_only: Format::parse(&endpoint.format).is_some_and(Format::is_rendered)
                 && !routing.filter.refs.has_inclusions()
-                && !configure::is_for_alerts(&endpoint),
+                && !endpoint.purpose().duty.carries_alerts(),
             template: routing.template.into(),
             repository: repository.filter(|(_, exists)| *exists).map(|(name, _)| name.clone()),
             repositories: self.scope_names(&endpoint),

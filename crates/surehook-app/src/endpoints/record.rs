@@ -11,6 +11,7 @@ use surehook_outbox::model::client_identity::CertificateSummary;
 use surehook_outbox::model::delivery_options::delivery_options;
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::model::pause::PausedBy;
+use surehook_outbox::model::purpose::Purpose;
 use surehook_store::endpoints::build_policies;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -59,6 +60,10 @@ pub struct EndpointRecord {
 }
 
 impl EndpointRecord {
+    pub fn purpose(&self) -> Purpose {
+        Purpose::of(self.options.owner.as_deref(), self.options.send, self.event_types.as_deref())
+    }
+
     /// Adds the options about builds, which the outbox does not read.
     pub(super) async fn read(app: &App, endpoint: Endpoint) -> Result<Self, AppError> {
         let policy = build_policies::load(&app.database.session().await?, endpoint.endpoint_id).await?;

@@ -90,7 +90,7 @@ pub async fn purge(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
 
     let endpoint = endpoint_rows::find_by_id(&database.session().await?, endpoint_id).await?;
     let mut erases = Vec::from(ERASES.map(String::from));
-    if endpoint.owner.is_some() {
+    if endpoint.purpose().audience.is_customer() {
         erases.push(ERASES_FOR_OWNER.into());
     }
     let purge = StartedPurge { started: jobs::started(app, job).await?, erases, keeps: KEEPS.map(String::from).into() };

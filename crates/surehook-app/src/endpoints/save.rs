@@ -12,6 +12,7 @@ use surehook_core::message;
 use surehook_core::model::alerts::{ALERT_EVENT, PAGERDUTY_URL};
 use surehook_core::model::message::{Message, Part, Setting, Warning, WarningCode};
 use surehook_outbox::model::endpoint::{Endpoint, EndpointChange, PAGERDUTY};
+use surehook_outbox::model::purpose::Duty;
 use surehook_outbox::model::scope::{Scope, Selector};
 use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::store::endpoints::{endpoint_rows, rotations, undelivered};
@@ -89,8 +90,8 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     let endpoint = endpoint_rows::add(&transaction, &request.name, format.as_str(), change).await?;
     let policy = build_policies::update(&transaction, endpoint.endpoint_id, request.settings.policy_change()?).await?;
     deploying::check(&endpoint)?;
-    deploying::require_refs(endpoint.send, &routing)?;
-    deploying::skip_deletions_by_default(&mut routing, &request.settings, endpoint.send, None);
+    deploying::require_refs(&endpoint, &routing)?;
+    deploying::skip_deletions_by_default(&mut routing, &request.settings, &endpoint, None);
     kinds::check(&transaction, kinds::undecided_globs(&endpoint), &BTreeSet::new()).await?;
     let mut warnings = configure::save(&transaction, &endpoint, &policy, &routing).await?;
     warnings.extend(context_glob::warning(&policy));
@@ -142,7 +143,6 @@ async fn apply(
     let mut warnings = settings.dropped_headers(&stored);
     let before = stored.clone();
     warnings.extend(sending::first_url_warnings(&stored, settings));
-    let had_owner = stored.owner.is_some();
     let Endpoint { endpoint_id, format, name, .. } = stored;
     let mut change = settings.change(app, &format).await?;
     deploying::select_pushes(&mut change, before.event_types.as_deref(), &format);
@@ -173,24 +173,24 @@ async fn apply(
     }
     let stored = Routing::load(&transaction, endpoint_id).await?;
     let was_invalid = stored.error.is_some();
-    let lacked_refs = deploying::lacks_refs(before.send, &stored);
+    let lacked_refs = deploying::lacks_refs(&before, &stored);
     let mut routing = settings.routing(stored)?;
     if !lacked_refs {
-        deploying::require_refs(endpoint.send, &routing)?;
+        deploying::require_refs(&endpoint, &routing)?;
     }
-    deploying::skip_deletions_by_default(&mut routing, settings, endpoint.send, Some(before.send));
+    deploying::skip_deletions_by_default(&mut routing, settings, &endpoint, Some(&before));
     owned::check_routing(&endpoint, &routing)?;
     let is_repaired = was_invalid && routing.error.is_none();
     if routing.error.is_none() {
         warnings.extend(configure::save(&transaction, &endpoint, &policy, &routing).await?);
     }
-    if !had_owner {
+    if !before.purpose().audience.is_customer() {
         warnings.extend(owned::lost_alerts_warning(&endpoint, &policy));
     }
     warnings.extend(context_glob::warning(&policy));
     warnings.extend(sending::shared_build_warning(Some(&before), &endpoint));
     warnings.extend(replaced_secret_warning(&before, &endpoint));
-    if is_repaired && !configure::is_for_alerts(&endpoint) {
+    if is_repaired && !endpoint.purpose().duty.carries_alerts() {
         warnings.push(format!(
             "No pushes were sent while the settings were invalid. Backfill that period, such as: surehook endpoint backfill {name} --since 7d"
         ).into());
@@ -321,7 +321,7 @@ impl CreateEndpoint {
         if settings.url.is_none() && self.settings.expect_status.is_some() && !self.alerts {
             settings.send.get_or_insert(SendMode::Never);
         }
-        if settings.url.is_none() && settings.send != Some(SendMode::Never) {
+        if settings.url.is_none() && !Duty::of_mode(settings.send.unwrap_or_default()).sends_nothing() {
             let pagerduty = Part::Value(Setting::Format, PAGERDUTY.into());
             let hint = message![Message::either("Pass ", "Set "), Setting::Url, ", or use ", pagerduty, "."];
             return Err(AppError::missing(Setting::Url, "An endpoint needs a URL.").hint(hint));

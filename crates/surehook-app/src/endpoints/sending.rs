@@ -73,7 +73,7 @@ pub(super) fn shared_build_warning(before: Option<&Endpoint>, endpoint: &Endpoin
 }
 
 fn rescues_both_kinds(endpoint: &Endpoint) -> bool {
-    endpoint.send == SendMode::IfMissing
+    endpoint.purpose().duty.rescues()
         && selects_pull_requests(endpoint)
         && takes_pushes(endpoint.event_types.as_deref())
 }

@@ -48,7 +48,7 @@ pub(crate) async fn always_sending_endpoints(app: &App, forge: &Forge) -> Result
     for batch in endpoint_lists::batches(&app.database, &ids, false).await? {
         for endpoint in batch.read(&app.database, EndpointColumns::Subscription).await? {
             let is_chat = Format::parse(&endpoint.format) == Some(Format::Slack);
-            if !endpoint.send.leaves_to_forge() && !is_chat {
+            if !endpoint.purpose().duty.leaves_to_forge() && !is_chat {
                 names.push(endpoint.name);
             }
         }

@@ -7,7 +7,6 @@ use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::delivery::EndpointFacts;
 use surehook_core::model::alerts::problem::{Kind, NOTICE, Problem, subject_id};
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
-use surehook_outbox::model::send_mode::SendMode;
 use surehook_store::endpoints::build_policies;
 use surehook_store::endpoints::scopes::{self, UnmatchedEndpoint};
 use uuid::Uuid;
@@ -45,7 +44,7 @@ impl EndpointProblems {
         for scope in scopes::unmatched(&session, endpoints).await? {
             found.unmatched.entry(scope.endpoint_id).or_default().push(scope);
         }
-        for endpoint in endpoints.iter().filter(|endpoint| endpoint.send == SendMode::IfMissing) {
+        for endpoint in endpoints.iter().filter(|endpoint| endpoint.purpose().duty.rescues()) {
             if let Some(problem) = rescues::check(&session, endpoint.endpoint_id, &endpoint.name).await? {
                 found.repeated_rescues.insert(endpoint.endpoint_id, problem);
             }
@@ -85,12 +84,12 @@ impl EndpointProblems {
             EndpointState::Paused => HealthState::Paused,
             EndpointState::Active if backlog.lanes_blocked > 0 => HealthState::Blocked,
             // It can work for months without a request.
-            EndpointState::Active if endpoint.send.leaves_to_forge() => HealthState::Healthy,
+            EndpointState::Active if endpoint.purpose().duty.leaves_to_forge() => HealthState::Healthy,
             EndpointState::Active if endpoint.last_success_at.is_none() => HealthState::New,
             EndpointState::Active => HealthState::Healthy,
         };
         let mut assessment = Assessment::of(otherwise, problems);
-        if endpoint.owner.is_some() {
+        if endpoint.purpose().audience.is_customer() {
             assessment.problems.iter_mut().for_each(|problem| problem.severity = NOTICE.into());
         }
         assessment

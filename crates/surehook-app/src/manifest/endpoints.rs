@@ -12,6 +12,7 @@ use surehook_core::model::message::{Warning, WarningCode};
 use surehook_outbox::model::delivery_options::delivery_options;
 use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::event_types::is_list;
+use surehook_outbox::model::purpose::Duty;
 use surehook_outbox::model::scope::Selector;
 use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns};
@@ -38,7 +39,7 @@ pub(super) const DEFAULT_SCOPE: &str = "default_scope";
 const SKIP_DELETIONS: &str = "skip_deletions";
 
 const IMPLIED_ALWAYS: &str = "With a url and without send, it changes to sending every webhook. If the CI server keeps \
-    its own webhook, everything is built twice. Set send to \"if-missing\", \"never\" or \"always\".";
+    its own webhook, everything is built twice. Set send to the stored value to keep it, or to \"always\".";
 
 /// A change to one of these replaces the others of its group.
 const GROUPS: [[&str; 2]; 3] =
@@ -79,24 +80,25 @@ pub(super) fn dependent_defaults(values: &Values) -> Values {
         let within_s = values.get("expect_within_s").and_then(|seconds| seconds.as_i64()?.try_into().ok());
         defaults.insert("expect_result_within_s".into(), default_result_within_s(within_s).into());
     }
-    if values.get("send").and_then(Value::as_str) == Some(SendMode::IfPassed.as_str()) {
+    if duty(values).awaits_pass() {
         defaults.insert("expect_builds".into(), endpoints::alert_only::EXPECT_BUILDS.into());
     }
-    if is_deploy_hook(values) {
+    if duty(values).deploys() {
         defaults.insert(SKIP_DELETIONS.into(), true.into());
     }
     defaults
 }
 
-fn is_deploy_hook(values: &Values) -> bool {
-    let send = values.get("send").and_then(Value::as_str);
-    [SendMode::Latest, SendMode::IfPassed].into_iter().any(|mode| send == Some(mode.as_str()))
+/// The duty that the value of `send` gives an endpoint.
+fn duty(values: &Values) -> Duty {
+    let send = values.get("send").and_then(Value::as_str).and_then(SendMode::from_word);
+    Duty::of_mode(send.unwrap_or_default())
 }
 
 /// Whether a stored endpoint is a deploy hook that selects no refs, as 0.12.0 allowed.
 fn deploys_every_ref(stored: &Values) -> bool {
     let lists = ["branches", "tags", "refs"].into_iter().filter_map(|key| stored.get(key)?.as_array());
-    is_deploy_hook(stored) && lists.flatten().filter_map(Value::as_str).all(|pattern| pattern.starts_with('!'))
+    duty(stored).deploys() && lists.flatten().filter_map(Value::as_str).all(|pattern| pattern.starts_with('!'))
 }
 
 /// Everything but the scopes.
@@ -148,7 +150,7 @@ fn describe_stored(
             json!({ "repositories": owner_scope(&values), DEFAULT_SCOPE: true })
         }
         Some(id) if repositories.is_empty() => json!({ "aggregate_id": id }),
-        _ if configure::is_for_alerts(endpoint) && repositories.iter().all(|name| name == "*") => {
+        _ if endpoint.purpose().duty.carries_alerts() && repositories.iter().all(|name| name == "*") => {
             json!({ "alerts": true, "event_types": null })
         }
         _ => json!({ "repositories": repositories }),
@@ -268,7 +270,7 @@ pub(super) async fn check(
         values.insert(DEFAULT_SCOPE.into(), true.into());
     }
     // A deploy hook keeps getting deletions under a manifest from the time when that was the default.
-    if let Some(kept) = stored.filter(|stored| is_deploy_hook(stored)).and_then(|stored| stored.get(SKIP_DELETIONS)) {
+    if let Some(kept) = stored.filter(|stored| duty(stored).deploys()).and_then(|stored| stored.get(SKIP_DELETIONS)) {
         values.entry(SKIP_DELETIONS.into()).or_insert_with(|| kept.clone());
     }
     // The name of an existing endpoint is taken.
@@ -310,7 +312,7 @@ pub(super) async fn check(
         endpoint.event_types = event_types_with_commas;
     }
     if !stored.is_some_and(deploys_every_ref) {
-        endpoints::require_refs(endpoint.send, &routing)?;
+        endpoints::require_refs(&endpoint, &routing)?;
     }
     // A glob of the trial may stand for a repository that does not exist yet.
     let mut new_globs = kinds::undecided_globs(&endpoint);
@@ -328,7 +330,8 @@ pub(super) async fn check(
         ));
     }
     let mut wanted = describe_stored(&endpoint, &policy, routing, repositories).unwrap_or_default();
-    if trial.settings.send.is_none() && !withholds_webhooks(&wanted) && stored.is_some_and(withholds_webhooks) {
+    let withheld_webhooks = stored.is_some_and(|stored| !duty(stored).sends_every_event());
+    if trial.settings.send.is_none() && duty(&wanted).sends_every_event() && withheld_webhooks {
         plan.omissions.push(format!("endpoint {name}: {IMPLIED_ALWAYS}"));
     }
     if trial.settings.secret.is_none() && !stored_secrets.contains_key("secret") {
@@ -359,12 +362,8 @@ fn hide_stored_commas(trial: &mut CreateEndpoint, stored: Option<&Values>) -> Op
 /// Whether a stored endpoint is already sent both kinds of events under this glob, without having asked for both.
 fn is_undecided(stored: &Values, glob: &str) -> bool {
     let scopes = stored.get("repositories").and_then(Value::as_array);
-    let is_sent = stored.get("send").and_then(Value::as_str) != Some(SendMode::Never.as_str());
+    let is_sent = !duty(stored).sends_nothing();
     is_sent && !stored.contains_key("event_types") && scopes.is_some_and(|scopes| scopes.contains(&json!(glob)))
-}
-
-fn withholds_webhooks(values: &Values) -> bool {
-    values.get("send").and_then(Value::as_str).is_some_and(|send| send != SendMode::Always.as_str())
 }
 
 /// The warnings that saving the endpoint would give about its event types, its aggregate and, with `routing`, its branches.
@@ -462,7 +461,7 @@ fn patch(step: &Step) -> Result<EndpointPatch, AppError> {
     changes.remove(DEFAULT_SCOPE);
     // Its default depends on `send`, and clearing an unreadable filter would apply that default.
     if changes.contains_key("send") || changes.contains_key(UNREADABLE_FILTER) {
-        let default = Value::Bool(is_deploy_hook(&step.wanted));
+        let default = Value::Bool(duty(&step.wanted).deploys());
         changes.insert(SKIP_DELETIONS.into(), step.wanted.get(SKIP_DELETIONS).cloned().unwrap_or(default));
     }
     for group in GROUPS {

@@ -96,7 +96,7 @@ pub async fn save(
 ) -> Result<Vec<Warning>, ConfigureError> {
     let format = Format::parse(&endpoint.format);
     let has_filter = !settings.filter.options().is_empty();
-    if has_filter && (is_for_alerts(endpoint) || matches!(format, None | Some(Format::PagerDuty))) {
+    if has_filter && (endpoint.purpose().duty.carries_alerts() || matches!(format, None | Some(Format::PagerDuty))) {
         return Err(ConfigureError::FilterWithoutPushes);
     }
     let warnings = match (format == Some(Format::Template), settings.template == Template::default()) {
@@ -158,10 +158,6 @@ fn samples(endpoint: &Endpoint, filter: &PushFilter) -> Vec<(&'static str, Conte
 
 pub(super) fn is_push_type(name: &str) -> bool {
     name == EVENT_TYPE || name == ForgeEvent::Push.as_str() || name == ALL_TYPES
-}
-
-pub fn is_for_alerts(endpoint: &Endpoint) -> bool {
-    endpoint.event_types.as_ref().is_some_and(|types| types == &[ALERT_EVENT])
 }
 
 /// The endpoint's forge and the events that it takes from there. `None` if there are none.

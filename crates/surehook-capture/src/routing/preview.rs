@@ -17,7 +17,6 @@ use surehook_store::endpoints::scopes;
 use surehook_store::repositories::identity;
 use uuid::Uuid;
 
-use super::configure::is_for_alerts;
 use super::native_ping;
 use super::rule::Rule;
 use super::site_headers::SiteHeaderCache;
@@ -47,7 +46,7 @@ pub async fn ping(database: &Database, endpoint: &Endpoint) -> Result<Webhook, D
             webhook
         }
         Some(Format::Slack) => slack::message(&format!("This is a test of the surehook endpoint {}.", endpoint.name)),
-        Some(Format::Template) if is_for_alerts(endpoint) => {
+        Some(Format::Template) if endpoint.purpose().duty.carries_alerts() => {
             rule.render_template(Ok(Context::of_event(ALERT_EVENT, message::sample(now, Some(now)))))
         }
         Some(Format::Template) => rule.render_template(Ok(Context::of_push(&push))),

@@ -4,6 +4,7 @@ use surehook_core::model::alerts::{ALERT_EVENT, FOLLOW_UP_EVENT, UPDATE_EVENT, m
 use surehook_core::model::endpoints::filter::is_review_ref;
 use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::pushes::payload::PushEvent;
+use surehook_outbox::model::purpose::Duty;
 use surehook_outbox::model::routing::{Decision, Subscription, Webhook};
 
 use super::Routing;
@@ -76,7 +77,7 @@ impl<'a> Rule<'a> {
         let filter = &self.routing.filter;
         match &source.push {
             // Its paths are compared later, with everything that has changed since the last commit sent.
-            Ok(push) if self.subscription.send.is_gated() => filter.check_marks(&push.event),
+            Ok(push) if Duty::of_mode(self.subscription.send).deploys() => filter.check_marks(&push.event),
             Ok(push) => filter.check_changes(&push.event),
             Err(_) => Ok(()),
         }

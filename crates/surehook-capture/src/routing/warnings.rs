@@ -5,7 +5,6 @@ use surehook_core::model::alerts::ALERT_EVENT;
 use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::message::{Message, Part, Setting};
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
-use surehook_outbox::model::send_mode::SendMode;
 use surehook_outbox::store::publishing::routing::subscription;
 use surehook_runtime::{DatabaseError, Sql};
 use surehook_store::endpoints::endpoint_checks::has_application_events;
@@ -90,10 +89,6 @@ async fn unknown_type<'a>(
     Ok(suspects.first().copied().filter(|_| !is_for_application))
 }
 
-fn only_alerts(endpoint: &Endpoint) -> bool {
-    endpoint.send == SendMode::Never
-}
-
 fn push_event_type() -> Message {
     Message::either(Part::Value(Setting::EventTypes, "push".into()), message!["push in ", Setting::EventTypes])
 }
@@ -116,7 +111,7 @@ pub(super) async fn relay_warnings(
             .into_iter()
             .any(|part| name.contains(part))
     };
-    if names.iter().any(is_open) && !only_alerts(endpoint) {
+    if names.iter().any(is_open) && !endpoint.purpose().duty.sends_nothing() {
         warnings.push(
             format!(
                 "Endpoint {name} receives {events} events. Outsiders can open pull requests and write comments, \
@@ -126,7 +121,7 @@ pub(super) async fn relay_warnings(
         );
     }
     if !relay::url_receives_pushes(client, endpoint.endpoint_id).await? {
-        let problem = if only_alerts(endpoint) {
+        let problem = if endpoint.purpose().duty.sends_nothing() {
             "expects no builds of pushes. Unless another endpoint does"
         } else {
             "receives no pushes. Unless another endpoint sends them to this receiver"

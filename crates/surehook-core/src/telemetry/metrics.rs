@@ -205,7 +205,10 @@ impl Metrics {
         let lanes_with_work = facts.endpoints.iter().map(|endpoint| endpoint.lanes_with_work).sum();
         let active = facts.endpoints.iter().filter(|endpoint| endpoint.is_active());
         let lanes_due = active.clone().map(|endpoint| endpoint.lanes_due).sum();
-        let due_since = active.filter(|endpoint| !endpoint.has_owner).filter_map(|endpoint| endpoint.due_since).min();
+        let due_since = active
+            .filter(|endpoint| !endpoint.purpose.audience.is_customer())
+            .filter_map(|endpoint| endpoint.due_since)
+            .min();
 
         let now = Registry::new();
         let integers = [

@@ -146,7 +146,7 @@ impl EndpointBuilder {
         }
         transaction.commit().await?;
         drop(session);
-        let is_owned = endpoint.owner.is_some();
+        let is_owned = endpoint.purpose().audience.is_customer();
         if is_owned && matches!(has_overlap(database, endpoint.endpoint_id).await, Ok(Some(true))) {
             tracing::warn!(endpoint = name, "its scope overlaps another owner's, so both can receive the same events");
         }

@@ -156,7 +156,7 @@ impl Sender {
         let deadline = started + target.timeout();
         let connect_timeout = target.timeout().min(CONNECT_TIMEOUT);
         // The pool can repeat a request on its own, which would bypass a gate.
-        let uses_pool = !target.send.is_gated();
+        let uses_pool = !target.purpose().duty.deploys();
         let exchanged = if uses_pool {
             self.pool.exchange(&route.origin, build, deadline, connect_timeout, &mut details.was_resent).await
         } else {

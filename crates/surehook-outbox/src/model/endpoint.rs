@@ -22,7 +22,7 @@ use super::endpoint_url::{check_name, parse_url, subscriber_name};
 use super::invalid_setting::{InvalidReason, InvalidSetting, invalid};
 use super::option_value::{UnknownOptions, between, optional_limit, parsed};
 use super::pause::PausedBy;
-use super::purpose::Purpose;
+use super::purpose::{ALERT_EVENT, Purpose};
 use super::ranges::AddressRanges;
 use super::scope::{self, MULTIPLE, Scope, Selector};
 use super::send_mode::SendMode;
@@ -217,6 +217,12 @@ impl Endpoint {
         Purpose::of(self.owner.as_deref(), self.send, self.event_types.as_deref())
     }
 
+    /// Whether it subscribes to alerts, as an alert endpoint or beside other events.
+    #[doc(hidden)]
+    pub fn receives_alerts(&self) -> bool {
+        self.event_types.iter().flatten().any(|name| name == ALERT_EVENT)
+    }
+
     /// The signing secret, which the receiver needs to verify webhooks.
     pub fn expose_secret(&self) -> &str {
         self.secret.expose_secret()
@@ -250,7 +256,7 @@ impl Endpoint {
     /// application's events, although nobody has chosen that.
     #[doc(hidden)]
     pub fn undecided_globs(&self) -> BTreeSet<&str> {
-        if self.event_types.is_some() || self.owner.is_some() {
+        if self.event_types.is_some() || self.purpose().audience.is_customer() {
             return BTreeSet::new();
         }
         let globs = self.scopes.iter().filter_map(|scope| match scope {
@@ -302,17 +308,18 @@ impl Endpoint {
     }
 
     fn check_send_mode(&self) -> Result<(), InvalidSetting> {
-        if self.url.is_empty() && self.send != SendMode::Never {
+        let duty = self.purpose().duty;
+        if self.url.is_empty() && !duty.sends_nothing() {
             let problem = "an endpoint that sends webhooks needs one, which must begin with http:// or https://";
             return Err(invalid("url", problem));
         }
-        if self.send != SendMode::Always && self.event_types.iter().flatten().any(|name| name == "surehook.alert") {
+        if self.receives_alerts() && !duty.sends_every_event() {
             return Err(invalid("send", "an endpoint for alerts must always send them"));
         }
-        if self.send.is_gated() && !self.ordered {
+        if duty.deploys() && !self.ordered {
             return Err(invalid("ordered", "an endpoint that gets only the newest update must be ordered"));
         }
-        if self.send.is_gated() && self.on_dead == OnDead::Block {
+        if duty.deploys() && self.on_dead == OnDead::Block {
             return Err(invalid("on_dead", "a newer update must replace one that has failed, so it cannot block"));
         }
         Ok(())
@@ -365,7 +372,7 @@ impl EndpointChange {
         }
 
         // Stored, the default of a deploy hook would count as chosen.
-        if endpoint.send.is_gated() && !endpoint.timeout_fixed {
+        if endpoint.purpose().duty.deploys() && !endpoint.timeout_fixed {
             endpoint.timeout_ms = DEFAULT_TIMEOUT_MS;
         }
         endpoint.timeout_fixed |= self.timeout_ms.is_some();

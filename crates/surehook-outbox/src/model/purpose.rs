@@ -1,8 +1,12 @@
 //! What an endpoint is for, and whose it is.
 //!
-//! The purpose follows from the stored `owner`, `send` and `event_types`. Code that chooses a behavior matches on it
-//! without `_`, so that the compiler lists every place that a new duty affects. `sql/purpose.sql` has the same rule
-//! for queries.
+//! The purpose follows from the stored `owner`, `send` and `event_types`. Code that chooses a behavior asks one of the
+//! questions below, or matches on the duty without `_`. It never compares a mode or a duty, so that the compiler lists
+//! every place that a new one affects. `sql/purpose.sql` answers the same questions in queries.
+//!
+//! An *alert endpoint* has `surehook.alert` as its only event type. With a further type, it is an ordinary endpoint
+//! that also subscribes to alerts. It gets every page, but keeps the timeout, the filters and the alerts about its
+//! backlog that its other events need.
 
 use std::error::Error;
 
@@ -11,8 +15,14 @@ use tokio_postgres::types::{FromSql, Type};
 use super::option_value::Choice as _;
 use super::send_mode::SendMode;
 
-/// The event type of the alerts about an installation.
+/// The event type of alerts. Only endpoints that subscribe to it by name receive them.
 pub const ALERT_EVENT: &str = "surehook.alert";
+
+// The compiler does not read SQL, so this stands in for an exhaustive match there.
+const _: () = assert!(
+    SendMode::ALL.len() == 5,
+    "answer each question of sql/purpose.sql for the new mode, and add a migration for endpoints_send_check"
+);
 
 /// What an endpoint is for, and whose it is.
 ///
@@ -69,8 +79,21 @@ impl Purpose {
 
     fn from_facts(has_owner: bool, send: SendMode, has_only_alerts: bool) -> Self {
         let audience = if has_owner { Audience::Customer } else { Audience::Operator };
-        let duty = if has_only_alerts { Duty::CarriesAlerts } else { Duty::of_mode(send) };
+        let duty = Duty::of_mode(send);
+        if has_only_alerts && duty.sends_every_event() {
+            return Self { audience, duty: Duty::CarriesAlerts };
+        }
         Self { audience, duty }
+    }
+}
+
+impl Audience {
+    /// Whether the receiver is a customer's. Its faults are then not the operator's to fix, and open no alert.
+    pub fn is_customer(self) -> bool {
+        match self {
+            Self::Customer => true,
+            Self::Operator => false,
+        }
     }
 }
 
@@ -83,6 +106,78 @@ impl Duty {
             SendMode::Never => Self::OnlyAlerts,
             SendMode::Latest => Self::Deploys(DeployRule::Latest),
             SendMode::IfPassed => Self::Deploys(DeployRule::IfPassed),
+        }
+    }
+
+    /// Whether it sends each event that it selects, and withholds none.
+    pub fn sends_every_event(self) -> bool {
+        match self {
+            Self::Sends | Self::CarriesAlerts => true,
+            Self::Rescues | Self::OnlyAlerts | Self::Deploys(_) => false,
+        }
+    }
+
+    /// Whether it sends no event unless an operator asks. Only such an endpoint can lack a URL.
+    pub fn sends_nothing(self) -> bool {
+        match self {
+            Self::OnlyAlerts => true,
+            Self::Sends | Self::Rescues | Self::Deploys(_) | Self::CarriesAlerts => false,
+        }
+    }
+
+    /// Whether the receiver gets its webhooks from the forge, so that this endpoint normally sends none.
+    pub fn leaves_to_forge(self) -> bool {
+        match self {
+            Self::Rescues | Self::OnlyAlerts => true,
+            Self::Sends | Self::Deploys(_) | Self::CarriesAlerts => false,
+        }
+    }
+
+    /// Whether it withholds a webhook, and sends it once the build is missing.
+    pub fn rescues(self) -> bool {
+        match self {
+            Self::Rescues => true,
+            Self::Sends | Self::OnlyAlerts | Self::Deploys(_) | Self::CarriesAlerts => false,
+        }
+    }
+
+    /// Whether it is a deploy hook, for which a worker asks its [`Gate`](crate::worker::Gate) before each request.
+    pub fn deploys(self) -> bool {
+        match self {
+            Self::Deploys(_) => true,
+            Self::Sends | Self::Rescues | Self::OnlyAlerts | Self::CarriesAlerts => false,
+        }
+    }
+
+    /// Whether it is a deploy hook that gets a commit only once its build has passed.
+    pub fn awaits_pass(self) -> bool {
+        match self {
+            Self::Deploys(DeployRule::IfPassed) => true,
+            Self::Deploys(DeployRule::Latest) => false,
+            Self::Sends | Self::Rescues | Self::OnlyAlerts | Self::CarriesAlerts => false,
+        }
+    }
+
+    /// Whether it waits for a build that it does not start. It must then expect a status.
+    pub fn watches_builds(self) -> bool {
+        self.leaves_to_forge() || self.awaits_pass()
+    }
+
+    /// Whether it is an alert endpoint.
+    pub fn carries_alerts(self) -> bool {
+        match self {
+            Self::CarriesAlerts => true,
+            Self::Sends | Self::Rescues | Self::OnlyAlerts | Self::Deploys(_) => false,
+        }
+    }
+
+    /// Whether such an event is sent only by a replay or a redelivery.
+    pub(crate) fn withholds(self, event_type: &str) -> bool {
+        match self {
+            Self::Sends | Self::Deploys(_) | Self::CarriesAlerts => false,
+            // Every push, because the CI server of a hosted or watched repository can also poll or have its own hook.
+            Self::Rescues => event_type == "RepositoryPushed" || event_type.starts_with("surehook.relay."),
+            Self::OnlyAlerts => true,
         }
     }
 }

@@ -235,13 +235,14 @@ pub(crate) fn evaluate_for(
 ) -> Verdict {
     let (policy, schedule) = limits_of(endpoint);
     let policy = &policy;
-    let is_for_alerts = || endpoint.event_types.as_deref().is_some_and(|types| types == ["surehook.alert"]);
     match answer {
         AttemptResponse::Status(status, _) if endpoint.accept_statuses.contains(&status.into()) => {
             evaluate_as(AttemptOutcome::Success, policy, schedule, head, answer, jitter)
         }
         // A page must outlast an outage of its receiver. PagerDuty asks clients to retry every 5xx and never a 400.
-        AttemptResponse::Status(500..=599, _) if endpoint.format == PAGERDUTY || is_for_alerts() => {
+        AttemptResponse::Status(500..=599, _)
+            if endpoint.format == PAGERDUTY || endpoint.purpose().duty.carries_alerts() =>
+        {
             evaluate_as(AttemptOutcome::Busy, policy, schedule, head, answer, jitter)
         }
         AttemptResponse::Status(400, _) if endpoint.format == PAGERDUTY => {

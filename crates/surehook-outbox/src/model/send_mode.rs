@@ -1,14 +1,26 @@
-//! The endpoint option `send`, and the deliveries that it withholds.
+//! The endpoint option `send`, as it is entered and stored. Its [`Duty`](super::purpose::Duty) decides what it does.
 
 use serde::{Deserialize, Serialize};
-use strum::{Display, EnumString, IntoStaticStr, VariantNames};
+use strum::{Display, EnumString, IntoStaticStr, VariantArray, VariantNames};
 
 use super::option_value::Choice;
 use super::sql_enum::impl_sql_enum;
 
 /// When an endpoint's webhooks are sent.
 #[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Display, EnumString, IntoStaticStr, VariantNames,
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    Display,
+    EnumString,
+    IntoStaticStr,
+    VariantArray,
+    VariantNames,
 )]
 #[serde(rename_all = "kebab-case")]
 #[strum(serialize_all = "kebab-case")]
@@ -27,28 +39,11 @@ pub enum SendMode {
 }
 impl_sql_enum!(SendMode);
 
-impl Choice for SendMode {
-    const STRICTEST: Self = Self::Never;
+impl SendMode {
+    /// Every mode, in order of definition.
+    pub const ALL: &[Self] = <Self as VariantArray>::VARIANTS;
 }
 
-impl SendMode {
-    /// Whether a worker asks its [`Gate`](crate::worker::Gate) before each request.
-    pub fn is_gated(self) -> bool {
-        matches!(self, Self::Latest | Self::IfPassed)
-    }
-
-    /// Whether the receiver gets its webhooks from the forge, so that this endpoint normally sends none.
-    pub fn leaves_to_forge(self) -> bool {
-        matches!(self, Self::IfMissing | Self::Never)
-    }
-
-    /// Whether such an event is sent only by a replay or a redelivery.
-    pub(crate) fn withholds(self, event_type: &str) -> bool {
-        match self {
-            Self::Always | Self::Latest | Self::IfPassed => false,
-            // Every push, because the CI server of a hosted or watched repository can also poll or have its own hook.
-            Self::IfMissing => event_type == "RepositoryPushed" || event_type.starts_with("surehook.relay."),
-            Self::Never => true,
-        }
-    }
+impl Choice for SendMode {
+    const STRICTEST: Self = Self::Never;
 }

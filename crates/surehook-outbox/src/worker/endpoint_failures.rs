@@ -40,8 +40,9 @@ impl UnstoredResults {
         sent: &Sent,
         details: &Details,
     ) {
+        let is_tracked = target.purpose().audience.is_customer() || target.disable_after_s.is_some();
         // A 410 pauses the endpoint in the transaction that records it.
-        if (target.owner.is_none() && target.disable_after_s.is_none()) || outcome == AttemptOutcome::Gone {
+        if !is_tracked || outcome == AttemptOutcome::Gone {
             return;
         }
 

@@ -21,15 +21,14 @@ pub async fn is_repository_scope(client: &impl Sql, aggregate_id: Option<&str>) 
 pub struct Subscriber {
     pub endpoint_id: Uuid,
     pub selects_pushes: bool,
-    /// Whether its `send` is `never`.
-    pub only_alerts: bool,
+    pub sends_nothing: bool,
 }
 
 /// The subscribers of a repository, by name.
 pub async fn subscribers(client: &impl Sql, repository_id: Uuid) -> Result<Vec<Subscriber>, DatabaseError> {
     statement!(
         LIST_SUBSCRIBERS = "
-        SELECT e.endpoint_id, selects_pushes, e.send = 'never' AS only_alerts
+        SELECT e.endpoint_id, selects_pushes, outbox_sends_nothing(e.send) AS sends_nothing
           FROM repositories AS r, outbox_scoped_endpoints(r.repository_id::text, r.name) AS s,
                LATERAL (SELECT endpoint_id, name, send FROM endpoints WHERE endpoint_id = s.endpoint_id LIMIT 1) AS e,
                outbox_subscribes_to(s.event_types, s.format, $2) AS selects_pushes
@@ -39,7 +38,7 @@ pub async fn subscribers(client: &impl Sql, repository_id: Uuid) -> Result<Vec<S
     );
     let forge_formats = ForgeKind::ALL.map(ForgeKind::as_str);
     let rows = client.fetch_all(&LIST_SUBSCRIBERS, &[&repository_id, &EVENT_TYPE, &forge_formats.as_slice()]).await?;
-    rows.iter().map(|row| Ok(read_row!(row => Subscriber { endpoint_id, selects_pushes, only_alerts }))).collect()
+    rows.iter().map(|row| Ok(read_row!(row => Subscriber { endpoint_id, selects_pushes, sends_nothing }))).collect()
 }
 
 /// Whether there is a repository that is neither deleted nor detached.

@@ -1,7 +1,6 @@
 //! Reports the problems that [`crate::builds`] finds.
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
-use surehook_outbox::model::send_mode::SendMode;
 use surehook_runtime::Database;
 use surehook_store::endpoints::build_policies;
 
@@ -42,7 +41,7 @@ pub(super) async fn check_missing(database: &Database) -> Result<Vec<Finding>, A
         findings.push(Finding::ok("builds", format!("none missing at {endpoints} with a deadline")));
     }
 
-    for policy in policies.iter().filter(|policy| policy.send == SendMode::IfMissing) {
+    for policy in policies.iter().filter(|policy| policy.duty().rescues()) {
         if let Some(problem) =
             rescues::check(&database.session().await?, policy.endpoint_id, &policy.endpoint_name).await?
         {

@@ -102,6 +102,7 @@ fn partitions(weeks_ahead: i32) -> Finding {
 mod tests {
     use jiff::{SignedDuration, Timestamp};
     use surehook_core::model::alerts::delivery::{EndpointFacts, Thresholds, WorkerFacts};
+    use surehook_outbox::model::purpose::{Audience, Duty, Purpose};
 
     use super::*;
     use crate::alerts::doctor::Level;
@@ -118,7 +119,13 @@ mod tests {
             (waiting, 900, 0, "pending", Level::Fail),
             (dead.clone(), 900, 1, "dead letters", Level::Warn),
             (EndpointFacts { current_letters: 0, ..dead.clone() }, 900, 1, "dead letters", Level::Ok),
-            (EndpointFacts { has_owner: true, ..dead }, 900, 1, "dead letters", Level::Ok),
+            (
+                EndpointFacts { purpose: Purpose { audience: Audience::Customer, duty: Duty::Sends }, ..dead },
+                900,
+                1,
+                "dead letters",
+                Level::Ok,
+            ),
         ] {
             let registered = vec![Worker { heartbeat_at: now, ..Worker::default() }; workers];
             let workers = WorkerFacts { now, registered, ..WorkerFacts::default() };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_capture::routing::Routing;
-use surehook_capture::routing::configure::{is_for_alerts, relayed_events};
+use surehook_capture::routing::configure::relayed_events;
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_core::model::endpoints::filter::PushFilter;
 use surehook_core::model::pushes::payload::PushEvent;
@@ -73,7 +73,7 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
 
     let session = database.session().await?;
     let (owned, unowned): (Vec<_>, Vec<_>) =
-        failures::failing(&session).await?.into_iter().partition(|endpoint| endpoint.has_owner);
+        failures::failing(&session).await?.into_iter().partition(|endpoint| endpoint.purpose.audience.is_customer());
     let mut problems = Vec::from_iter(unowned.iter().map(failing));
     members::add(&session, &mut problems, Duration::MAX).await?;
     // These become notices, which need no members.
@@ -99,7 +99,7 @@ impl Survey {
     ) -> Result<(), AppError> {
         let all = batch.read(database, EndpointColumns::Subscription).await?;
         for endpoint in &all {
-            if endpoint.owner.is_some() {
+            if endpoint.purpose().audience.is_customer() {
                 self.owned.insert(endpoint.endpoint_id);
             }
             if let Some(at) = endpoint.disabled_at {
@@ -277,10 +277,13 @@ async fn is_misspelled(database: &Database, endpoint: &Endpoint, filter: &PushFi
 
 /// The option that keeps every push from an endpoint, other than an alert endpoint.
 fn excludes_pushes(endpoint: &Endpoint) -> Option<String> {
+    if endpoint.purpose().duty.carries_alerts() {
+        return None;
+    }
     let types = endpoint.event_types.as_deref().filter(|types| !scopes::takes_pushes(Some(*types)));
     let aggregate = endpoint.aggregate_id.as_ref().filter(|id| id.parse::<Uuid>().is_err());
     let option = types.map(|types| format!("--event-type {}", types.join(" --event-type ")));
-    option.or(aggregate.map(|id| format!("--aggregate {id}"))).filter(|_| !is_for_alerts(endpoint))
+    option.or(aggregate.map(|id| format!("--aggregate {id}")))
 }
 
 fn paused(name: &str, disabled_at: Option<&Timestamp>) -> Finding {
@@ -298,7 +301,7 @@ fn failing(endpoint: &FailingEndpoint) -> Problem {
         None => "fails without an HTTP response".to_owned(),
     };
     let has_lasted = endpoint.failing_s.is_some_and(|failing_s| failing_s >= FAILING_MAX_S);
-    let (kind, details, is_certain) = if endpoint.is_for_alerts {
+    let (kind, details, is_certain) = if endpoint.purpose.duty.carries_alerts() {
         (Kind::AlertEndpointFailing, format!("alert endpoint {name} {state}"), has_lasted || *is_paused || *is_dead)
     } else {
         // An open circuit and dead letters have their own alerts.

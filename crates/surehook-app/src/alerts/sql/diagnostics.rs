@@ -53,7 +53,8 @@ pub async fn with_former_review_refs(client: &impl Sql) -> Result<Vec<(Uuid, Str
     statement!(
         LIST_WITH_FORMER_REVIEW_REFS = "
         SELECT endpoint_id, name FROM endpoints
-         WHERE had_review_refs AND format = 'native' AND send <> 'never' AND state <> 'removed' ORDER BY name"
+         WHERE had_review_refs AND format = 'native' AND NOT outbox_sends_nothing(send) AND state <> 'removed'
+         ORDER BY name"
     );
     client.fetch_pairs(&LIST_WITH_FORMER_REVIEW_REFS, &[]).await
 }

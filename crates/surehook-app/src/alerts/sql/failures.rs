@@ -1,6 +1,7 @@
 //! Groups the failing, waiting and dead deliveries of endpoints by repository and cause, for the alerts about them.
 
 use jiff::Timestamp;
+use surehook_outbox::model::purpose::Purpose;
 use surehook_runtime::{DatabaseError, Fragment, RunStatement as _, Sql, fragment, read_row, statement};
 use uuid::Uuid;
 
@@ -120,10 +121,8 @@ pub struct FailingEndpoint {
     pub endpoint_id: Uuid,
     /// Its name.
     pub name: String,
-    /// It belongs to a customer.
-    pub has_owner: bool,
-    /// It receives only alerts.
-    pub is_for_alerts: bool,
+    /// What it is for, and whose it is.
+    pub purpose: Purpose,
     /// It is paused, which is a failure only for an alert endpoint.
     pub is_paused: bool,
     /// A worker has stopped sending it anything but probes.
@@ -140,7 +139,7 @@ pub struct FailingEndpoint {
 pub async fn failing(client: &impl Sql) -> Result<Vec<FailingEndpoint>, DatabaseError> {
     let read = |row: &tokio_postgres::Row| {
         Ok(read_row!(row => FailingEndpoint {
-            endpoint_id, name, has_owner, is_for_alerts, is_paused, is_circuit_open, failing_s, is_dead, status,
+            endpoint_id, name, purpose, is_paused, is_circuit_open, failing_s, is_dead, status,
         }))
     };
     statement!(LIST_FAILING = include_str!("failures_failing.sql"), WAITED_FOR_RETRIES);

@@ -1,9 +1,9 @@
--- Lists the active endpoints that are failing, and the paused endpoints that receive only alerts.
+-- Lists the active endpoints that are failing, and the paused alert endpoints.
 --
 -- {WAITED_FOR_RETRIES}  How long the head of lane `l` waited for the retries of earlier deliveries; see failures.rs.
 --
 -- Returns a `FailingEndpoint` for each, by name.
-SELECT e.endpoint_id, e.name, e.owner IS NOT NULL AS has_owner, x.is_for_alerts, e.state = 'paused' AS is_paused,
+SELECT e.endpoint_id, e.name, outbox_purpose(e.owner, e.send, e.event_types) AS purpose, e.state = 'paused' AS is_paused,
        EXISTS (SELECT FROM outbox_windows AS o
                 WHERE o.endpoint_id = e.endpoint_id AND o.opened_at IS NOT NULL) AS is_circuit_open,
        extract(epoch FROM clock_timestamp() - lane.failing_since)::float8 AS failing_s,
@@ -12,7 +12,6 @@ SELECT e.endpoint_id, e.name, e.owner IS NOT NULL AS has_owner, x.is_for_alerts,
                   WHERE a.lane_id = lane.lane_id AND a.seq = lane.done_seq + 1
                   ORDER BY a.attempt DESC LIMIT 1), dead.last_status_code) AS status
   FROM endpoints AS e LEFT JOIN endpoint_successes AS s USING (endpoint_id)
- CROSS JOIN LATERAL (SELECT e.event_types IS NOT DISTINCT FROM ARRAY['surehook.alert'] AS is_for_alerts) AS x
   LEFT JOIN LATERAL (
            -- The lane that has been failing longest, among the 100 that are due last, which are blocked or backing off.
            SELECT lane_id, done_seq,
@@ -38,8 +37,8 @@ SELECT e.endpoint_id, e.name, e.owner IS NOT NULL AS has_owner, x.is_for_alerts,
             ORDER BY endpoint_id DESC, failed_at DESC LIMIT 1)
             UNION ALL -- Pages are replayed automatically, which is no sign of a recovery.
            SELECT failed_at, last_status_code FROM outbox_dlq
-            WHERE x.is_for_alerts AND endpoint_id = e.endpoint_id AND state = 'replaying'
+            WHERE outbox_carries_alerts(e.event_types) AND endpoint_id = e.endpoint_id AND state = 'replaying'
             ORDER BY failed_at DESC LIMIT 1) AS dead ON dead.failed_at > coalesce(s.last_success_at, '-infinity')
  WHERE e.state = 'active' AND (lane.failing_since IS NOT NULL OR dead.failed_at IS NOT NULL)
-    OR e.state = 'paused' AND x.is_for_alerts
+    OR e.state = 'paused' AND outbox_carries_alerts(e.event_types)
  ORDER BY e.name

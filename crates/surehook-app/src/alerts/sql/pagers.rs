@@ -1,4 +1,4 @@
-//! Reads the alert endpoints and their dead letters.
+//! Reads the endpoints that receive alerts, also those with other events, and their dead letters.
 
 use std::sync::Once;
 
@@ -78,7 +78,7 @@ pub async fn alert_endpoint_ids(transaction: &Transaction<'_>) -> Result<Vec<Uui
     statement!(
         LIST_ALERT_ENDPOINT_IDS = "
         SELECT endpoint_id FROM endpoints
-         WHERE state <> 'removed' AND 'surehook.alert' = ANY (event_types)
+         WHERE state <> 'removed' AND outbox_receives_alerts(event_types)
            AND aggregate_id IS NULL AND aggregate_group IS NULL"
     );
     transaction.fetch_column(&LIST_ALERT_ENDPOINT_IDS, &[]).await
@@ -89,7 +89,7 @@ pub async fn are_all_alert_endpoints_failing(session: &Session) -> Result<bool, 
     statement!(
         LIST_PAUSE_STATES = "
         SELECT endpoint_id, state = 'paused' FROM endpoints
-         WHERE state <> 'removed' AND 'surehook.alert' = ANY (event_types)"
+         WHERE state <> 'removed' AND outbox_receives_alerts(event_types)"
     );
     let endpoints: Vec<(Uuid, bool)> = session.fetch_pairs(&LIST_PAUSE_STATES, &[]).await?;
     if endpoints.is_empty() {
@@ -103,7 +103,7 @@ pub async fn are_all_alert_endpoints_failing(session: &Session) -> Result<bool, 
 pub async fn has_alert_endpoint(client: &impl Sql) -> Result<bool, DatabaseError> {
     statement!(
         HAS_ALERT_ENDPOINT =
-            "SELECT EXISTS (SELECT FROM endpoints WHERE state <> 'removed' AND 'surehook.alert' = ANY (event_types))"
+            "SELECT EXISTS (SELECT FROM endpoints WHERE state <> 'removed' AND outbox_receives_alerts(event_types))"
     );
     client.fetch_value(&HAS_ALERT_ENDPOINT, &[]).await
 }

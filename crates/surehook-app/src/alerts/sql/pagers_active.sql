@@ -10,6 +10,6 @@ SELECT e.endpoint_id,
        coalesce(octet_length(e.ca_certificates), 0) + coalesce(octet_length(e.ciphertext), 0)
        + octet_length(concat(e.headers, e.event_types, e.routing, e.client_certificate, e.client_key)) AS settings_bytes
   FROM endpoints AS e
- WHERE e.state = 'active' AND 'surehook.alert' = ANY (e.event_types) AND e.aggregate_id IS NULL
+ WHERE e.state = 'active' AND outbox_receives_alerts(e.event_types) AND e.aggregate_id IS NULL
    AND e.aggregate_group IS NULL
  ORDER BY e.created_at LIMIT 100

@@ -13,6 +13,6 @@ SELECT q.delivery_id, e.endpoint_id, v.payload,
  -- LIMIT 1 forces one lookup per event.
  CROSS JOIN LATERAL (SELECT payload FROM outbox_events
                       WHERE event_id = q.event_id AND created_at = q.event_created_at LIMIT 1) AS v
- WHERE e.state = 'active' AND 'surehook.alert' = ANY (e.event_types)
+ WHERE e.state = 'active' AND outbox_receives_alerts(e.event_types)
    AND q.event_type IN ('surehook.alert', 'surehook.alert.follow_up', 'surehook.alert.update')
  ORDER BY q.lane_id, q.event_created_at

@@ -6,7 +6,6 @@ use surehook_core::model::builds::BuildPolicy;
 use surehook_core::model::builds::sample::{DisabledBy, IdleWorkflow, SampleFindings, UnbuiltAncestor, UnbuiltHead};
 use surehook_core::model::forges::{DORMANT_AFTER, ForgeError};
 use surehook_core::model::message::{Message, Part, Setting, Warning};
-use surehook_outbox::model::send_mode::SendMode;
 
 use super::sampler::Gap;
 use super::{BuildCheck, CheckExtent};
@@ -225,10 +224,12 @@ fn explain(gap: &Gap) -> String {
 /// The settings that do not suit the findings.
 pub(super) fn setting_warnings(findings: &SampleFindings, policy: &BuildPolicy) -> Vec<Warning> {
     let glob = policy.context();
-    let effect = match policy.send {
-        _ if policy.expects_only_usual() => "stay unconfirmed, and a lost build will open no alert",
-        SendMode::IfMissing => "count as missing, and may be sent again",
-        _ => "count as missing",
+    let effect = if policy.expects_only_usual() {
+        "stay unconfirmed, and a lost build will open no alert"
+    } else if policy.duty().rescues() {
+        "count as missing, and may be sent again"
+    } else {
+        "count as missing"
     };
     let correction = match &findings.suggested_glob {
         Some(better) => change(policy, Setting::ExpectStatus, better),

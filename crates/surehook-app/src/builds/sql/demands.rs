@@ -143,7 +143,7 @@ async fn rules(database: &Database, batch: &FilterBatch) -> Result<Vec<(Uuid, Bu
         READ_RULES = "
         SELECT endpoint_id, is_in_scope, expect_pull_requests,
                -- The paths of a deploy hook say nothing about the builds that it waits for.
-               CASE WHEN send IN ('latest', 'if-passed') THEN (routing -> 'filter') - 'paths'
+               CASE WHEN outbox_deploys(send) THEN (routing -> 'filter') - 'paths'
                     ELSE routing -> 'filter' END::text AS filter
           FROM unnest($1::uuid[], $2::boolean[]) AS b (endpoint_id, is_in_scope) JOIN endpoints USING (endpoint_id)"
     );

@@ -391,11 +391,10 @@ pub(crate) async fn awaits_read(database: &Database) -> Result<bool, DatabaseErr
     database.session().await?.fetch_value(&AWAITS_READ, &[]).await
 }
 
-/// Those of these endpoints that send `latest` or `if-passed`.
+/// Those of these endpoints that are deploy hooks.
 pub(crate) async fn deploying(database: &Database, endpoint_ids: &[Uuid]) -> Result<Vec<Uuid>, DatabaseError> {
     statement!(
-        LIST_DEPLOYING =
-            "SELECT endpoint_id FROM endpoints WHERE endpoint_id = ANY ($1) AND send IN ('latest', 'if-passed')"
+        LIST_DEPLOYING = "SELECT endpoint_id FROM endpoints WHERE endpoint_id = ANY ($1) AND outbox_deploys(send)"
     );
     database.session().await?.fetch_column(&LIST_DEPLOYING, &[&endpoint_ids]).await
 }

@@ -7,7 +7,7 @@
 SELECT d.revision, d.started_at, d.state, d.detail, d.event_id, d.sequence, d.commit_sha, d.head_sequence, d.commits,
        d.due_at IS NOT NULL AS is_open, d.tag_requested_at, d.tag_commit, e.updated_at AS settings_changed_at,
        d.requested_event_id, d.requested_sequence, d.base_sha, d.sent_event_id, clock_timestamp() AS as_of,
-       e.send = 'if-passed' AS needs_build, r.recaptured_at, r.awaits_recapture,
+       outbox_awaits_pass(e.send) AS needs_build, r.recaptured_at, r.awaits_recapture,
        r.state IN ('deleted', 'detached') AS is_repository_removed,
        d.sent_sha IS NOT NULL OR d.requested_sequence > coalesce(d.sent_sequence, 0) AS has_ref,
        f.seq AS ref_seq, encode(f.value, 'hex') AS ref_value,

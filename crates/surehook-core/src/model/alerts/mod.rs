@@ -18,10 +18,9 @@ use jiff::Timestamp;
 use serde::Serialize;
 use uuid::Uuid;
 
-use self::problem::Kind;
+pub use surehook_outbox::model::purpose::ALERT_EVENT;
 
-/// The event type of alerts. Only endpoints that subscribe to it by name receive them.
-pub const ALERT_EVENT: &str = "surehook.alert";
+use self::problem::Kind;
 
 /// The event type of further messages about a page's builds. Endpoints of the Slack format get them with their alerts.
 pub const FOLLOW_UP_EVENT: &str = "surehook.alert.follow_up";

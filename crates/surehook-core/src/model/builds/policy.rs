@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 use surehook_outbox::model::invalid_setting::{InvalidSetting, invalid};
 use surehook_outbox::model::option_value::{Choice, UnknownOptions, optional_limit, parsed};
+use surehook_outbox::model::purpose::{DeployRule, Duty};
 use surehook_outbox::model::send_mode::SendMode;
 use uuid::Uuid;
 
@@ -153,6 +154,11 @@ impl BuildPolicy {
         policies.iter().find(|policy| policy.endpoint_id == endpoint_id)
     }
 
+    /// The endpoint's duty. An alert endpoint gets no pushes, so it need not be told from one that sends.
+    pub fn duty(&self) -> Duty {
+        Duty::of_mode(self.send)
+    }
+
     /// The glob for the contexts that count.
     pub fn context(&self) -> &str {
         self.expect_status.as_deref().unwrap_or(ANY_CONTEXT)
@@ -193,31 +199,44 @@ impl BuildPolicy {
 
     /// Whether the CI server keeps the forge's webhook, so that a build can start before surehook learns of its update.
     pub fn has_own_webhook(&self) -> bool {
-        !matches!(self.send, SendMode::Always | SendMode::Latest)
+        self.duty().watches_builds()
+    }
+
+    /// Whether the receiver is a deploy hook that builds by itself, so that a withheld webhook starts no build.
+    pub fn builds_only_what_is_sent(&self) -> bool {
+        self.duty().deploys() && !self.has_own_webhook()
     }
 
     /// Whether a marker such as `[skip ci]` can excuse a build, even if the endpoint's filters ignore it.
     pub fn honors_skip_markers(&self) -> bool {
-        self.expects_only_usual() || matches!(self.send, SendMode::IfMissing | SendMode::IfPassed)
+        match self.duty() {
+            Duty::Rescues | Duty::Deploys(DeployRule::IfPassed) => true,
+            Duty::Sends | Duty::OnlyAlerts | Duty::Deploys(DeployRule::Latest) | Duty::CarriesAlerts => {
+                self.expects_only_usual()
+            }
+        }
     }
 
     /// Whether the endpoint may send a webhook that it has not sent yet. That includes `--send always`, because a webhook
     /// can have been withheld before the option was set. An unknown option may have excused the build.
     pub fn may_rescue(&self) -> bool {
-        matches!(self.send, SendMode::Always | SendMode::IfMissing) && self.unknown_options.check().is_ok()
+        match self.duty() {
+            Duty::Sends | Duty::Rescues => self.unknown_options.check().is_ok(),
+            Duty::OnlyAlerts | Duty::Deploys(_) | Duty::CarriesAlerts => false,
+        }
     }
 
     /// Whether a context that first reports after this request is no part of the build. An endpoint with another glob, or
     /// with a deployment of its own, may still wait for a job that the requesting one did not need.
     pub(crate) fn ignores_statuses_after(&self, deployed: &DeployedCommit) -> bool {
-        let has_same_build = self.send != SendMode::IfPassed && self.context() == deployed.context;
+        let has_same_build = !self.duty().awaits_pass() && self.context() == deployed.context;
         self.endpoint_id == deployed.endpoint_id || self.endpoint_id.is_nil() || has_same_build
     }
 
     /// The policy after a change, if that is valid.
     pub fn changed(mut self, mut change: BuildPolicyChange) -> Result<Self, InvalidSetting> {
         // A deploy hook knows nothing of the CI server, so it learns which builds to expect.
-        if change.send == Some(SendMode::IfPassed) && self.expect_status.is_none() {
+        if change.send.map(Duty::of_mode).is_some_and(Duty::awaits_pass) && self.expect_status.is_none() {
             change.expect_status.get_or_insert_with(|| Some(ANY_CONTEXT.into()));
             change.expect_builds.get_or_insert(ExpectedBuilds::Usual);
         }
@@ -246,7 +265,7 @@ impl BuildPolicy {
 
     fn check(&self) -> Result<(), InvalidSetting> {
         self.unknown_options.check()?;
-        if !self.require_status.is_empty() && self.send != SendMode::IfPassed {
+        if !self.require_status.is_empty() && !self.duty().awaits_pass() {
             let problem = "only an endpoint that sends if-passed can require a status; none removes the requirement";
             return Err(invalid("require_status", problem));
         }

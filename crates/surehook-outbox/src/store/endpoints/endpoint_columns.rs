@@ -15,8 +15,8 @@ const TIMEOUT_IS_FIXED: &str = "(e.timeout_fixed OR e.timeout_ms NOT IN (10000, 
 pub(crate) const TIMEOUT_MS: Fragment = fragment!(
     "
     CASE WHEN {TIMEOUT_IS_FIXED} THEN e.timeout_ms
-         WHEN e.event_types = ARRAY['surehook.alert'] THEN 10000
-         WHEN e.send IN ('latest', 'if-passed') THEN 600000
+         WHEN outbox_carries_alerts(e.event_types) THEN 10000
+         WHEN outbox_deploys(e.send) THEN 600000
          ELSE {DEFAULT_TIMEOUT_MS} END",
     TIMEOUT_IS_FIXED,
     DEFAULT_TIMEOUT_MS

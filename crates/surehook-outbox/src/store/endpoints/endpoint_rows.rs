@@ -183,7 +183,7 @@ pub async fn remove(database: &Database, name_or_id: &str) -> Result<(Endpoint, 
         tokio::time::sleep(CANCEL_RETRIES.1).await;
     }
     // A chat service or a customer chooses the path, so even a short one can be the secret.
-    let is_path_secret = endpoint.format == "slack" || endpoint.owner.is_some();
+    let is_path_secret = endpoint.format == "slack" || endpoint.purpose().audience.is_customer();
     let hide = if is_path_secret { mask::origin_only } else { mask::stored_url };
     hide_url_tokens(&session, endpoint.endpoint_id, hide).await?;
     endpoint.url = hide(&endpoint.url);
@@ -261,7 +261,7 @@ async fn save(client: &impl Sql, mut endpoint: Endpoint, change: EndpointChange)
     }
     if endpoint.secret_next.is_none() {
         endpoint.rotation_ends_at = None;
-    } else if starts_rotation && endpoint.owner.is_some() {
+    } else if starts_rotation && endpoint.purpose().audience.is_customer() {
         endpoint.rotation_ends_at = Some(clock::now(client).await? + owner::ROTATION_PERIOD);
     }
 

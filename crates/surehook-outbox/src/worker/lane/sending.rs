@@ -107,7 +107,7 @@ impl LaneRun {
             return Err(NotSent::Postponed(Release::Now));
         }
         point("send.ready");
-        if target.send.is_gated() {
+        if target.purpose().duty.deploys() {
             return Box::pin(self.attempt_through_gate(request, delivery, head)).await;
         }
         self.attempt(request, head).await.ok_or(NotSent::Postponed(Release::Now))

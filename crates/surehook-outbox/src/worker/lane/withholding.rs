@@ -15,20 +15,20 @@ impl LaneRun {
     /// Replays and redeliveries are requested explicitly, so they are never withheld.
     pub(super) fn is_withheld(&self, delivery: &Delivery) -> bool {
         let is_requested = delivery.replay || delivery.has_new_id;
-        !is_requested && self.target.send.withholds(&delivery.event_type)
+        !is_requested && self.target.purpose().duty.withholds(&delivery.event_type)
     }
 
     /// The first deliveries behind the lane's head that will be withheld.
     pub(super) async fn withheld_behind(&self, head: &Delivery) -> Vec<OrdinaryDelivery> {
-        let mode = self.target.send;
-        if !mode.leaves_to_forge() {
+        let duty = self.target.purpose().duty;
+        if !duty.leaves_to_forge() {
             return Vec::new();
         }
 
         let assessment = self.assessment(head);
         let query = async {
             let mut withheld = failing_lanes::ordinary_deliveries(&assessment.session().await?, &self.lane).await?;
-            withheld.retain(|later| mode.withholds(&later.event_type));
+            withheld.retain(|later| duty.withholds(&later.event_type));
             withheld.truncate(PASSING_MAX);
             Ok(withheld)
         };

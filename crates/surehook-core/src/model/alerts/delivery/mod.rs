@@ -17,6 +17,7 @@ mod tests;
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::model::purpose::Purpose;
 use uuid::Uuid;
 
 use super::problem::{Kind, Problem};
@@ -92,9 +93,7 @@ pub struct EndpointFacts {
     pub name: String,
     /// `None` in the facts about one repository.
     pub state: Option<EndpointState>,
-    pub has_owner: bool,
-    /// It receives only alerts.
-    pub is_for_alerts: bool,
+    pub purpose: Purpose,
     /// Why surehook has paused it.
     pub gone_reason: Option<String>,
     pub last_success_at: Option<Timestamp>,
@@ -146,14 +145,18 @@ pub struct EndpointFacts {
     pub has_replays: bool,
 }
 
-/// The problems that need the operator. Endpoints that receive only alerts are ignored, so that an alert never causes
+/// The problems that need the operator. Alert endpoints are ignored, so that an alert never causes
 /// another. So are the faults of endpoints with an owner, which are not the operator's to fix.
 pub fn assess(facts: &DeliveryFacts, thresholds: Thresholds) -> Vec<Problem> {
     let WorkerFacts { now, registered, lost, .. } = &facts.workers;
-    let is_served =
-        |endpoint: &EndpointFacts| endpoint.state != Some(EndpointState::Removed) && !endpoint.is_for_alerts;
-    let (owned, unowned): (Vec<_>, Vec<_>) =
-        facts.endpoints.iter().filter(|endpoint| is_served(endpoint)).partition(|endpoint| endpoint.has_owner);
+    let is_served = |endpoint: &EndpointFacts| {
+        endpoint.state != Some(EndpointState::Removed) && !endpoint.purpose.duty.carries_alerts()
+    };
+    let (owned, unowned): (Vec<_>, Vec<_>) = facts
+        .endpoints
+        .iter()
+        .filter(|endpoint| is_served(endpoint))
+        .partition(|endpoint| endpoint.purpose.audience.is_customer());
     let mut problems =
         Vec::from_iter(unowned.iter().flat_map(|endpoint| endpoint.problems(thresholds.pending_max, *now)));
 
@@ -218,7 +221,7 @@ impl DeliveryFacts {
     }
 
     fn unowned(&self) -> impl Iterator<Item = &EndpointFacts> {
-        self.endpoints.iter().filter(|endpoint| !endpoint.has_owner)
+        self.endpoints.iter().filter(|endpoint| !endpoint.purpose.audience.is_customer())
     }
 }
 

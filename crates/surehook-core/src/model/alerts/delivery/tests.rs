@@ -1,5 +1,7 @@
 //! Each verdict about delivery, on both sides of its threshold.
 
+use surehook_outbox::model::purpose::{Audience, Duty};
+
 use super::*;
 use crate::model::alerts::problem::Kind::{
     CircuitOpen, DeadLetters, EndpointFailing, EndpointGone, OldestPending, WorkerStuck, WorkersAway,
@@ -9,6 +11,8 @@ const NOW: Timestamp = Timestamp::constant(1_800_000_000, 0);
 const THRESHOLDS: Thresholds =
     Thresholds { pending_max: SignedDuration::from_secs(900), worker_lost_max: SignedDuration::from_secs(60) };
 const PAUSED: Option<EndpointState> = Some(EndpointState::Paused);
+const CUSTOMERS: Purpose = Purpose { audience: Audience::Customer, duty: Duty::Sends };
+const PAGER: Purpose = Purpose { audience: Audience::Operator, duty: Duty::CarriesAlerts };
 
 /// A kind, and whether the problem is tentative.
 type Verdict = (Kind, bool);
@@ -72,9 +76,14 @@ fn alerts_and_lists_judge_an_endpoint() {
         ("new circuit", circuit(65), &[], &[]),
         ("lasting circuit", circuit(66), &[open], &[open]),
         ("circuit while paused", EndpointFacts { state: PAUSED, ..circuit(66) }, &[], &[]),
-        ("a customer's", EndpointFacts { has_owner: true, current_letters: 1, ..waiting(901) }, &[], &[letters, late]),
-        ("a pager's", EndpointFacts { is_for_alerts: true, current_letters: 1, ..waiting(901) }, &[], &[letters, late]),
-        ("a customer's fan-out", EndpointFacts { has_owner: true, staged_since: ago(901), ..idle() }, &[late], &[]),
+        (
+            "a customer's",
+            EndpointFacts { purpose: CUSTOMERS, current_letters: 1, ..waiting(901) },
+            &[],
+            &[letters, late],
+        ),
+        ("a pager's", EndpointFacts { purpose: PAGER, current_letters: 1, ..waiting(901) }, &[], &[letters, late]),
+        ("a customer's fan-out", EndpointFacts { purpose: CUSTOMERS, staged_since: ago(901), ..idle() }, &[late], &[]),
     ];
     for (case, endpoint, alerted, listed) in cases {
         assert_eq!(verdicts(&problems(workers(&[worker(0)]), &endpoint)), alerted, "alerts: {case}");
@@ -95,9 +104,9 @@ fn workers_are_judged_by_their_heartbeats_and_the_work_that_is_due() {
         ("no work", workers(&[]), idle(), 0, None),
         ("new work", workers(&[]), due(30), 0, None),
         ("old work", workers(&[]), due(31), 0, Some(WorkersAway)),
-        ("a customer's work", workers(&[]), EndpointFacts { has_owner: true, ..due(31) }, 0, Some(WorkersAway)),
+        ("a customer's work", workers(&[]), EndpointFacts { purpose: CUSTOMERS, ..due(31) }, 0, Some(WorkersAway)),
         ("paused work", workers(&[]), EndpointFacts { state: PAUSED, ..due(31) }, 0, None),
-        ("only pages", workers(&[]), EndpointFacts { is_for_alerts: true, ..due(31) }, 0, None),
+        ("only pages", workers(&[]), EndpointFacts { purpose: PAGER, ..due(31) }, 0, None),
         ("new events", staged(30), idle(), 0, None),
         ("old events", staged(31), idle(), 0, Some(WorkersAway)),
         ("one is alive", workers(&[worker(9), worker(31)]), due(31), 1, None),

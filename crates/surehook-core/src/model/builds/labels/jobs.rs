@@ -5,8 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use surehook_outbox::model::send_mode::SendMode;
-
 use super::owners::heads_of;
 use super::roles::{LabeledFacts, Role};
 use super::workflows::{NAMES_PER_UPDATE_MAX, workflows_of};
@@ -77,7 +75,7 @@ impl LabeledFacts {
         if build.is_some_and(|build| build.is_only_incidental()) {
             record.add_previous_head(&mut due, &update.class, &described);
         }
-        if self.policy.send != SendMode::IfPassed {
+        if !self.policy.duty().awaits_pass() {
             due.followers.clear();
         }
         // The record takes whatever a chosen glob selects for a workflow, even a bot.

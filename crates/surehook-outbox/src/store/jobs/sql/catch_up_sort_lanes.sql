@@ -9,7 +9,7 @@ WITH pending AS MATERIALIZED (
            -- Subscribers and stale alerts take a replay for a possible repeat. An endpoint that withholds webhooks is
            -- exempt from that, because it sends every replay.
            d.replay OR lost.may_have_sent
-               AND (SELECT send = 'always' FROM endpoints WHERE endpoint_id = l.endpoint_id) AS replay,
+               AND (SELECT outbox_sends_every_event(send) FROM endpoints WHERE endpoint_id = l.endpoint_id) AS replay,
            l.last_seq - l.done_seq AS lane_length,
            d.seq - l.done_seq AS old_rank,
            row_number() OVER (PARTITION BY l.lane_id ORDER BY d.event_created_at, e.position_in_call, d.seq) AS new_rank

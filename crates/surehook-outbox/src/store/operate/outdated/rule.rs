@@ -61,7 +61,9 @@ impl Counted {
         match self {
             Self::All => "true",
             Self::Ended => "false",
-            Self::AheadOfLane => "(SELECT send <> 'always' FROM endpoints WHERE endpoint_id = own.endpoint_id)",
+            Self::AheadOfLane => {
+                "(SELECT NOT outbox_sends_every_event(send) FROM endpoints WHERE endpoint_id = own.endpoint_id)"
+            }
         }
     }
 }

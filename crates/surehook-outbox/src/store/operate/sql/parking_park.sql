@@ -13,4 +13,5 @@ UPDATE outbox_lanes AS l
  WHERE l.lane_id = u.lane_id AND (l.ready_at < 'infinity' OR l.ready_at IS NOT NULL AND l.parked_for IS NOT NULL)
    -- A lane with a slash in its key has no pushes. Early releases relayed a forge's events there, which must not be overtaken.
    AND strpos(l.ordering_key, '/') = 0
-   AND e.endpoint_id = l.endpoint_id AND e.on_dead <> 'block' AND e.send = 'always' AND e.state <> 'removed'
+   AND e.endpoint_id = l.endpoint_id AND e.on_dead <> 'block' AND e.state <> 'removed'
+   AND outbox_sends_every_event(e.send)

@@ -7,6 +7,8 @@ use surehook_capture::payload::formats::Format;
 use surehook_capture::payload::relayed::Relayed;
 use surehook_capture::routing::configure;
 use surehook_core::model::forges::ForgeKind;
+use surehook_outbox::model::purpose::Duty;
+use surehook_outbox::model::send_mode::SendMode;
 
 use crate::dashboard::params::Params;
 use crate::dashboard::ui::Field;
@@ -73,7 +75,7 @@ fn checkboxes(forge: ForgeKind, values: &Params) -> Html {
 /// In the order of the format's known types.
 fn initially_checked(forge: ForgeKind, values: &Params) -> Vec<String> {
     if !values.has("format") {
-        if values.text("send") == "never" {
+        if SendMode::from_word(values.text("send")).map(Duty::of_mode).is_some_and(Duty::sends_nothing) {
             return alert_only::event_types(forge);
         }
         return configure::default_event_types(Format::Forge(forge)).unwrap_or_default();

@@ -11,8 +11,9 @@ use surehook_app::AppError;
 use surehook_app::endpoints::{EndpointPatch, EndpointView};
 use surehook_app::views::mask::HIDDEN;
 use surehook_core::model::builds;
+use surehook_outbox::model::send_mode::SendMode;
 
-use super::event_types;
+use super::{event_types, modes};
 use crate::dashboard::params::Params;
 use crate::dashboard::ui::{self, Field};
 
@@ -21,13 +22,6 @@ const CONFLICT: &[(&str, &str)] =
     &[("auto", "Delivered, if it can be a duplicate"), ("success", "Delivered"), ("strike", "Rejected")];
 const NOT_FOUND: &[(&str, &str)] = &[("auto", "Unavailable, if the URL has worked"), ("reject", "Rejected")];
 const PULL_REQUESTS: &[(&str, &str)] = &[("all", "All"), ("no-forks", "Not those from forks"), ("none", "None")];
-const SEND: &[(&str, &str)] = &[
-    ("always", "Always"),
-    ("if-missing", "If a build is missing"),
-    ("never", "Never, only alert"),
-    ("latest", "Only the newest update"),
-    ("if-passed", "Only the newest update, once it has passed"),
-];
 const EXPECTED_BUILDS: &[(&str, &str)] = &[("usual", "The kinds that the CI usually builds"), ("all", "All")];
 const BUILD_PER: &[(&str, &str)] = &[("ref", "A build for each ref"), ("commit", "One build of their commit")];
 const SIGNATURE_PREFIX: &[(&str, &str)] = &[("", "None"), ("sha256=", "sha256=, as Flux expects")];
@@ -146,8 +140,9 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
         retry_max_delay_ms: number("retry_max_delay_ms")?,
         in_flight_max: number("in_flight_max")?,
         rate_max_per_s: number_or_zero("rate_max_per_s")?,
-        // A new endpoint without a URL never sends, although its form starts with `always`.
-        send: filled("send").filter(|send| send != "always" || form.has("url") || form.has("original")),
+        // A new endpoint without a URL never sends, although its form starts with the default mode.
+        send: filled("send")
+            .filter(|send| send != SendMode::default().as_str() || form.has("url") || form.has("original")),
         expect_status: text("expect_status"),
         expect_within_s: number_or_zero("expect_within_s")?,
         expect_result_within_s: if is_cleared("expect_result_within_s") {
@@ -266,13 +261,14 @@ pub(super) fn filters(values: &Params) -> Html {
 
 pub(super) fn builds(values: &Params) -> Html {
     let send = Field::new("send", "Send webhooks")
-        .hint("To send only missing builds or none, the CI server keeps the forge's webhook. The last two are for deploy hooks. A new endpoint without a URL only alerts.");
+        .hint("To send only missing builds or none, the CI server keeps the forge's webhook. A deploy hook gets only the newest update. A new endpoint without a URL only alerts.");
     let required = Field::new("require_status", "Required statuses").hint(
         "For a deploy hook that gets only what has passed: the statuses that must succeed first, one name per line.",
     );
+    let choices: Vec<_> = SendMode::ALL.iter().map(|&mode| (mode.as_str(), modes::label(mode))).collect();
     let fields = html! {
         (expected_status(values.text("expect_status")))
-        (send.select(values.text("send"), SEND))
+        (send.select(values.text("send"), &choices))
         (required.textarea(values.text("require_status")))
         (build_rules(values))
     };

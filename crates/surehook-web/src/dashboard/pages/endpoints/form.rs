@@ -7,8 +7,11 @@ use surehook_app::repositories::{self, ListedOrigin, RepositoryQuery};
 use surehook_app::views::mask::Mask;
 use surehook_app::wording::count;
 use surehook_app::{AppError, ErrorKind, PageRequest, endpoints, forges};
+use surehook_outbox::model::purpose::Duty;
+use surehook_outbox::model::send_mode::SendMode;
 
 use super::fields::{self, application, builds, filters, owner, receiver, repository, request, retries};
+use super::modes;
 use crate::dashboard::pages::{PageResult, Params, Screen, Visit, links};
 use crate::dashboard::ui::{self, Field};
 
@@ -23,20 +26,6 @@ const PUSH_FORMATS: &[(&str, &str)] = &[
 ];
 const ALERT_FORMATS: &[(&str, &str)] =
     &[("", "surehook"), ("slack", "Slack"), ("pagerduty", "PagerDuty"), ("template", "Custom template")];
-/// The values of `send`, each with its title and its consequence.
-const MODES: [(&str, &str, &str); 3] = [
-    (
-        "never",
-        "Only alert",
-        "The CI keeps its own webhook, and surehook alerts if a build is missing. Start here for a forge's repositories.",
-    ),
-    ("if-missing", "Send lost webhooks", "The CI keeps its own webhook, and surehook sends one if no build starts."),
-    (
-        "always",
-        "Send every webhook",
-        "A hosted repository needs this. In a forge, turn off the CI's own webhook, or everything is built twice.",
-    ),
-];
 
 pub(super) async fn add(visit: Visit) -> PageResult {
     let scopes = scopes(&visit).await?;
@@ -94,11 +83,13 @@ async fn is_for_local_repository(visit: &Visit) -> Result<bool, AppError> {
 /// A forge has webhooks of its own, so the mode has no default, and the form appears only after it is chosen.
 fn beside_forge(visit: &Visit, forge: &ForgeView, scopes: &[String]) -> Html {
     let given = visit.params();
-    let chosen = MODES.into_iter().map(|(mode, ..)| mode).find(|mode| *mode == given.text("send"));
+    let chosen = SendMode::from_word(given.text("send")).filter(|mode| modes::beside_forge(*mode).is_some());
+    // The most cautious mode comes first.
+    let offered = SendMode::ALL.iter().rev().filter_map(|&mode| Some((mode, modes::beside_forge(mode)?)));
     let choices = html! {
         nav.sources.modes aria-label="Mode" {
-            @for (mode, title, text) in MODES {
-                @let query = [("repository", given.text("repository")), ("format", given.text("format")), ("send", mode)];
+            @for (mode, (title, text)) in offered {
+                @let query = [("repository", given.text("repository")), ("format", given.text("format")), ("send", mode.as_str())];
                 @let current = (chosen == Some(mode)).then_some("true");
                 a href=(links::with_query("add-endpoint", query)) aria-current=[current] {
                     strong { (title) } " " small { (text) }
@@ -114,18 +105,19 @@ fn beside_forge(visit: &Visit, forge: &ForgeView, scopes: &[String]) -> Html {
     }
 }
 
-fn fields_of_mode(mode: &str, given: &Params, forge: &ForgeView, scopes: &[String]) -> Html {
+fn fields_of_mode(mode: SendMode, given: &Params, forge: &ForgeView, scopes: &[String]) -> Html {
     let blank = Params::default();
-    let sends = mode != "never";
+    let duty = Duty::of_mode(mode);
+    let sends = !duty.sends_nothing();
     // A receiver of every webhook may be a chat or a deployment, which reports no status.
-    let expected_status = if mode == "always" { "" } else { alert_only::EXPECT_STATUS };
+    let expected_status = if duty.watches_builds() { alert_only::EXPECT_STATUS } else { "" };
     let mut advised = Params::default();
-    advised.set("send", mode);
+    advised.set("send", mode.as_str());
     advised.set("expect_builds", alert_only::EXPECT_BUILDS);
     let chosen_format = if sends || given.has("format") { given.text("format") } else { forge.kind.as_str() };
     let format = Field::new("format", "Payload format").hint("The format that the CI expects. It cannot be changed.");
     html! {
-        input type="hidden" name="send" value=(mode);
+        input type="hidden" name="send" value=(mode.as_str());
         (ui::card("Endpoint", html! {
             div.fields {
                 (Field::new("name", "Name").example("ci").required().input(""))
@@ -167,10 +159,10 @@ pub(super) async fn edit(visit: Visit) -> PageResult {
     let recreated = endpoints::recreated_repositories(app, id).await?;
     let resubscribe = Field::new("resubscribe", "Subscribe to the new repository");
     // The new repository can be another customer's.
-    let is_advised = endpoint.record.options.owner.is_none();
+    let is_advised = !endpoint.record.purpose().audience.is_customer();
 
     let scopes = scopes(&visit).await?;
-    let is_for_alerts = endpoint.is_for_alerts();
+    let is_for_alerts = endpoint.record.purpose().duty.carries_alerts();
     let fields = html! {
         (values.original_field())
         @for repository in &recreated {
@@ -178,7 +170,7 @@ pub(super) async fn edit(visit: Visit) -> PageResult {
         }
         @if !recreated.is_empty() { (resubscribe.checkbox(is_advised)) }
         (ui::card("Receiver", html! {
-            div hidden[is_for_alerts] { (repository(&values, &scopes)) }
+            div hidden[is_for_alerts && endpoint.repositories.is_empty()] { (repository(&values, &scopes)) }
             (receiver(&values, "Leave empty to keep the current one.", is_for_alerts))
         }))
         div.stack hidden[is_for_alerts] { (filters(&values)) (builds(&values)) }

@@ -5,6 +5,7 @@ mod check;
 mod event_types;
 mod fields;
 mod form;
+mod modes;
 
 use jiff::Timestamp;
 use maud::{Html, ToHtml as _, html};
@@ -88,10 +89,11 @@ async fn show(visit: Visit) -> PageResult {
     let endpoint = endpoint.masked(Mask::Hide);
     let backlog =
         Backlog { pending: now.pending, oldest_pending_at: now.oldest_pending_at, dead_letters: now.dead_letters };
-    let charts = statistics::section(&visit, Some(&endpoint.record), backlog, endpoint.only_alerts()).await?;
+    let only_alerts = endpoint.record.purpose().duty.sends_nothing();
+    let charts = statistics::section(&visit, Some(&endpoint.record), backlog, only_alerts).await?;
     let delay = delay(&visit, &endpoint).await?;
     let is_removed = endpoint.health == HealthState::Removed;
-    let latest = if endpoint.only_alerts() && !is_removed {
+    let latest = if only_alerts && !is_removed {
         latest_pushes(&visit, &endpoint).await?
     } else {
         latest_deliveries(&visit, &endpoint).await?
@@ -155,7 +157,7 @@ async fn latest_deliveries(visit: &Visit, endpoint: &EndpointView) -> Result<Htm
     let latest = visit.caller().deliveries(query, PageRequest::first(LATEST_SHOWN)).await?.items;
     if latest.is_empty() {
         let advice =
-            if endpoint.record.options.send.is_gated() { "Push a commit." } else { "Send a test, or push a commit." };
+            if endpoint.record.purpose().duty.deploys() { "Push a commit." } else { "Send a test, or push a commit." };
         return Ok(ui::empty("No deliveries yet", html! { p { (advice) } }));
     }
     let filter = if endpoint.health == HealthState::Removed { &id } else { &endpoint.record.name };
@@ -239,7 +241,7 @@ fn row(endpoint: &EndpointView) -> Html {
             td { (record.format) }
             td { (ui::number(endpoint.pending)) }
             td { (ui::number(endpoint.dead_letters)) }
-            td { (last_success(record.last_success_at, endpoint.only_alerts())) }
+            td { (last_success(record.last_success_at, record.purpose().duty.sends_nothing())) }
         }
     }
 }
@@ -258,7 +260,7 @@ fn controls(visit: &Visit, endpoint: &EndpointView) -> Html {
     let verb = if is_paused { "resume" } else { "pause" };
     html! {
         @if endpoint.pending > 0 && !is_paused { (visit.button(&format!("{path}/retry"), "Retry all now")) }
-        @if !endpoint.record.url.is_empty() && !endpoint.record.options.send.is_gated() { (visit.button(&format!("{path}/test"), "Send test")) }
+        @if !endpoint.record.url.is_empty() && !endpoint.record.purpose().duty.deploys() { (visit.button(&format!("{path}/test"), "Send test")) }
         @if endpoint.record.options.expect_status.is_some() {
             (visit.button(&format!("{path}/check-builds"), "Check builds"))
         }
@@ -276,7 +278,7 @@ fn settings(endpoint: &EndpointView) -> Html {
     let about_requests = |value: Html| html! { @if !record.url.is_empty() { (value) } };
     ui::facts([
         ("Owner", chips(record.options.owner.as_slice())),
-        ("Alerts", html! { @if record.options.owner.is_some() { "Off, because it has an owner" } }),
+        ("Alerts", html! { @if record.purpose().audience.is_customer() { "Off, because it has an owner" } }),
         ("Receives", chips(&endpoint.scopes())),
         ("Format", record.format.to_html()),
         ("Event types", chips(record.event_types.as_deref().unwrap_or_default())),
@@ -288,7 +290,7 @@ fn settings(endpoint: &EndpointView) -> Html {
         ("Deletions", html! { @if filter.skip_deletions { "Skipped" } }),
         (
             "Send webhooks",
-            html! { @if record.options.expect_status.is_some() || record.options.send.is_gated() { (record.options.send) } },
+            html! { @if !record.purpose().duty.sends_every_event() || record.options.expect_status.is_some() { (record.options.send) } },
         ),
         ("Expected status", chips(record.options.expect_status.as_slice())),
         ("Required statuses", chips(&record.options.require_status)),

@@ -159,7 +159,7 @@ fn conclude(progress: &CommitProgress, query: &CommitQuery, goal: Option<Goal>) 
             let outcomes = progress.pushes.iter().filter_map(|push| push.outcome.as_ref());
             let reasons =
                 Vec::from_iter(outcomes.flat_map(|outcome| &outcome.deployments).map(|text| format!("At {text}.")));
-            let advice = "No endpoint with --send latest or if-passed has a webhook for it.";
+            let advice = "No deploy hook has a webhook for it.";
             ("was not deployed", if reasons.is_empty() { advice.to_owned() } else { reasons.join(" ") })
         }
         ProgressResult::NotSent if goal == Some(Goal::Build) && has_delivery => {

@@ -11,12 +11,15 @@ use surehook_core::model::builds::{BuildPer, DEFAULT_WITHIN_S, ExpectedBuilds, d
 use surehook_core::model::endpoints::filter::Pattern;
 use surehook_outbox::model::delivery_options::{Conflict, NotFound, OnDead};
 use surehook_outbox::model::option_value::Choice;
+use surehook_outbox::model::purpose::Duty;
 use surehook_outbox::model::send_mode::SendMode;
 
 use crate::cli::arguments::filter::RefFilterArgs;
 use crate::cli::arguments::inline_values;
 use crate::cli::arguments::values::{parse_header, parse_ms, parse_s, parse_selection};
 use crate::cli::output::{CliError, cell, span_words};
+
+const SEND_HELP: &str = "When to send webhooks [default: always, or never without a URL]";
 
 /// Retry limits, request options, filters and templates.
 #[derive(Debug, Args)]
@@ -111,11 +114,7 @@ pub(crate) struct OptionArgs {
     /// usual is the default with --send if-passed. With usual, another update without a build is listed as unconfirmed. It opens no alert, and if-missing does not send it
     #[arg(long, value_name = "WHICH", value_parser = ExpectedBuilds::OFFERED.to_vec(), help_heading = "Builds")]
     expect_builds: Option<String>,
-    /// When to send webhooks; if-missing and never need --expect-status [default: always, or never without a URL]
-    ///
-    /// With if-missing and never, the CI server keeps the forge's own webhook. never only alerts. if-missing sends a ref's newest push or pull request once if its build has not started by the deadline and nobody has moved on, and alerts after a second deadline. A CI server that reports late can then build twice
-    ///
-    /// latest and if-passed are for deploy hooks, and need --branch, --tag or --ref. latest sends only the newest update of each ref, and if-passed only once its commit has passed
+    #[arg(help = SEND_HELP, long_help = long_send_help())]
     #[arg(long, value_name = "WHEN", value_parser = SendMode::OFFERED.to_vec(), help_heading = "Builds")]
     send: Option<String>,
     /// With --send if-passed, a status that must have succeeded on the commit, or none. May be repeated
@@ -260,7 +259,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     let expect_pull_requests = expect_status.as_ref().map(|_| expect_pull_requests.to_string());
     let expect_builds = expect_status.as_ref().map(|_| expect_builds.to_string());
     let expect_build_per = expect_status.as_ref().map(|_| expect_build_per.to_string());
-    let send = (expect_status.is_some() || send.is_gated()).then(|| send.to_string());
+    let send = (expect_status.is_some() || !Duty::of_mode(send).sends_every_event()).then(|| send.to_string());
     let alerts = if owner.is_some() { "off, because it has an owner" } else { "" };
     vec![
         ("owner", cell(&owner.unwrap_or_default(), 255)),
@@ -310,6 +309,27 @@ pub(super) fn changed_rows(options: &OptionsView) -> Vec<(&'static str, String)>
     }
     let defaults = rows(&defaults);
     rows(options).into_iter().filter(|row| !defaults.contains(row)).collect()
+}
+
+fn long_send_help() -> String {
+    let mut paragraphs = vec![SEND_HELP.to_owned()];
+    for mode in SendMode::ALL {
+        let effect = match mode {
+            SendMode::Always => "Sends every webhook at once",
+            SendMode::IfMissing => {
+                "The CI server keeps the forge's own webhook. Sends a ref's newest push or pull request once if its \
+                 build has not started by the deadline and nobody has moved on, and alerts after a second deadline. \
+                 A CI server that reports late can then build twice. Needs --expect-status"
+            }
+            SendMode::Never => "The CI server keeps the forge's own webhook. Only alerts. Needs --expect-status",
+            SendMode::Latest => {
+                "For a deploy hook. Sends only the newest update of each ref. Needs --branch, --tag or --ref"
+            }
+            SendMode::IfPassed => "Like latest, but sends an update only once its commit has passed",
+        };
+        paragraphs.push(format!("{mode}: {effect}"));
+    }
+    paragraphs.join("\n\n")
 }
 
 fn non_empty<T>(items: Vec<T>) -> Option<Vec<T>> {

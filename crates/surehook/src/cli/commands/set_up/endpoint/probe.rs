@@ -39,7 +39,7 @@ pub(super) async fn run(client: Client<'_>, args: TestArgs, mask: Mask, out: Out
     let checked = expecting.is_some().then_some(args.name.as_str());
     let asks_to_send = args.ping || args.latest || args.event.is_some();
     let only_checks =
-        |record: &EndpointRecord| record.url.is_empty() || (record.options.send.is_gated() && !args.force);
+        |record: &EndpointRecord| record.url.is_empty() || (record.purpose().duty.deploys() && !args.force);
     if let Some(record) = expecting.filter(|record| !asks_to_send && only_checks(record)) {
         let reason = if record.url.is_empty() { "has no URL" } else { "deploys" };
         let text = format!("Endpoint {} {reason}, so nothing was sent.", args.name);

@@ -87,7 +87,7 @@ impl SetArgs {
         let stored = &endpoint.record.format;
         let problem = if self.format.as_ref().is_some_and(|format| !format.eq_ignore_ascii_case(stored)) {
             format!("has the format {stored}")
-        } else if self.alerts && !endpoint.is_for_alerts() {
+        } else if self.alerts && !endpoint.record.purpose().duty.carries_alerts() {
             "is not for alerts".to_owned()
         } else {
             return Ok(());

@@ -51,7 +51,7 @@ pub(super) fn list(endpoints: &[EndpointView], is_filtered: bool, mask: Mask, ou
             let record = &endpoint.record;
             let note = if endpoint.event_type_warning.is_some() { " (check event types)" } else { "" };
             let filtered = if endpoint.filter_options.is_empty() { "" } else { " (filtered)" };
-            let no_success = if endpoint.only_alerts() { "-" } else { "never" };
+            let no_success = if record.purpose().duty.sends_nothing() { "-" } else { "never" };
             let mut row = vec![
                 ("NAME", record.name.clone()),
                 ("HEALTH", health::summary(endpoint.health, &endpoint.problems) + note),
@@ -168,7 +168,7 @@ fn describe(detail: &EndpointDetail, mask: Mask) -> String {
     if !endpoint.record.event_types.iter().flatten().any(is_for_pulls) {
         settings.retain(|(label, _)| *label != "expect pull requests");
     }
-    if endpoint.only_alerts() {
+    if endpoint.record.purpose().duty.sends_nothing() {
         settings.retain(|(label, _)| !SENDING_ROWS.contains(label));
     }
     let sections = [status, settings].map(|mut rows| {
@@ -239,7 +239,10 @@ fn health_rows(endpoint: &EndpointView) -> Rows {
         ("health", health::summary(endpoint.health, &endpoint.problems)),
         ("reason", record.state_reason.clone().unwrap_or_default()),
         ("disabled at", record.disabled_at.map(|at| format!("{at:.0}")).unwrap_or_default()),
-        ("last success", when_or(record.last_success_at, now, if endpoint.only_alerts() { "" } else { "never" })),
+        (
+            "last success",
+            when_or(record.last_success_at, now, if record.purpose().duty.sends_nothing() { "" } else { "never" }),
+        ),
         (
             "last error",
             last_error.map(|(error, at)| format!("{} ({})", cell(error, 500), when(at, now))).unwrap_or_default(),
