@@ -86,7 +86,7 @@ def serve(site: Installation, address: str) -> None:
 def add_plain_checks(site: Installation, address: str) -> None:
     """Two endpoints have the defaults of --expect-status, and one has those of the early releases."""
     site.cli(f"repo create {PLAIN}")
-    site.cli(f"endpoint add watching --repo {PLAIN} --expect-status *")
+    site.cli(f"endpoint add watching --repo {PLAIN}* --expect-status *")
     add_endpoint(site, "expecting", f"--repo {PLAIN} --expect-status *")
     early_defaults = "--not-found reject --expect-pull-requests none --expect-build-per commit"
     add_endpoint(site, "retaining", f"--repo {PLAIN} --expect-status ci/* {early_defaults}")

@@ -131,7 +131,7 @@ def resume(_site: Installation, _address: str) -> None:
 
 def operate(site: Installation, address: str) -> None:
     site.outputs.append(("GET /-/pushes", page_status(address, "pushes", site.credentials["session"])))
-    site.cli(f"endpoint add checked --repo {USUAL} --expect-status ci/*")
+    site.cli(f"endpoint add checked --repo {USUAL}* --expect-status ci/*")
     site.cli("endpoint set checked --expect-status ci/test")
     site.cli("endpoint test checked")
     site.cli("forge set selective --include app")

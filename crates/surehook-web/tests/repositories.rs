@@ -21,7 +21,7 @@ async fn a_repository_lists_only_the_endpoints_that_select_its_events() {
         ("pager", json!({ "alerts": true }), false, false),
         ("billing", json!({ "repository": "*", "event_types": ["?*"] }), false, false),
         ("reviews", json!({ "repository": "*", "format": "gitea", "event_types": ["pull_request"] }), true, false),
-        ("watcher", json!({ "repository": "app", "send": "never", "expect_status": "*" }), true, false),
+        ("watcher", json!({ "repository": "{app}", "send": "never", "expect_status": "*" }), true, false),
         ("builder", json!({ "repository": "app" }), true, true),
     ] {
         test.add_endpoint(name, URL, options).await;
@@ -67,6 +67,13 @@ async fn only_a_repository_with_a_forge_is_advised_to_only_alert() {
     for (repository, is_advised) in [("acme/app", true), ("acme/*", true), ("", true), ("hosted", false)] {
         let page = browser.page(&format!("/-/add-endpoint?repository={repository}")).await;
         assert_eq!(page.contains("<strong>Only alert</strong>"), is_advised, "{repository}");
+    }
+
+    // The form can also be opened without a repository, and get its name afterwards.
+    for (repository, is_saved) in [("acme/app", true), ("hosted", false)] {
+        let options = json!({ "repository": repository, "send": "never", "expect_status": "*" });
+        let added = site.test.try_add_endpoint(&repository.replace('/', "-"), URL, options).await;
+        assert_eq!(added.is_ok(), is_saved, "{repository}");
     }
 }
 

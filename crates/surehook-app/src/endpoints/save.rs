@@ -90,6 +90,7 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     let endpoint = endpoint_rows::add(&transaction, &request.name, format.as_str(), change).await?;
     let policy = build_policies::update(&transaction, endpoint.endpoint_id, request.settings.policy_change()?).await?;
     deploying::check(&endpoint)?;
+    sending::require_served(&sending::unserved_repositories(&transaction, &endpoint).await?, &[])?;
     deploying::require_refs(&endpoint, &routing)?;
     deploying::skip_deletions_by_default(&mut routing, &request.settings, &endpoint, None);
     kinds::check(&transaction, kinds::undecided_globs(&endpoint), &BTreeSet::new()).await?;
@@ -162,6 +163,8 @@ async fn apply(
     let mut endpoint = endpoint_rows::update(&transaction, &endpoint_id.to_string(), change).await?;
     let policy = build_policies::update(&transaction, endpoint_id, settings.policy_change()?).await?;
     deploying::check(&endpoint)?;
+    let unserved = sending::unserved_repositories(&transaction, &endpoint).await?;
+    sending::require_served(&unserved, &sending::unserved_repositories(&transaction, &before).await?)?;
     let new_globs = &kinds::undecided_globs(&endpoint) - &kinds::undecided_globs(&before);
     kinds::check(&transaction, new_globs, &BTreeSet::new()).await?;
     self_service::record_changes(app, &transaction, &endpoint, &self_service::changed_parts(settings)).await?;

@@ -10,7 +10,8 @@ use surehook_core::{manual, message};
 use surehook_outbox::model::endpoint::{Endpoint, NATIVE};
 use surehook_outbox::model::send_mode::SendMode;
 use surehook_runtime::Sql;
-use surehook_store::endpoints::scopes::takes_pushes;
+use surehook_store::endpoints::routes;
+use surehook_store::endpoints::scopes::{repository_ids, takes_pushes};
 use surehook_store::forges::relay;
 
 use super::{EndpointPatch, alert_only, receiver_needs_secret};
@@ -20,6 +21,26 @@ use crate::AppError;
 pub(crate) fn lacks_url(name: &str) -> AppError {
     AppError::conflict(format!("Endpoint {name} has no URL, and only alerts."))
         .hint(format!("Start the build in the CI server, or add a URL with: surehook endpoint set {name} --url URL"))
+}
+
+/// The hosted repositories that an endpoint names although it sends nothing. No forge starts their builds either.
+pub(crate) async fn unserved_repositories(client: &impl Sql, endpoint: &Endpoint) -> Result<Vec<String>, AppError> {
+    if !endpoint.purpose().duty.sends_nothing() {
+        return Ok(Vec::new());
+    }
+    let named: Vec<_> = repository_ids(endpoint).collect();
+    Ok(routes::hosted_names(client, &named).await?)
+}
+
+/// Refuses an endpoint that gains one of its [`unserved_repositories`]. It keeps the `stored` ones.
+pub(crate) fn require_served(unserved: &[String], stored: &[String]) -> Result<(), AppError> {
+    let Some(name) = unserved.iter().find(|name| !stored.contains(name)) else { return Ok(()) };
+    let problem = format!(
+        "surehook hosts {name}, so no forge sends its webhooks, and an endpoint that only alerts would start no build."
+    );
+    let always = Part::Value(Setting::Send, SendMode::Always.as_str().into());
+    let glob = format!(". If something else starts its builds, select it with a glob, such as {{{name}}}.");
+    Err(AppError::invalid(problem).about(Setting::Send).hint(message!["Use ", always, " with ", Setting::Url, glob]))
 }
 
 /// Warns about a new endpoint that has no URL yet, and whose format will not suit a forge's CI server.

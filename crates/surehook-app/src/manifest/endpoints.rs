@@ -25,7 +25,7 @@ use super::scopes::{ALLOW_MISSING, DELETED_SUFFIX, is_in};
 use super::values::{HEADER_PREFIX, Values, at_key, members, missing, request, take};
 use super::{Action, Kind, ResourceChange, owned_secrets, renames, warning_text};
 use crate::endpoints::mismatches::{glob_aggregates, missing_branches};
-use crate::endpoints::{self, CreateEndpoint, EndpointPatch, context_glob, kinds};
+use crate::endpoints::{self, CreateEndpoint, EndpointPatch, context_glob, kinds, sending};
 use crate::health::sql::delivery;
 use crate::wording::count;
 use crate::{App, AppError};
@@ -314,6 +314,12 @@ pub(super) async fn check(
     if !stored.is_some_and(deploys_every_ref) {
         endpoints::require_refs(&endpoint, &routing)?;
     }
+    if endpoint.purpose().duty.sends_nothing() {
+        let mut unserved = sending::unserved_repositories(&app.database.session().await?, &endpoint).await?;
+        let planned = plan.steps.iter().filter(|step| step.entry.kind == Kind::Repository);
+        unserved.extend(planned.map(|step| step.entry.name.clone()).filter(|name| repositories.contains(name)));
+        sending::require_served(&unserved, &stored.map(unsent_scopes).unwrap_or_default())?;
+    }
     // A glob of the trial may stand for a repository that does not exist yet.
     let mut new_globs = kinds::undecided_globs(&endpoint);
     new_globs.retain(|glob| repositories.contains(*glob) && !stored.is_some_and(|stored| is_undecided(stored, glob)));
@@ -343,6 +349,15 @@ pub(super) async fn check(
     wanted.extend(stored_secrets);
     plan.warnings.extend(warnings.iter().map(|warning| warning_text(Kind::Endpoint, name, warning)));
     Ok(wanted)
+}
+
+/// The scopes of a stored endpoint, if it sends nothing.
+fn unsent_scopes(stored: &Values) -> Vec<String> {
+    if !duty(stored).sends_nothing() {
+        return Vec::new();
+    }
+    let scopes = stored.get("repositories").and_then(Value::as_array).into_iter().flatten();
+    scopes.filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 /// An update accepts a stored event type with a comma, but the trial is a new endpoint. Returns the trial's real event

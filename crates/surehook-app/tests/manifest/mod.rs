@@ -6,6 +6,7 @@ mod deploy_hooks;
 mod event_types;
 mod input;
 mod lifecycle;
+mod only_alerts;
 mod owners;
 mod portability;
 mod pruning;

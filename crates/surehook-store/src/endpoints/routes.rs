@@ -41,6 +41,18 @@ pub async fn subscribers(client: &impl Sql, repository_id: Uuid) -> Result<Vec<S
     rows.iter().map(|row| Ok(read_row!(row => Subscriber { endpoint_id, selects_pushes, sends_nothing }))).collect()
 }
 
+/// The names of those of these repositories that surehook hosts, so that no other Git server sends their webhooks.
+pub async fn hosted_names(client: &impl Sql, repository_ids: &[Uuid]) -> Result<Vec<String>, DatabaseError> {
+    statement!(
+        LIST_HOSTED_NAMES = "
+        SELECT name FROM repositories AS r
+         WHERE repository_id = ANY ($1) AND origin = 'hosted' AND state NOT IN ('deleted', 'detached')
+           AND NOT EXISTS (SELECT FROM remotes WHERE repository_id = r.repository_id)
+         ORDER BY name"
+    );
+    client.fetch_column(&LIST_HOSTED_NAMES, &[&repository_ids]).await
+}
+
 /// Whether there is a repository that is neither deleted nor detached.
 pub async fn has_repositories(client: &impl Sql) -> Result<bool, DatabaseError> {
     statement!(

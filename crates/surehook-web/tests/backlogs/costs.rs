@@ -183,7 +183,8 @@ async fn saving_an_endpoint_of_a_manifest_does_not_read_the_others() {
              ANALYZE"
         ))
         .await;
-        let table = |number| format!("[endpoints.ci-{round}-{number}]\nrepositories = ['app']\nexpect_status = 'ci'\n");
+        let keys = "url = 'http://127.0.0.1:9/'\nallow_private = true\nrepositories = ['app']\nexpect_status = 'ci'";
+        let table = |number| format!("[endpoints.ci-{round}-{number}]\n{keys}\n");
         let request: ApplyManifest =
             serde_json::from_value(json!({ "manifest": String::from_iter((0..20).map(table)) })).unwrap();
         let apply = async |database| {

@@ -184,7 +184,7 @@ async fn set_takes_the_options_of_add() {
         assert!(output.status.success(), "{output:?}");
         serde_json::from_slice(&output.stdout).unwrap()
     };
-    json(&["endpoint", "add", "ci", "--repo=app", "--format=gitea", "--expect-status=*"]);
+    json(&["endpoint", "add", "ci", "--repo=app*", "--format=gitea", "--expect-status=*"]);
     assert_eq!(json(&["endpoint", "test", "ci"])["build_check"]["repositories"], 1);
     let set = ["endpoint", "set", "ci", "--url=http://127.0.0.1:9/", "--allow-private", "--unordered", "--backfill=1h"];
     for fixed in ["--format=github", "--alerts"] {
