@@ -68,7 +68,8 @@ impl<'a> Browser<'a> {
         response
     }
 
-    async fn respond(&self, method: &str, path: &str, form: &str) -> TestResponse {
+    /// Any response, also a refusal.
+    pub(crate) async fn respond(&self, method: &str, path: &str, form: &str) -> TestResponse {
         let request = Request::builder()
             .method(method)
             .uri(path)
@@ -110,6 +111,6 @@ pub(crate) fn filled_form(page: &str, action: &str, edits: &[(&str, &str)]) -> S
     url::form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish()
 }
 
-fn unescape(html: &str) -> String {
+pub(crate) fn unescape(html: &str) -> String {
     html.replace("&quot;", "\"").replace("&lt;", "<").replace("&gt;", ">").replace("&amp;", "&")
 }

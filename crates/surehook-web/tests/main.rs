@@ -11,6 +11,7 @@ mod forges;
 mod git_http;
 mod health;
 mod lists;
+mod outcomes;
 mod pages;
 mod problems;
 mod pushes;
