@@ -1,5 +1,6 @@
 //! An installation with the one endpoint `hook`. Its clock stands still, and a worker runs only on request.
 
+use jiff::Timestamp;
 use serde_json::{Value, json};
 use surehook_app::deployments::decide_due;
 use surehook_test_app::TestApp;
@@ -273,7 +274,7 @@ impl<'a> Stage<'a> {
                 text = text.replace(&commit[..length], name);
             }
         }
-        replace_durations(&text)
+        replace_times(&text)
     }
 }
 
@@ -291,8 +292,8 @@ fn replace_ids(mut text: &str) -> String {
     replaced
 }
 
-/// Turns "2 s" and "1 min 5 s" into "<time>".
-fn replace_durations(text: &str) -> String {
+/// Turns "2 s", "1 min 5 s" and a timestamp into "<time>".
+fn replace_times(text: &str) -> String {
     let mut words: Vec<String> = Vec::new();
     for word in text.split(' ') {
         let unit = word.trim_end_matches(|character: char| character.is_ascii_punctuation());
@@ -300,6 +301,8 @@ fn replace_durations(text: &str) -> String {
         if follows_number && ["ms", "s", "min", "h"].contains(&unit) {
             words.pop();
             words.pop_if(|last| last == "<time>");
+            words.push(format!("<time>{}", &word[unit.len()..]));
+        } else if unit.parse::<Timestamp>().is_ok() {
             words.push(format!("<time>{}", &word[unit.len()..]));
         } else {
             words.push(word.to_owned());

@@ -1,6 +1,7 @@
 //! Plays the steps that lead to a state.
 
 use serde_json::Value;
+use surehook_test_app::DeadlineCheck;
 use surehook_testkit::receiver::MockResponse;
 use tokio_util::sync::CancellationToken;
 
@@ -43,8 +44,10 @@ pub(super) enum Step {
 
 pub(super) async fn arrange(stage: &mut Stage<'_>, state: State) {
     stage.reset().await;
+    // A second check would count as a restart of the server.
+    let mut check = None;
     for step in state.steps() {
-        Box::pin(play(stage, step)).await;
+        Box::pin(play(stage, &mut check, step)).await;
     }
     stage.name_deliveries().await;
 
@@ -57,7 +60,7 @@ pub(super) async fn arrange(stage: &mut Stage<'_>, state: State) {
     }
 }
 
-async fn play(stage: &mut Stage<'_>, step: Step) {
+async fn play<'a>(stage: &mut Stage<'a>, check: &mut Option<DeadlineCheck<'a>>, step: Step) {
     match step {
         Step::EmitSubject => Box::pin(stage.emit_subject()).await,
         Step::Emit => Box::pin(stage.emit()).await,
@@ -76,7 +79,10 @@ async fn play(stage: &mut Stage<'_>, step: Step) {
         Step::Set(settings) => stage.set(settings).await,
         Step::Report { commit, state, description } => stage.report(commit, state, description).await,
         Step::CheckBuilds { hours_later } => {
-            let mut check = Box::pin(stage.test.start_deadline_check()).await;
+            let check = match check {
+                Some(check) => check,
+                None => check.insert(Box::pin(stage.test.start_deadline_check()).await),
+            };
             Box::pin(check.states_without_waiting(hours_later)).await;
             Box::pin(stage.settle()).await;
         }
