@@ -135,7 +135,7 @@ def api() -> Rows:
         ("API body", size("web/api/extract.rs:BODY_BYTES_MAX"), "413"),
         ("JSON nesting", count("core/model/json.rs:DEPTH_MAX", "levels"), "400"),
         ("List page", count("outbox/store/operate/lists.rs:LIMIT_MAX", "items"), REJECTED),
-        ("Results in a list page", count("app/pushes/progress/mod.rs:OUTCOMES_MAX"), "Further `outcome`s are null"),
+        ("Results in a list page", count("app/pushes/progress.rs:OUTCOMES_MAX"), "Further `outcome`s are null"),
         ("Repositories in the statistics", count("app/deliveries/statistics.rs:REPOSITORIES_MAX"), "Omitted"),
         ("Inbound hook body", size("web/hooks.rs:BODY_LIMIT.bytes_max"), "413"),
     ]

@@ -7,6 +7,7 @@
 //!
 //! - Above the subjects, [`manifest`] has `export` and `apply`, [`restricted_tokens`] what repository tokens and owner
 //!   tokens may do, and [`receiver`] the builds of `surehook receive`.
+//! - [`outcomes`] reads what became of a push or delivery, for every list, page and explanation.
 //! - Below the subjects that use them, [`health`] rates endpoints and repositories, [`diagnosis`] explains a delivery's
 //!   failure, [`jobs`] runs replays, backfills and purges, and [`lookup`] resolves names and ids.
 //!
@@ -31,6 +32,7 @@ pub mod installation;
 pub mod jobs;
 pub mod lookup;
 pub mod manifest;
+pub mod outcomes;
 pub mod pushes;
 pub mod receiver;
 pub mod repositories;

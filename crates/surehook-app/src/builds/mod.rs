@@ -67,7 +67,7 @@ pub(crate) use self::redelivery::{former_name, prepare_redelivery};
 pub(crate) use self::relayed::note_relayed;
 pub(crate) use self::results::{read_history, read_pushes};
 use self::sql::{facts, precedents, records};
-pub(crate) use self::view::{BuildView, Recipients, builds_of, missing_build_notes};
+pub(crate) use self::view::{Recipients, builds_of, missing_build_notes};
 
 /// Reads the facts about these pushes to one ref, and labels them for one endpoint.
 async fn read_labeled(

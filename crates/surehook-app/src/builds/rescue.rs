@@ -4,6 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::rescue::RescueObstacle;
 use surehook_core::model::builds::verdict::{RescueFacts, RescueProof, WebhookState};
 use surehook_core::model::builds::{BuildPolicy, ExpectationState};
+use surehook_core::model::outcome::delivery::LaneState;
 use surehook_outbox::model::end_reason::EndReason;
 use surehook_outbox::store::operate::event_webhooks;
 use surehook_outbox::store::operate::outdated::{rule, tags};
@@ -18,7 +19,7 @@ use super::sql::expected::{self, ExpectedBuild};
 use super::sql::facts;
 use super::sql::rescues::{self, RescueState};
 use crate::deliveries::sql::webhooks::{self, EventWebhook};
-use crate::diagnosis::sql::states::{self, LaneStatus};
+use crate::outcomes::sql::deliveries;
 
 /// A rescue starts only within this time after a poll and a read of the forge's statuses.
 const EVIDENCE_AGE_MAX: SignedDuration = SignedDuration::from_secs(30);
@@ -218,11 +219,11 @@ impl Rescues<'_> {
     /// Renews the evidence before the next attempt. While the CI server refuses a rescue, a person can run the build by
     /// hand or roll back.
     async fn refresh_before_retry(&self, build: &ExpectedBuild, state: &RescueState) -> Result<(), DatabaseError> {
-        let Some(explanation) = states::explain(self.database, build.delivery_id).await? else { return Ok(()) };
-        let age_max = match explanation.lane {
-            LaneStatus::Idle => return Ok(()),
-            LaneStatus::BackingOff { until } if until.duration_since(explanation.as_of) > RETRY_LEAD => return Ok(()),
-            LaneStatus::BackingOff { .. } => RETRY_LEAD,
+        let Some(facts) = deliveries::read(self.database, &[build.delivery_id]).await?.pop() else { return Ok(()) };
+        let age_max = match facts.lane {
+            LaneState::Idle => return Ok(()),
+            LaneState::BackingOff { until } if until.duration_since(facts.as_of) > RETRY_LEAD => return Ok(()),
+            LaneState::BackingOff { .. } => RETRY_LEAD,
             _ => UNSCHEDULED_INTERVAL,
         };
 

@@ -5,11 +5,11 @@ use std::collections::{HashMap, HashSet};
 
 use jiff::Timestamp;
 use surehook_core::model::alerts::message::missing_builds::{self, sentence};
-use surehook_core::model::builds::status::CommitStatus;
 use surehook_core::model::builds::{
     BuildFacts, BuildPolicy, BuildState, BuildTarget, Due, Ending, ExpectationState, Judgment, LabeledFacts, Lack,
     QueuePlace, Rule, Update, UsualBuilds, is_decided_by_own_commit, judge, show, update_to_judge,
 };
+use surehook_core::model::outcome::build::{BuildReport, IgnoredContext};
 use surehook_runtime::admission;
 use surehook_store::endpoints::build_policies;
 use url::Url;
@@ -29,42 +29,6 @@ const LATER_MAX: i64 = 100;
 /// The facts of pushes are read together until they have this many later pushes among them, to bound memory use.
 const GATHERED_MAX: usize = 500;
 
-/// The build of one push at one endpoint.
-#[derive(Clone, Debug)]
-pub(crate) struct BuildView {
-    pub(crate) state: BuildState,
-    /// `None` unless the endpoint expects the build.
-    pub(crate) rule: Option<Rule>,
-    /// The endpoint's glob for contexts. If it has none, every context counts.
-    pub(crate) expected_context: Option<String>,
-    /// The status that decides the state.
-    pub(crate) status: Option<CommitStatus>,
-    /// Whether that status belongs to a later commit of the ref.
-    pub(crate) is_later_commit: bool,
-    /// If its own commit has no result or was cancelled, the status of a later commit that contains it.
-    pub(crate) covered_by: Option<CommitStatus>,
-    /// Why it has not passed, although its statuses are green.
-    pub(crate) lack: Option<Lack>,
-    /// No job of the CI server has reported, and this context has.
-    pub(crate) ignored_context: Option<String>,
-    /// An operator can accept that context as a CI server by dismissing the build.
-    pub(crate) can_accept_context: bool,
-    /// The page of the build that has `status`.
-    pub(crate) link: Option<String>,
-    /// The deadline for the next status.
-    pub(crate) due_at: Option<Timestamp>,
-    /// It has no status, and the CI server is working on earlier builds.
-    pub(crate) is_queued: bool,
-    pub(crate) builds_ahead: usize,
-    /// It has no status, because the commit's build is assumed to be that of this other branch or tag.
-    pub(crate) assumed_for: Option<String>,
-    /// Its pull request was closed without a build, and the commit has passed with this context on a branch.
-    pub(crate) passed_on_branch: Option<String>,
-    /// It started after `if-missing` had sent its webhook.
-    pub(crate) is_rescued: bool,
-    pub(crate) was_missed: bool,
-}
-
 /// An event and an endpoint.
 type BuildKey = (Uuid, Uuid);
 /// By event: the endpoints that have a delivery of it, each with the time at which that succeeded.
@@ -73,7 +37,7 @@ pub(crate) type Recipients = HashMap<Uuid, Vec<(Uuid, Option<Timestamp>)>>;
 /// The builds of pushes and pull requests. An endpoint that neither expects nor has a status has no entry.
 ///
 /// The caller checks that the events are visible.
-pub(crate) async fn builds_of(app: &App, recipients: &Recipients) -> Result<HashMap<BuildKey, BuildView>, AppError> {
+pub(crate) async fn builds_of(app: &App, recipients: &Recipients) -> Result<HashMap<BuildKey, BuildReport>, AppError> {
     let event_ids = Vec::from_iter(recipients.keys().copied());
     let updates = events::updates(&app.database, &event_ids).await?;
     let mut views = HashMap::new();
@@ -166,7 +130,7 @@ impl<'a> StoredBuilds<'a> {
         &self,
         updates: &[Update],
         dues: &mut DueReader<'_>,
-    ) -> Result<Vec<(BuildKey, BuildView)>, AppError> {
+    ) -> Result<Vec<(BuildKey, BuildReport)>, AppError> {
         let pushes = Vec::from_iter(updates.iter().map(|update| &update.target));
         let mut own = EndpointFacts::new(facts::read_own(&self.app.database, &pushes).await?);
 
@@ -222,7 +186,7 @@ impl<'a> StoredBuilds<'a> {
         questions: &[facts::Question<'_>],
         by_endpoint: &mut EndpointFacts,
         dues: &mut DueReader<'_>,
-    ) -> Result<Vec<(BuildKey, BuildView)>, AppError> {
+    ) -> Result<Vec<(BuildKey, BuildReport)>, AppError> {
         let gathered = facts::Gathered::read(&self.app.database, questions).await?;
         let mut ranges = Vec::new();
         for ((update, _), question) in updates.iter().zip(questions) {
@@ -268,7 +232,7 @@ impl<'a> StoredBuilds<'a> {
     /// An update that its endpoint's filters exempt shows any status, but passes only by those that the endpoint expects.
     async fn confirm_exempt(
         &self,
-        view: &mut BuildView,
+        view: &mut BuildReport,
         endpoint_id: Uuid,
         built: Option<Update>,
         facts: &mut EndpointFacts,
@@ -285,7 +249,8 @@ impl<'a> StoredBuilds<'a> {
             Judgment::Unbuilt | Judgment::Running(_) | Judgment::Failed(_) => Lack::Job,
         };
         if lack == Lack::Job {
-            view.ignored_context = view.status.as_ref().map(|status| status.context.clone());
+            let name = view.status.as_ref().map(|status| status.context.clone());
+            view.ignored_context = name.map(|name| IgnoredContext { name, can_be_accepted: false });
         }
         view.state = BuildState::Incomplete;
         view.lack = Some(lack);
@@ -301,7 +266,7 @@ impl<'a> StoredBuilds<'a> {
         all: &LabeledFacts,
         containing: &LabeledFacts,
         due: &Due,
-    ) -> Option<(BuildKey, BuildView)> {
+    ) -> Option<(BuildKey, BuildReport)> {
         let Recipient { endpoint_id, published_at, policy } = *recipient;
         let key = (push.event_id, endpoint_id);
         let stored = self.builds.get(&key).filter(|_| policy.is_some()).map(|build| build.expectation);
@@ -310,7 +275,12 @@ impl<'a> StoredBuilds<'a> {
         let place = self.places.get(&key).copied().unwrap_or_default();
         let is_queued = place.is_queued && shown.state == BuildState::Expected;
         let is_open = matches!(shown.state, BuildState::Expected | BuildState::Running);
-        let view = BuildView {
+        let ignored = |name: &str| IgnoredContext {
+            name: name.to_owned(),
+            can_be_accepted: shown.state == BuildState::Missing
+                && all.unrecognized_contexts(push).iter().any(|context| context == name),
+        };
+        let view = BuildReport {
             state: shown.state,
             rule: if is_queued { Some(Rule::Queued) } else { shown.rule },
             expected_context: policy.map(|policy| policy.context().to_owned()),
@@ -318,12 +288,7 @@ impl<'a> StoredBuilds<'a> {
             is_later_commit: shown.is_later_commit,
             covered_by: shown.covered_by.cloned(),
             lack: shown.lack.clone(),
-            ignored_context: shown.ignored_context.map(String::from),
-            can_accept_context: shown.state == BuildState::Missing
-                && all
-                    .unrecognized_contexts(push)
-                    .iter()
-                    .any(|context| Some(context.as_str()) == shown.ignored_context),
+            ignored_context: shown.ignored_context.map(ignored),
             link: shown.status.and_then(|status| status.link_from(self.home_pages.get(&push.repository_id))),
             due_at: shown.due_at.map(|due_at| place.due_at.unwrap_or(due_at)),
             is_queued,

@@ -2,12 +2,12 @@
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
+use surehook_core::model::outcome::text::failure::message_and_fix;
 use surehook_outbox::store::operate::DeadLetterState;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::dead_letters::DeadLetterQuery;
-use crate::diagnosis::cause::message_and_fix;
 use crate::diagnosis::sql::causes::{self, CauseCount};
 use crate::time::TimeSpec;
 use crate::{App, AppError};

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_core::model::json::Document;
+use surehook_core::model::outcome::failure::CauseKind;
 pub use surehook_outbox::store::operate::DeadLetterState;
 use surehook_outbox::store::operate::bodies::load_letter_body;
 use surehook_outbox::store::operate::{
@@ -14,9 +15,8 @@ use uuid::Uuid;
 
 use super::AttemptView;
 use super::next_steps::{self, Diagnosis, dead_letter};
-use crate::diagnosis::cause::CauseKind;
-use crate::diagnosis::sql::states;
 use crate::lookup::filters;
+use crate::outcomes::sql::deliveries;
 use crate::pushes::labels::{PushSummary, Pushes};
 use crate::time::{self, TimeSpec};
 use crate::{App, AppError, Page, PageRequest};
@@ -163,10 +163,11 @@ pub async fn list(app: &App, query: DeadLetterQuery, page: PageRequest) -> Resul
 
 pub async fn show(app: &App, id: Uuid) -> Result<DeadLetterDetail, AppError> {
     let letter = dead_letter(app, id).await?.ok_or_else(|| not_found(id))?;
-    let facts = states::explain(&app.database, id).await?;
-    let diagnosis = next_steps::of_dead_letter(app, &letter, facts.as_ref()).await?;
+    let facts = deliveries::read(&app.database, &[id]).await?.pop();
+    let attempts = operate::attempts(&app.database, id).await?;
+    let diagnosis = next_steps::of_dead_letter(app, &letter, facts.as_ref(), &attempts).await?;
     let pushes = Pushes::load(app, vec![letter.event_id]).await?;
-    let attempt_list = AttemptView::load(app, id, facts.map(|facts| facts.attempts).unwrap_or_default()).await?;
+    let attempt_list = AttemptView::load(app, id, attempts).await?;
     let body = load_letter_body(&app.database, &letter).await?;
     Ok(DeadLetterDetail {
         letter: DeadLetterView::new(letter, &pushes),

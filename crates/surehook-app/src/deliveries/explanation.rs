@@ -2,9 +2,9 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_core::model::state::StateWord as _;
+use surehook_core::model::outcome::delivery::LaneState;
 use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::store::operate::{self, Blocker, Delivery, DeliveryStatus};
+use surehook_outbox::store::operate::{self, Blocker, Delivery};
 use surehook_runtime::admission;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -12,10 +12,11 @@ use uuid::Uuid;
 use super::next_steps::{self, Diagnosis};
 use super::offers::{self, RedeliveryOffer};
 use super::{AttemptView, DeliveryQuery, DeliveryView, list, view};
+use crate::builds::missing_build_notes;
 use crate::diagnosis::Action;
-use crate::diagnosis::sql::states::{self, LaneStatus};
 use crate::lookup::ids::delivery_not_found;
-use crate::pushes::progress::{self, EndpointProgress, ProgressState};
+use crate::outcomes::{self, DeliveryBuild};
+use crate::pushes::progress::ProgressState;
 use crate::views::paging;
 use crate::{App, AppError, Page, PageRequest};
 
@@ -59,66 +60,6 @@ pub struct DeliveryExplanation {
     pub next: Vec<String>,
 }
 
-/// The build of a webhook that was delivered or withheld.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct DeliveryBuild {
-    pub state: ProgressState,
-    /// The state and its reason, for people.
-    pub summary: String,
-    /// See [`EndpointProgress::is_inconclusive`].
-    #[serde(skip)]
-    pub is_inconclusive: bool,
-}
-
-impl DeliveryBuild {
-    fn new(line: &EndpointProgress) -> Self {
-        let summary = match line.state {
-            ProgressState::Delivered => format!("There is {}.", line.description()),
-            _ => format!("Build {}: {}.", line.word(), line.description().trim_end_matches('.')),
-        };
-        Self { state: line.state, summary, is_inconclusive: line.is_inconclusive() }
-    }
-}
-
-/// The state of a lane. `owner` is a worker's id, and `node` its host.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(tag = "lane", rename_all = "snake_case")]
-pub enum LaneState {
-    Idle,
-    Leased {
-        owner: Uuid,
-        node: Option<String>,
-        until: Timestamp,
-    },
-    LeaseExpired {
-        owner: Uuid,
-        since: Timestamp,
-    },
-    Due {
-        since: Timestamp,
-    },
-    BackingOff {
-        until: Timestamp,
-    },
-    Blocked,
-    /// The database was restored, and its repository has not been captured since.
-    Parked,
-}
-
-impl From<LaneStatus> for LaneState {
-    fn from(lane: LaneStatus) -> Self {
-        match lane {
-            LaneStatus::Idle => Self::Idle,
-            LaneStatus::Leased { owner, node, until } => Self::Leased { owner, node, until },
-            LaneStatus::LeaseExpired { owner, since } => Self::LeaseExpired { owner, since },
-            LaneStatus::Due { since } => Self::Due { since },
-            LaneStatus::BackingOff { until } => Self::BackingOff { until },
-            LaneStatus::Blocked => Self::Blocked,
-            LaneStatus::Parked => Self::Parked,
-        }
-    }
-}
-
 row_view! {
     /// An open PostgreSQL transaction that has locked a lane.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -158,36 +99,35 @@ pub async fn explain_many(
 }
 
 pub async fn explain(app: &App, id: Uuid) -> Result<DeliveryExplanation, AppError> {
-    let facts = states::explain(&app.database, id).await?.ok_or_else(|| delivery_not_found(id))?;
-    let blocker = match facts.delivery.status {
-        DeliveryStatus::Pending => operate::lane_blocker(&app.database, facts.delivery.lane_id).await?,
-        _ => None,
-    };
-    let mut diagnosis = next_steps::of_delivery(app, &facts, blocker.as_ref()).await?;
-    let line = Box::pin(progress::build_of_delivery(app, &facts.delivery)).await?;
-    let build = line.as_ref().map(DeliveryBuild::new);
-    if let Some((line, build)) = line.zip(build.as_ref()) {
+    let reading = Box::pin(outcomes::of_delivery(app, id)).await?.ok_or_else(|| delivery_not_found(id))?;
+    let attempts = operate::attempts(&app.database, id).await?;
+    let mut diagnosis = next_steps::of_delivery(app, &reading, &attempts).await?;
+    let delivery = view(app, &reading).await?;
+    let facts = reading.facts;
+    let build = DeliveryBuild::new(&reading.outcome, facts.as_of);
+    if let Some((report, build)) = reading.outcome.build.report().zip(build.as_ref()) {
         diagnosis.summary += &format!(" {}", build.summary);
-        diagnosis.notes.extend(line.rule.map(|rule| format!("The deciding rule is \"{rule}\".")));
-        diagnosis.notes.extend(line.notes);
+        diagnosis.notes.extend(report.rule.map(|rule| format!("The deciding rule is \"{rule}\".")));
         if build.state == ProgressState::Missing {
+            let mut notes = Box::pin(missing_build_notes(app, delivery.event_id)).await?;
+            diagnosis.notes.extend(notes.remove(&delivery.endpoint_id).unwrap_or_default());
             diagnosis.notes.push(Box::pin(step_for_missing_build(app, &facts.delivery)).await?);
         }
     }
     Ok(DeliveryExplanation {
-        delivery: view(app, facts.delivery).await?,
+        delivery,
         endpoint_state: facts.endpoint_state,
         endpoint_state_reason: facts.endpoint_state_reason,
-        lane: facts.lane.into(),
+        lane: facts.lane,
         ahead: facts.ahead,
         head_delivery_id: facts.head_delivery_id,
         head_attempts: facts.head_attempts,
         head_strikes: facts.head_strikes,
         max_attempts: facts.max_attempts,
         head_last_error: facts.head_last_error,
-        attempts: AttemptView::load(app, id, facts.attempts).await?,
+        attempts: AttemptView::load(app, id, attempts).await?,
         as_of: facts.as_of,
-        blocked_by: blocker.map(Into::into),
+        blocked_by: facts.blocker.map(Into::into),
         explanation: diagnosis.statements().into_iter().map(|(_, text)| text).collect(),
         next: diagnosis.actions.iter().map(Action::command).collect(),
         build,

@@ -29,7 +29,7 @@ use surehook_core::model::state::StateWord as _;
 pub use surehook_outbox::store::operate::DeliveryStatus;
 use surehook_outbox::store::operate::history::deliveries::deliveries_except;
 use surehook_outbox::store::operate::history::{DeliverySelection, EventSelection};
-use surehook_outbox::store::operate::{self, Delivery, HeadOutcome};
+use surehook_outbox::store::operate::{self, HeadOutcome};
 use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -40,6 +40,7 @@ use super::{App, AppError, Page, PageRequest};
 use crate::access;
 use crate::lookup::filters;
 use crate::lookup::ids::delivery_not_found;
+use crate::outcomes::{self, DeliveryReading};
 use crate::pushes::labels::{Pushes, parse_commit};
 pub use explanation::{DeliveryExplanation, explain, explain_many};
 pub use request::request;
@@ -107,14 +108,21 @@ pub async fn list(app: &App, query: DeliveryQuery, page: PageRequest) -> Result<
     let rows = deliveries_except(&app.database, &selection, &hidden, after, page.rows_to_read()).await?;
     let page = page.page(rows, |last| (last.created_at, last.lane_id, last.seq));
     let pushes = Pushes::load(app, page.items.iter().map(|delivery| delivery.event_id).collect()).await?;
-    let withheld = find_withheld(app, &Vec::from_iter(&page.items)).await?;
-    Ok(page.map(|delivery| DeliveryView::new(delivery, &pushes, &withheld)))
+
+    // The row of any other delivery has all that its view shows.
+    let withheld = page.items.iter().filter(|delivery| delivery.is_withheld());
+    let withheld_ids: Vec<Uuid> = withheld.map(|delivery| delivery.delivery_id).collect();
+    let readings = outcomes::of_deliveries(app, &withheld_ids).await?;
+    Ok(page.map(|delivery| {
+        let reading = readings.get(&delivery.delivery_id);
+        DeliveryView::new(delivery, &pushes, reading)
+    }))
 }
 
 pub async fn show(app: &App, id: Uuid) -> Result<DeliveryDetail, AppError> {
-    let delivery = operate::show_delivery(&app.database, id).await?.ok_or_else(|| delivery_not_found(id))?;
+    let reading = outcomes::of_deliveries(app, &[id]).await?.remove(&id).ok_or_else(|| delivery_not_found(id))?;
     let attempt_list = AttemptView::load(app, id, operate::attempts(&app.database, id).await?).await?;
-    Ok(DeliveryDetail { delivery: view(app, delivery).await?, attempt_list })
+    Ok(DeliveryDetail { delivery: view(app, &reading).await?, attempt_list })
 }
 
 /// Makes the first delivery of a lane due now.
@@ -135,15 +143,10 @@ pub async fn skip(app: &App, id: Uuid, force: bool) -> Result<DeliveryChange, Ap
     Ok(DeliveryChange { delivery_id: id, result: "skipped".into() })
 }
 
-async fn find_withheld(app: &App, deliveries: &[&Delivery]) -> Result<views::Withheld, AppError> {
-    let withheld: Vec<&Delivery> = deliveries.iter().copied().filter(|delivery| delivery.is_withheld()).collect();
-    Ok(Box::pin(crate::deployments::progress(&app.database, &withheld)).await?)
-}
-
-async fn view(app: &App, delivery: Delivery) -> Result<DeliveryView, AppError> {
+async fn view(app: &App, reading: &DeliveryReading) -> Result<DeliveryView, AppError> {
+    let delivery = reading.facts.delivery.clone();
     let pushes = Pushes::load(app, vec![delivery.event_id]).await?;
-    let withheld = find_withheld(app, &[&delivery]).await?;
-    Ok(DeliveryView::new(delivery, &pushes, &withheld))
+    Ok(DeliveryView::new(delivery, &pushes, Some(reading)))
 }
 
 fn require_done(id: Uuid, outcome: HeadOutcome, if_in_flight: String) -> Result<(), AppError> {

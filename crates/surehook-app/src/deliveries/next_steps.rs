@@ -2,21 +2,22 @@
 
 use serde::{Deserialize, Serialize};
 use surehook_core::model::alerts::problem::advice::unhandled_event_steps;
+use surehook_core::model::outcome::delivery::{DeliveryFacts, LaneState, Wait};
+use surehook_core::model::outcome::failure::CauseKind;
+use surehook_core::model::outcome::text::failure::SIGNATURE_FIX;
+use surehook_core::model::outcome::{DeliveryOutcome, text};
 use surehook_outbox::model::end_reason::EndReason;
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::model::subject::subject_of;
 use surehook_outbox::store::operate::dead_letters::find_dead_letter;
-use surehook_outbox::store::operate::{
-    self, Blocker, DeadLetter, DeadLetterReason, DeadLetterState, DeliveryStatus, Replayed,
-};
+use surehook_outbox::store::operate::{self, Attempt, DeadLetter, DeadLetterReason, DeadLetterState, Replayed};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use crate::diagnosis::Action;
-use crate::diagnosis::cause::{Cause, CauseKind, SIGNATURE_FIX, may_reject_signature};
-use crate::diagnosis::sql::states::{Explanation, LaneStatus};
+use crate::diagnosis::cause::{Cause, may_reject_signature};
 use crate::diagnosis::waiting::Waiting;
-use crate::health::sql::delivery::workers_alive;
+use crate::outcomes::DeliveryReading;
 use crate::wording::{count, when};
 use crate::{App, AppError, deployments, endpoints};
 
@@ -51,7 +52,7 @@ impl Diagnosis {
         statements
     }
 
-    async fn suggest_fixes(&mut self, app: &App, facts: &Explanation) -> Result<(), AppError> {
+    async fn suggest_fixes(&mut self, app: &App, facts: &DeliveryFacts, made: &[Attempt]) -> Result<(), AppError> {
         if let Some(cause) = self.cause.as_ref().filter(|_| facts.endpoint_state != EndpointState::Removed) {
             self.actions.extend(cause.actions(&facts.delivery.endpoint_name, &facts.delivery.webhook_url));
             // A hook may deploy on any request.
@@ -65,7 +66,7 @@ impl Diagnosis {
             }
         }
         if self.cause.as_ref().is_some_and(|cause| cause.status_code == Some(403)) {
-            let response = facts.attempts.last().and_then(|attempt| attempt.response_body.as_deref());
+            let response = made.last().and_then(|attempt| attempt.response_body.as_deref());
             if response.is_some_and(may_reject_signature) {
                 self.notes.push(format!("The receiver itself may have rejected the signature. {SIGNATURE_FIX}"));
             } else {
@@ -85,43 +86,43 @@ impl Diagnosis {
 
 pub(super) async fn of_delivery(
     app: &App,
-    facts: &Explanation,
-    blocker: Option<&Blocker>,
+    DeliveryReading { facts, outcome }: &DeliveryReading,
+    made: &[Attempt],
 ) -> Result<Diagnosis, AppError> {
     let delivery = &facts.delivery;
     let attempts = count(delivery.attempts, "attempt", "attempts");
     let mut cause = last_failure(app, delivery.delivery_id).await?;
-    let summary = match delivery.status {
-        DeliveryStatus::Pending => return of_pending(app, facts, blocker).await,
-        DeliveryStatus::Failed => match dead_letter(app, delivery.delivery_id).await? {
-            Some(letter) => return of_dead_letter(app, &letter, Some(facts)).await,
+    let summary = match &outcome.delivery {
+        DeliveryOutcome::Absent(absence) => absence.reason().to_owned(),
+        DeliveryOutcome::Pending(wait) => return of_pending(app, facts, wait, made).await,
+        DeliveryOutcome::Dead { .. } => match dead_letter(app, delivery.delivery_id).await? {
+            Some(letter) => return of_dead_letter(app, &letter, Some(facts), made).await,
             None => format!("Became a dead letter after {attempts}. The dead letter has expired."),
         },
-        DeliveryStatus::Published => {
+        DeliveryOutcome::Delivered { at } => {
             // A timeout still matters after a success, because it explains a duplicate.
             cause = cause.filter(|cause| cause.kind == CauseKind::Timeout);
-            format!("Delivered {} after {attempts}.", when(delivery.published_at.unwrap_or(facts.as_of), facts.as_of))
+            format!("Delivered {} after {attempts}.", when(*at, facts.as_of))
         }
-        DeliveryStatus::Skipped if delivery.is_withheld() => {
-            let mut deployments = Box::pin(deployments::progress(&app.database, &[delivery])).await?;
-            match deployments.remove(&delivery.delivery_id) {
-                Some(deployment) => format!("Withheld: {}.", deployment.detail),
-                None => "Withheld, because the CI server gets this event from the forge.".into(),
+        DeliveryOutcome::Ended(EndReason::LeftToForge | EndReason::WithheldByGate) => match &outcome.deployment {
+            Some(deployment) => {
+                format!("Withheld: {}.", text::deployment_detail(deployment, &outcome.delivery, facts.as_of))
             }
-        }
-        DeliveryStatus::Skipped if delivery.end_reason == Some(EndReason::StaleAlert) => {
+            None => "Withheld, because the CI server gets this event from the forge.".into(),
+        },
+        DeliveryOutcome::Ended(EndReason::StaleAlert) => {
             "Skipped, because its alert was resolved before it could be delivered.".into()
         }
-        DeliveryStatus::Skipped if delivery.end_reason == Some(EndReason::ForeignEvent) => {
+        DeliveryOutcome::Ended(EndReason::ForeignEvent) => {
             "Skipped, because it is neither an event of the endpoint's owner nor in its scopes.".into()
         }
-        DeliveryStatus::Skipped => "Skipped by an operator. It will not be sent.".into(),
-        DeliveryStatus::Cancelled => "Cancelled because its endpoint was removed.".into(),
+        DeliveryOutcome::Ended(EndReason::Operator) => "Skipped by an operator. It will not be sent.".into(),
+        DeliveryOutcome::Cancelled => "Cancelled because its endpoint was removed.".into(),
     };
     Ok(Diagnosis { cause, ..Diagnosis::new(summary) })
 }
 
-async fn of_pending(app: &App, facts: &Explanation, blocker: Option<&Blocker>) -> Result<Diagnosis, AppError> {
+async fn of_pending(app: &App, facts: &DeliveryFacts, wait: &Wait, made: &[Attempt]) -> Result<Diagnosis, AppError> {
     let progress = match (facts.ahead, facts.head_attempts) {
         (0, 0) => "not sent yet".into(),
         (0, attempts) => count(attempts, "failed attempt", "failed attempts"),
@@ -129,9 +130,7 @@ async fn of_pending(app: &App, facts: &Explanation, blocker: Option<&Blocker>) -
     };
     let mut diagnosis =
         Diagnosis::new(format!("Pending: queued {}, {progress}.", when(facts.delivery.created_at, facts.as_of)));
-    if facts.head_last_error.is_some() {
-        diagnosis.cause = last_failure(app, facts.head_delivery_id.unwrap_or(facts.delivery.delivery_id)).await?;
-    }
+    diagnosis.cause = wait.failure.clone().map(Cause::new);
     if let Some(head) = facts.head_delivery_id {
         diagnosis.notes.push(format!("Deliveries are sent in order. The one being tried first is {head}."));
         diagnosis.actions.push(Action::Explain { delivery_id: head });
@@ -141,13 +140,13 @@ async fn of_pending(app: &App, facts: &Explanation, blocker: Option<&Blocker>) -
         diagnosis.notes.push(format!("It becomes a dead letter after {limit} rejected attempts ({rejected} so far)."));
     }
 
-    diagnosis.suggest_fixes(app, facts).await?;
+    diagnosis.suggest_fixes(app, facts, made).await?;
     let is_not_found = diagnosis.cause.as_ref().is_some_and(|cause| cause.status_code == Some(404));
     if is_not_found && app.actor.is_admin && facts.endpoint_state != EndpointState::Removed {
         diagnosis.notes.extend(unhandled_event_steps(&facts.delivery.endpoint_name));
     }
 
-    diagnosis.waiting = Waiting::new(facts, blocker, workers_alive(&app.database).await?);
+    diagnosis.waiting = Some(Waiting::new(&wait.obstacle, facts.as_of));
     diagnosis.actions.extend(diagnosis.waiting.iter().flat_map(|waiting| waiting.actions(facts)));
     Ok(diagnosis)
 }
@@ -156,7 +155,8 @@ async fn of_pending(app: &App, facts: &Explanation, blocker: Option<&Blocker>) -
 pub(super) async fn of_dead_letter(
     app: &App,
     letter: &DeadLetter,
-    facts: Option<&Explanation>,
+    facts: Option<&DeliveryFacts>,
+    made: &[Attempt],
 ) -> Result<Diagnosis, AppError> {
     let delivery_id = letter.replaced_by.unwrap_or(letter.delivery_id);
     let replayed =
@@ -173,7 +173,7 @@ pub(super) async fn of_dead_letter(
         Diagnosis::new(format!("Became a dead letter after {attempts} ({}). {state}", reason_label(letter.reason)));
     diagnosis.cause = last_failure(app, letter.delivery_id).await?;
     if let Some(facts) = facts {
-        diagnosis.suggest_fixes(app, facts).await?;
+        diagnosis.suggest_fixes(app, facts, made).await?;
         if facts.delivery.webhook_url != letter.url && !letter.url.ends_with(crate::views::mask::HIDDEN) {
             diagnosis.notes.push(format!("The endpoint's URL has since changed to {}", facts.delivery.webhook_url));
             diagnosis.actions.retain(|action| !matches!(action, Action::SetUrl { .. }));
@@ -199,7 +199,7 @@ pub(super) async fn of_dead_letter(
         }
         Some(_) => diagnosis.notes.push("It cannot be replayed: its body is no longer stored.".into()),
     }
-    if facts.is_some_and(|facts| facts.lane == LaneStatus::Blocked && facts.delivery.is_head) {
+    if facts.is_some_and(|facts| facts.lane == LaneState::Blocked && facts.delivery.is_head) {
         diagnosis.notes.push("It blocks later deliveries until it is replayed or skipped.".into());
         diagnosis.actions.push(Action::Skip { delivery_id });
     } else if letter.state == DeadLetterState::Dead {

@@ -1,7 +1,5 @@
 //! The views of a delivery and its attempts.
 
-use std::collections::HashMap;
-
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::state::StateWord;
@@ -10,17 +8,14 @@ use surehook_outbox::store::operate::{Attempt, Delivery, DeliveryStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use crate::deployments::DeploymentProgress;
+use crate::outcomes::{DeliveryReading, DeploymentProgress};
 use crate::pushes::labels::{PushSummary, Pushes};
 use crate::{App, AppError, OpenEnum};
-
-/// The state of each withheld delivery whose endpoint deploys.
-pub(super) type Withheld = HashMap<Uuid, DeploymentProgress>;
 
 row_view! {
     /// The delivery of one event to one endpoint.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-    pub struct DeliveryView from (delivery: Delivery, pushes: &Pushes, withheld: &Withheld) {
+    pub struct DeliveryView from (delivery: Delivery, pushes: &Pushes, reading: Option<&DeliveryReading>) {
         /// Sent as `X-Webhook-Id`, and the same in every attempt.
         pub delivery_id: Uuid,
         pub event_id: Uuid,
@@ -42,7 +37,7 @@ row_view! {
         /// It is `skipped` because of the endpoint's `send`, which is not a failure.
         pub is_withheld: bool = delivery.end_reason.is_some_and(EndReason::is_withheld),
         /// If it is withheld by an endpoint that sends `latest` or `if-passed`, what it waits for or what has superseded it.
-        pub deployment: Option<DeploymentProgress> = withheld.get(&delivery.delivery_id).cloned(),
+        pub deployment: Option<DeploymentProgress> = reading.and_then(withheld_deployment),
         /// Attempts made, including those of replays.
         pub attempts: i32,
         /// The last failure, or why it was skipped.
@@ -62,6 +57,10 @@ row_view! {
         #[serde(flatten)]
         pub push: PushSummary = pushes.summary(delivery.event_id),
     }
+}
+
+fn withheld_deployment(DeliveryReading { facts, outcome }: &DeliveryReading) -> Option<DeploymentProgress> {
+    if outcome.delivery.is_withheld() { DeploymentProgress::new(outcome, facts.as_of) } else { None }
 }
 
 impl StateWord for DeliveryView {

@@ -11,10 +11,11 @@ use surehook_core::model::builds::Update;
 use surehook_core::model::deployments::DeploymentState::{Cleared, Held, Stuck, Superseded, Unneeded};
 use surehook_core::model::deployments::{DeploymentState, Readiness, keeps_previous_head};
 use surehook_core::model::endpoints::filter::PushFilter;
+use surehook_outbox::store::operate::DeliveryStatus;
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
-use super::sql::{Decision, DeployedRef, Deployment, Push, first_delivered, latest_pushes};
+use super::sql::{Decision, DeployedRef, Deployment, Push, first_with_status, latest_pushes};
 use super::{proof, selection, tags};
 use crate::builds::{self, read_repository};
 
@@ -145,9 +146,9 @@ impl Search<'_> {
         }
 
         // The row knows nothing of the time before the endpoint became a deploy hook.
-        let Some(event_id) = first_delivered(self.database, self.deployed.endpoint_id, &self.pushes).await? else {
-            return Ok(false);
-        };
+        let endpoint_id = self.deployed.endpoint_id;
+        let delivered = first_with_status(self.database, endpoint_id, &self.pushes, DeliveryStatus::Published).await?;
+        let Some(event_id) = delivered else { return Ok(false) };
         Ok(Push::read(self.database, event_id).await?.is_some_and(|push| !push.event.deleted))
     }
 

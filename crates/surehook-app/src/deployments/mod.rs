@@ -13,10 +13,11 @@
 //! - `selection` checks for both that the endpoint still selects a push. `tags` compares a tag with the hook's.
 //! - `proof` holds a candidate that has passed while it lacks what core's `model/proof` requires.
 //! - `resend` handles an operator's redelivery or replay. A forced one is a rollback.
-//! - `view` says what became of an update, and `task` runs the decider.
+//! - `facts` has what the outcome of an update needs, and `task` runs the decider.
 
 mod candidate;
 mod decider;
+mod facts;
 mod gate;
 mod proof;
 mod resend;
@@ -24,11 +25,9 @@ mod selection;
 pub(crate) mod sql;
 mod tags;
 mod task;
-mod view;
 
 pub use self::decider::decide_due;
+pub(crate) use self::facts::read_facts;
 pub use self::gate::DeploymentGate;
 pub(crate) use self::resend::{needs_rollback, resend, rollback_hint};
 pub use self::task::Deployments;
-pub(crate) use self::view::progress;
-pub use self::view::{DeploymentProgress, DeploymentStage};

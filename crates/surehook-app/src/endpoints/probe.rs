@@ -9,6 +9,7 @@ use surehook_core::config::network::ignored_proxy_variable;
 use surehook_core::manual;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::alerts::problem::advice::PROXY_FIX;
+use surehook_core::model::outcome::text::failure::{FORBIDDEN_FIX, SIGNATURE_FIX};
 use surehook_outbox::http::proxy::{ProxyUse, proxy_use};
 use surehook_outbox::http::{Exchange, Sender};
 use surehook_outbox::model::delivery::Delivery;
@@ -28,7 +29,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::{accept_redirect_advice, find, paused_notice, standard_form_advice};
-use crate::diagnosis::cause::{FORBIDDEN_FIX, SIGNATURE_FIX, may_reject_signature};
+use crate::diagnosis::cause::may_reject_signature;
 use crate::views::mask::Mask;
 use crate::{App, AppError};
 

@@ -14,13 +14,14 @@ use uuid::Uuid;
 
 use super::changes::{ChangeView, labels};
 use super::labels::parse_commit;
-use super::progress::{self, OUTCOMES_MAX, PUSHES_MAX, PushOutcome, PushResult};
+use super::progress::{OUTCOMES_MAX, PUSHES_MAX, PushResult};
 use crate::builds::sql::expected::{self, ExpectedBuild};
 use crate::builds::sql::list::{self, BuildSelection, BuildSubset};
 use crate::builds::sql::{keys, pull_request_changes};
 use crate::builds::{offers_remembering, queues};
 use crate::deliveries::sql::webhooks;
 use crate::lookup::filters;
+use crate::outcomes::{PushOutcome, inspect_events};
 use crate::time::{self, TimeSpec};
 use crate::{App, AppError, OpenEnum, Page, PageRequest};
 
@@ -332,10 +333,10 @@ async fn add_outcomes(app: &App, builds: &mut [ExpectedBuildView]) -> Result<(),
     let event_ids = Vec::from_iter(
         builds.iter().take(OUTCOMES_MAX).filter(|build| build.outcome.is_none()).map(|build| build.event_id),
     );
-    progress::inspect_lines(app, &event_ids, |event_id, lines| {
+    inspect_events(app, &event_ids, |event_id, outcomes| {
         for build in builds.iter_mut().take(OUTCOMES_MAX).filter(|build| build.event_id == event_id) {
-            let line = lines.iter().find(|line| line.endpoint_id == build.endpoint_id);
-            build.outcome = line.map(|line| PushOutcome::of(std::slice::from_ref(line)));
+            let own = outcomes.iter().find(|at_endpoint| at_endpoint.endpoint_id == build.endpoint_id);
+            build.outcome = own.map(|own| PushOutcome::new(std::slice::from_ref(own)));
         }
     })
     .await

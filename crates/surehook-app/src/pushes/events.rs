@@ -18,11 +18,12 @@ use uuid::Uuid;
 
 use super::changes::{self, ChangeView, EventLabel};
 use super::labels::{PushSummary, parse_commit};
-use super::progress::{self, OUTCOMES_MAX, PushOutcome};
+use super::progress::OUTCOMES_MAX;
 use super::{event_not_found, sql};
 use crate::builds::sql::expected;
 use crate::deliveries::sql::webhooks;
 use crate::lookup::{filters, links};
+use crate::outcomes::{PushOutcome, inspect_events};
 use crate::time::{self, TimeSpec};
 use crate::{App, AppError, Page, PageRequest};
 
@@ -239,15 +240,15 @@ async fn views(
             change.link_commit(home_page);
         }
         if view.change.is_some() && positions.len() < outcomes_max {
-            view.outcome = Some(PushOutcome::of(&[]));
+            view.outcome = Some(PushOutcome::new(&[]));
             positions.insert(view.event_id, views.len());
         }
         views.push(view);
     }
     let changed = Vec::from_iter(positions.keys().copied());
-    progress::inspect_lines(app, &changed, |event_id, lines| {
+    inspect_events(app, &changed, |event_id, outcomes| {
         if let Some(&position) = positions.get(&event_id) {
-            views[position].outcome = Some(PushOutcome::of(&lines));
+            views[position].outcome = Some(PushOutcome::new(&outcomes));
         }
     })
     .await?;
@@ -274,7 +275,7 @@ async fn outcomes(app: &App, event: &Event) -> Result<Vec<EventOutcome>, AppErro
     let mut absences = explain::absences(&app.database, event, &endpoints).await?;
     let mut outcomes = Vec::with_capacity(endpoints.len());
     for endpoint in endpoints {
-        let reason = absences.remove(&endpoint.endpoint_id).map(explain::Absence::into_reason);
+        let reason = absences.remove(&endpoint.endpoint_id).map(|absence| absence.reason().to_owned());
         let mut withheld = Vec::new();
         if endpoint.deliveries.iter().any(|delivery| delivery.status == "skipped") {
             let webhooks = webhooks::list(&app.database, endpoint.endpoint_id, event.event_id).await?;

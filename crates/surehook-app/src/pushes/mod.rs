@@ -1,7 +1,7 @@
 //! Shows what became of each push and pull request. The crate `surehook-capture` records pushes.
 //!
-//! `progress/` combines deliveries and builds into one line for each endpoint, and `progress/outcome` reduces those
-//! lines to the push's result. The lists all show that result:
+//! `progress` shows a commit's outcome at each endpoint, which [`crate::outcomes`] reads. The lists all show the one
+//! result that those outcomes give a push:
 //!
 //! - `events` lists all events, including those of applications, and `list` only pushes and pull requests.
 //! - `build_list` lists expected builds.

@@ -9,13 +9,13 @@ use std::collections::HashMap;
 
 use jiff::Timestamp;
 use surehook_core::model::message::{Interface, Setting, WarningCode};
+use surehook_core::model::outcome::failure::Failure;
+use surehook_core::model::outcome::text::failure::message_and_fix;
 use surehook_outbox::model::pause::PausedBy;
 use surehook_outbox::model::scope::MULTIPLE;
 use uuid::Uuid;
 
 use crate::deliveries::{AttemptView, DeliveryView};
-use crate::diagnosis::cause::message_and_fix;
-use crate::diagnosis::sql::causes::Failure;
 use crate::endpoints::probe::{TestAttempt, TestReport};
 use crate::endpoints::{
     BacklogView, EndpointDetail, EndpointRecord, EndpointView, FilterView, OptionsView, RemovedEndpoint,

@@ -1,6 +1,7 @@
 //! The state of a lane, as the explanation of a delivery reads it.
 
-use surehook_app::diagnosis::sql::states::{LaneStatus, explain};
+use surehook_app::outcomes::sql::deliveries::read;
+use surehook_core::model::outcome::delivery::LaneState;
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::endpoints;
 use surehook_test_app::TestApp;
@@ -16,28 +17,28 @@ async fn explain_reports_why_a_delivery_waits() {
     .await;
     let rows = test.sql.query("SELECT delivery_id FROM outbox_deliveries ORDER BY seq", &[]).await.unwrap();
     let (first, second): (Uuid, Uuid) = (rows[0].get(0), rows[1].get(0));
-    let explained = async |delivery| explain(&test.database, delivery).await.unwrap().unwrap();
+    let explained = async |delivery| read(&test.database, &[delivery]).await.unwrap().remove(0);
     let set_lane = async |columns: &str| test.execute(&format!("UPDATE outbox_lanes SET {columns}")).await;
 
     let now = explained(first).await;
-    assert!(matches!(now.lane, LaneStatus::Due { .. }));
-    assert_eq!((now.ahead, now.head_delivery_id, now.attempts.len()), (0, None, 0));
+    assert!(matches!(now.lane, LaneState::Due { .. }));
+    assert_eq!((now.ahead, now.head_delivery_id, now.delivery.attempts), (0, None, 0));
     let behind = explained(second).await;
     assert_eq!((behind.ahead, behind.head_delivery_id), (1, Some(first)));
 
     set_lane("ready_at = now() + interval '5 min', attempts = 2, strikes = 2, first_tried_at = now()").await;
     let waiting = explained(first).await;
-    assert!(matches!(waiting.lane, LaneStatus::BackingOff { until } if until > waiting.as_of));
+    assert!(matches!(waiting.lane, LaneState::BackingOff { until } if until > waiting.as_of));
     assert_eq!((waiting.head_attempts, waiting.head_strikes, waiting.max_attempts), (2, 2, 5));
 
     set_lane("owner = gen_random_uuid(), leased_until = now() + interval '5 min'").await;
-    assert!(matches!(explained(first).await.lane, LaneStatus::Leased { .. }));
+    assert!(matches!(explained(first).await.lane, LaneState::Leased { .. }));
     set_lane("leased_until = now() - interval '1 s', ready_at = now()").await;
-    assert!(matches!(explained(first).await.lane, LaneStatus::LeaseExpired { .. }));
+    assert!(matches!(explained(first).await.lane, LaneState::LeaseExpired { .. }));
 
     set_lane("owner = NULL, leased_until = NULL, ready_at = 'infinity'").await;
     let blocked = explained(first).await;
-    assert_eq!((blocked.lane, blocked.delivery.next_attempt_at), (LaneStatus::Blocked, None));
+    assert_eq!((blocked.lane, blocked.delivery.next_attempt_at), (LaneState::Blocked, None));
 
     endpoints::pause(&test.database, "ci", "moving").await.unwrap();
     let paused = explained(second).await;
@@ -47,6 +48,6 @@ async fn explain_reports_why_a_delivery_waits() {
     );
 
     set_lane("done_seq = last_seq, ready_at = NULL, attempts = 0, strikes = 0, first_tried_at = NULL").await;
-    assert_eq!(explained(second).await.lane, LaneStatus::Idle);
-    assert!(explain(&test.database, Uuid::new_v4()).await.unwrap().is_none());
+    assert_eq!(explained(second).await.lane, LaneState::Idle);
+    assert!(read(&test.database, &[Uuid::new_v4()]).await.unwrap().is_empty());
 }

@@ -90,10 +90,16 @@ async fn an_abandoned_request_is_not_followed_within_its_timeout() {
 
     stage.hook.respond_to_all(MockResponse::status(200));
     let b = stage.push(&work, "file").await;
-    let _worker = test.start_worker();
+    let worker = test.start_worker();
     stage.decide_until("EXISTS (SELECT FROM outbox_lanes WHERE last_error LIKE 'an abandoned request%')").await;
     assert_eq!(stage.hook.requests().len(), 1);
 
+    // A worker holds the lane for a moment whenever it asks the gate again.
+    worker.stop().await;
+    let obstacle = "waiting: an abandoned request may still be running, so this one waits for its time-out";
+    assert_eq!(stage.shown(&b).await, obstacle);
+
+    let _worker = test.start_worker();
     test.execute("UPDATE deployments SET busy_until = now()").await;
     assert_eq!(stage.sent().await, [a, b]);
 }
@@ -219,9 +225,29 @@ async fn a_pause_sends_only_the_head_that_has_passed_by_its_end() {
     endpoints::pause(&test.app, "prod", "maintenance").await.unwrap();
     stage.report(&a, "ci/test", "success").await;
     let b = stage.push(&work, "file").await;
+    assert_eq!(stage.shown(&a).await, format!("waiting: held back by {b:.7}, unless that needs no build"));
+    let promise = "waiting: sent when an operator resumes the endpoint, once its checks have passed";
+    assert_eq!(stage.shown(&b).await, promise);
+
     stage.report(&b, "ci/test", "success").await;
     endpoints::resume(&test.app, "prod").await.unwrap();
     assert_eq!(stage.sent().await, [b]);
+}
+
+#[tokio::test]
+async fn a_paused_hook_promises_only_the_commit_that_it_then_sends() {
+    let test = TestApp::new().await;
+    let (mut stage, work) = hosted(&test, "latest", json!({})).await;
+    endpoints::pause(&test.app, "prod", "maintenance").await.unwrap();
+    let a = stage.push(&work, "file").await;
+    let b = stage.push(&work, "file").await;
+    let promised = [stage.shown(&a).await, stage.shown(&b).await];
+
+    let _worker = test.start_worker();
+    endpoints::resume(&test.app, "prod").await.unwrap();
+    let sent = stage.sent().await;
+    assert_eq!(promised, [stage.shown(&a).await, "waiting: sent when an operator resumes the endpoint".into()]);
+    assert_eq!(sent, [b]);
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use surehook_core::model::outcome::delivery::Absence;
 use surehook_outbox::model::routing::{self, Decision};
 use surehook_outbox::store::operate::Event;
 use surehook_outbox::store::operate::bodies::load_payload;
@@ -12,23 +13,6 @@ use uuid::Uuid;
 
 use super::rule::Rule;
 use super::source::{Identities, Source};
-
-/// Why an endpoint has no delivery of an event.
-pub enum Absence {
-    /// Its settings exclude the event.
-    Filtered(String),
-    /// The delivery is yet to be created.
-    Waiting(String),
-    /// Its current settings include the event, but only a backfill would send it.
-    Missed(String),
-}
-
-impl Absence {
-    pub fn into_reason(self) -> String {
-        let (Self::Filtered(reason) | Self::Waiting(reason) | Self::Missed(reason)) = self;
-        reason
-    }
-}
 
 /// Explains each endpoint that has no delivery, by id. The number of queries does not depend on theirs.
 pub async fn absences(

@@ -9,6 +9,7 @@ pub mod forges;
 pub mod installation;
 pub mod json;
 pub mod message;
+pub mod outcome;
 pub mod outline;
 pub mod proof;
 pub mod pushes;

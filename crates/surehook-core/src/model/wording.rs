@@ -1,7 +1,8 @@
-//! Formats counts and durations, and shortens text, for messages.
+//! Formats counts, times and durations, and shortens text, for messages.
 
 use std::fmt::Display;
 
+use jiff::Timestamp;
 use uuid::Uuid;
 
 /// "1 delivery", "2 deliveries".
@@ -19,6 +20,26 @@ pub fn span_words(seconds: u64) -> String {
         3_600..86_400 => format!("{} h", seconds / 3_600),
         _ => format!("{} days", seconds / 86_400),
     }
+}
+
+/// A relative time within a day of `now`, otherwise the date.
+pub fn when(time: Timestamp, now: Timestamp) -> String {
+    let seconds = time.as_second() - now.as_second();
+    if seconds.unsigned_abs() >= 86_400 {
+        return time.strftime("%Y-%m-%d %H:%M UTC").to_string();
+    }
+    let length = span_words(seconds.unsigned_abs());
+    match seconds {
+        0 => "now".into(),
+        1.. => format!("in {length}"),
+        _ => format!("{length} ago"),
+    }
+}
+
+/// "HTTP 404 Not Found".
+pub fn status_line(code: i32) -> String {
+    let reason = u16::try_from(code).ok().and_then(|code| http::StatusCode::from_u16(code).ok()?.canonical_reason());
+    reason.map_or_else(|| format!("HTTP {code}"), |reason| format!("HTTP {code} {reason}"))
 }
 
 /// Splits the details of a problem, which state it first, and add particulars after a semicolon or in further sentences.
@@ -66,4 +87,24 @@ pub fn capitalized(text: &str) -> String {
 /// The prefix of an id that lists show, and that commands accept.
 pub fn short_id(id: Uuid) -> String {
     format!("{:.8}", id.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_relative_within_a_day() {
+        let now = Timestamp::from_second(1_800_000_000).unwrap();
+        for (seconds, words) in [
+            (0, "now"),
+            (-12, "12 s ago"),
+            (75, "in 1 min 15 s"),
+            (-1_900, "31 min ago"),
+            (7_260, "in 2 h 1 min"),
+            (-90_000, "2027-01-14 07:00 UTC"),
+        ] {
+            assert_eq!(when(Timestamp::from_second(1_800_000_000 + seconds).unwrap(), now), words);
+        }
+    }
 }

@@ -3,7 +3,6 @@
 use serde_json::json;
 use surehook_app::pushes::progress::ProgressResult::{Failure, Pending, Success};
 use surehook_app::pushes::progress::{self, CommitQuery};
-use surehook_core::model::state::StateWord as _;
 use surehook_test_app::{TestApp, view};
 use surehook_testkit::receiver::Receiver;
 
@@ -53,7 +52,7 @@ async fn a_build_is_queued_while_its_host_works_on_earlier_ones() {
     assert_status(&test, &third, Pending, "same-host waiting webhook delivered; behind 1 earlier build").await;
     let status = Box::pin(progress::of_commit(&test.app, &third, CommitQuery::default())).await.unwrap();
     let line = &status.pushes[0].endpoints[0];
-    assert_eq!((line.word(), &view(line)["is_queued"]), ("queued", &json!(true)));
+    assert_eq!((line.word.as_str(), &view(line)["is_queued"]), ("queued", &json!(true)));
     let page = Browser::sign_in(&test).await.page("/-/builds").await;
     assert!(page.contains("badge busy\">Waiting") && page.contains("behind 1 earlier build"), "{page}");
 

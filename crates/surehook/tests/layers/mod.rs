@@ -30,6 +30,7 @@ const APP: Layers = &[
     &["alerts", "manifest", "receiver", "restricted_tokens"],
     &["deliveries"],
     &["pushes", "forges"],
+    &["outcomes"],
     &["deployments"],
     &["builds"],
     &["lookup"],

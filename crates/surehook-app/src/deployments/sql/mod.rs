@@ -9,6 +9,7 @@ use surehook_core::model::builds::short_ref_name;
 use surehook_core::model::deployments::{DeploymentState, Readiness};
 use surehook_core::model::pushes::payload::PushEvent;
 use surehook_core::text::text;
+use surehook_outbox::store::operate::DeliveryStatus;
 use surehook_outbox::store::operate::outdated::tags::TAG_VERSION;
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::postgres::session::Params;
@@ -362,21 +363,23 @@ pub(super) async fn repository_selection(
     Ok(read_row!(row => RepositorySelection { is_removed, has_lost_name, is_in_scope }))
 }
 
-/// The first of these events that was delivered to the endpoint, with any value of `send`.
-pub(super) async fn first_delivered(
+/// The first of these events whose delivery to the endpoint has this status, with any value of `send`.
+pub(super) async fn first_with_status(
     database: &Database,
     endpoint_id: Uuid,
     event_ids: &[Uuid],
+    status: DeliveryStatus,
 ) -> Result<Option<Uuid>, DatabaseError> {
     statement!(
-        FIND_FIRST_DELIVERED = "
+        FIND_FIRST_WITH_STATUS = "
         SELECT asked.event_id FROM unnest($2::uuid[]) WITH ORDINALITY AS asked (event_id, nth)
          WHERE EXISTS (SELECT FROM (SELECT endpoint_id, status FROM outbox_status
                                      WHERE event_id = asked.event_id OFFSET 0) AS s
-                        WHERE s.endpoint_id = $1 AND s.status = 'published')
+                        WHERE s.endpoint_id = $1 AND s.status = $3)
          ORDER BY asked.nth LIMIT 1"
     );
-    let row = fetch_planned(Plan::Indexed, database, &FIND_FIRST_DELIVERED, &[&endpoint_id, &event_ids]).await?.pop();
+    let params: Params<'_> = &[&endpoint_id, &event_ids, &status];
+    let row = fetch_planned(Plan::Indexed, database, &FIND_FIRST_WITH_STATUS, params).await?.pop();
     Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
 

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use jiff::Timestamp;
+use surehook_core::model::outcome::failure::Failure;
 use surehook_outbox::model::redirect;
 use surehook_runtime::postgres::reader_plans::fetch_planned;
 use surehook_runtime::{Database, DatabaseError, Plan, read_row, statement};
@@ -51,21 +52,6 @@ pub async fn count_by_cause(database: &Database) -> Result<Vec<CauseCount>, Data
         }))
     };
     fetch_planned(Plan::Indexed, database, &COUNT_BY_CAUSE, &[]).await?.iter().map(group).collect()
-}
-
-/// A failed attempt.
-#[derive(Clone, Debug)]
-pub struct Failure {
-    /// Its class, as in `outbox_dlq.cause`.
-    pub cause: String,
-    /// A more precise code, if one is known.
-    pub code: Option<String>,
-    /// The HTTP status, if there was a response.
-    pub status_code: Option<i32>,
-    /// The error message.
-    pub error: String,
-    /// The masked target of a redirect.
-    pub location: Option<String>,
 }
 
 /// The latest failure of each delivery that has one. If its attempts have expired, that is read from its dead letter.

@@ -1,4 +1,3 @@
-//! Reads why a delivery waits (`states`), and why it has failed (`causes`).
+//! Reads why a delivery has failed.
 
 pub mod causes;
-pub mod states;

@@ -10,10 +10,11 @@ use surehook_app::builds::unbuilt_heads::UnbuiltHeadView;
 use surehook_app::builds::{self, DismissBuilds, ExpectationState, ForgetExcuses};
 use surehook_app::deliveries::offers::{self, RedeliveryOffer};
 use surehook_app::endpoints::ExcusedUpdates;
+use surehook_app::outcomes::PushOutcome;
 use surehook_app::pushes::build_list::{BuildQuery, ExpectedBuildView};
 use surehook_app::pushes::changes::ChangeView;
 use surehook_app::pushes::events::EventView;
-use surehook_app::pushes::progress::{PushOutcome, PushResult};
+use surehook_app::pushes::progress::PushResult;
 use uuid::Uuid;
 
 use super::pushes::{self, PushRow};

@@ -4,12 +4,11 @@ use std::collections::HashMap;
 
 use maud::{Html, ToHtml as _, html};
 use surehook_app::deliveries::DeliveryStatus;
+use surehook_app::outcomes::EndpointProgress;
 use surehook_app::pushes::build_list;
 use surehook_app::pushes::events::{EventQuery, EventView};
-use surehook_app::pushes::progress::EndpointProgress;
 use surehook_app::wording::count;
 use surehook_core::model::pushes::payload::PushEvent;
-use surehook_core::model::state::StateWord as _;
 use uuid::Uuid;
 
 use super::pushes::{self, PushRow, filter_fields, query};
@@ -171,16 +170,16 @@ fn progress_table(lines: &[EndpointProgress], actions: &HashMap<Uuid, Html>) -> 
     html! {
         ul.issues aria-label="Endpoints" {
             @for line in lines {
-                @let tone = if line.is_inconclusive() { Tone::Neutral } else { status::progress_tone(line.shown_state()) };
+                @let tone = line.conclusive_state.map_or(Tone::Neutral, status::progress_tone);
                 @let description = html! {
                     div.row {
                         strong {
                             @if let Some(id) = line.delivery_id { a href=(links::delivery(id)) { (line.endpoint) } }
                             @else { (line.endpoint) }
                         }
-                        (ui::badge(tone, ui::label(line.word())))
+                        (ui::badge(tone, ui::label(&line.word)))
                     }
-                    small { bdi { (ui::with_code(&line.description())) } }
+                    small { bdi { (ui::with_code(&line.description)) } }
                     @for note in &line.notes { small { bdi { (ui::with_code(note)) } } }
                     @if let Some(actions) = actions.get(&line.endpoint_id) { (actions) }
                 };

@@ -2,9 +2,10 @@
 
 use jiff::Timestamp;
 use maud::{Html, Output, ToHtml, html};
+use surehook_app::outcomes::PushOutcome;
 use surehook_app::pushes::changes::ChangeView;
 use surehook_app::pushes::events::{EventQuery, EventView};
-use surehook_app::pushes::progress::{PushOutcome, PushResult};
+use surehook_app::pushes::progress::PushResult;
 use surehook_app::{AppError, OpenEnum};
 use uuid::Uuid;
 

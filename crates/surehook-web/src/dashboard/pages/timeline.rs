@@ -2,10 +2,9 @@
 
 use maud::{Html, html};
 use surehook_app::deliveries::{AttemptView, DeliveryStatus, DeliveryView};
-use surehook_app::pushes::progress::EndpointProgress;
+use surehook_app::outcomes::EndpointProgress;
 use surehook_app::views::mask::Mask;
 use surehook_app::wording::status_line;
-use surehook_core::model::state::StateWord as _;
 
 use super::ui::{self, Icon, Tone};
 use super::{links, status};
@@ -67,8 +66,8 @@ fn attempt(attempt: &AttemptView, is_replay: bool, is_latest: bool) -> Html {
 }
 
 fn next_step(waiting: &EndpointProgress) -> Html {
-    let heading = html! { h3 { (ui::label(waiting.word())) } };
-    entry("next", Tone::Neutral, Icon::Clock, heading, html! { p.muted { (waiting.detail) } })
+    let heading = html! { h3 { (ui::label(&waiting.word)) } };
+    entry("next", Tone::Neutral, Icon::Clock, heading, html! { p.muted { (waiting.description) } })
 }
 
 fn entry(key: &str, tone: Tone, icon: Icon, heading: Html, content: Html) -> Html {

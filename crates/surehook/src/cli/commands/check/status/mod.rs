@@ -7,11 +7,11 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
+use surehook_app::outcomes::EndpointProgress;
 use surehook_app::pushes::progress::{
-    CommitProgress, CommitQuery, EndpointProgress, ProgressResult, ProgressState, PushProgress, STATUS_WAIT,
+    CommitProgress, CommitQuery, ProgressResult, ProgressState, PushProgress, STATUS_WAIT,
 };
 use surehook_app::{App, ErrorKind};
-use surehook_core::model::state::StateWord as _;
 
 use self::locate::Origin;
 use crate::cli::arguments::revisions::resolve_revision;
@@ -199,8 +199,8 @@ async fn wait(
         };
         for (push, line) in progress.pushes.iter().flat_map(|push| push.endpoints.iter().map(move |line| (push, line)))
         {
-            let state = (line.state, line.word(), line.status_code);
-            if shown.insert((push.event_id, line.endpoint_id), state) != Some(state) {
+            let state = (line.state, line.word.clone(), line.status_code);
+            if shown.insert((push.event_id, line.endpoint_id), state.clone()) != Some(state) {
                 eprintln!("{}: {}", ref_cell(&push.push), cells(line).join("  ").trim_end());
             }
         }
@@ -275,8 +275,8 @@ fn push_text(progress: &CommitProgress, push: &PushProgress) -> String {
 }
 
 fn cells(line: &EndpointProgress) -> [String; 3] {
-    let detail = format!("{}  {}", line.description(), line.target_url.as_deref().unwrap_or_default());
-    [cell(&line.endpoint, 100), line.word().to_owned(), cell(&detail, LINE_CHARS_MAX)]
+    let detail = format!("{}  {}", line.description, line.target_url.as_deref().unwrap_or_default());
+    [cell(&line.endpoint, 100), cell(&line.word, 100), cell(&detail, LINE_CHARS_MAX)]
 }
 
 /// Whether the result is pending, although no endpoint has a webhook or a build to wait for.

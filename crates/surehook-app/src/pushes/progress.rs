@@ -2,33 +2,30 @@
 //!
 //! Repository tokens can read this, so it quotes no URL of an endpoint, and errors and responses only for administrators.
 
-mod line;
-mod outcome;
-mod sent;
-
+use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing;
+use surehook_core::model::outcome::Outcome;
+pub use surehook_core::model::outcome::results::{ProgressState, STATUS_WAIT};
+use surehook_core::model::outcome::text::{self, RemedyTarget};
 use surehook_core::model::pushes::result::EndpointResult;
 pub use surehook_core::model::pushes::result::{ProgressResult, PushResult};
+use surehook_outbox::store::operate::Event;
 use surehook_outbox::store::operate::events::find_event;
 use surehook_outbox::store::operate::history::{self, EventSelection};
-use surehook_outbox::store::operate::{Delivery, Event};
 use surehook_store::pushes::audience;
 use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-pub use self::line::{EndpointProgress, ProgressState, STATUS_WAIT};
-pub use self::outcome::PushOutcome;
-pub(crate) use self::sent::inspect_lines;
 use super::labels::{PushSummary, Pushes, parse_commit};
-use crate::builds::sql::{expected, pull_request_changes};
-use crate::builds::{self, ExtraRead, Recipients, builds_of, missing_build_notes};
-use crate::diagnosis::brief;
+use crate::builds::sql::pull_request_changes;
+use crate::builds::{self, ExtraRead, missing_build_notes};
 use crate::lookup::filters;
+use crate::outcomes::{self, EndpointOutcome, EndpointProgress, PushOutcome};
 use crate::{App, AppError, time};
 
 /// The most items of a page that get an outcome, which takes several queries to read.
@@ -87,6 +84,13 @@ pub struct PushProgress {
     pub endpoints: Vec<EndpointProgress>,
 }
 
+/// A push or a pull request's head, and its outcome at each endpoint that it concerns.
+struct PushOutcomes {
+    event: Event,
+    push: PushSummary,
+    endpoints: Vec<EndpointOutcome>,
+}
+
 /// For a repository of a forge connection, it first reads the commit's statuses from the forge.
 pub async fn of_commit(app: &App, commit: &str, query: CommitQuery) -> Result<CommitProgress, AppError> {
     let commit = parse_commit(commit)?;
@@ -97,38 +101,34 @@ pub async fn of_commit(app: &App, commit: &str, query: CommitQuery) -> Result<Co
     let predates_connection = found.is_empty()
         && search::is_initial_head(&app.database, &commit, repository_ids.as_deref(), query.ref_name.as_deref())
             .await?;
-    found.sort_by_key(|(event, _)| std::cmp::Reverse(event.created_at));
+    found.sort_by_key(|(event, _)| Reverse(event.created_at));
 
-    let mut pushes = describe(app, &found).await?;
-    let is_pending = overall_result(&pushes).0 == ProgressResult::Pending;
-    let delivered =
-        Vec::from_iter(pushes.iter().filter(|push| push.endpoints.iter().any(EndpointProgress::is_delivered)));
-    let mut commits = HashSet::new();
-    let mut is_refreshed = false;
-    let mut statuses_may_be_outdated = false;
-    for push in delivered {
-        if commits.len() < REFRESHED_MAX && commits.insert((&push.repository, &push.push.commit)) {
-            match Box::pin(builds::refresh(&app.database, push.event_id, is_pending)).await? {
-                ExtraRead::Stored => is_refreshed = true,
-                ExtraRead::Unneeded => {}
-                // Each further read could wait for the same timeout.
-                ExtraRead::Failed => {
-                    statuses_may_be_outdated = true;
-                    break;
-                }
-            }
-        }
+    let mut read = Vec::new();
+    for (event, push) in found {
+        let endpoints = Box::pin(outcomes_of(app, &event)).await?;
+        read.push(PushOutcomes { event, push, endpoints });
     }
-    if is_refreshed {
-        pushes = describe(app, &found).await?;
+    let statuses_may_be_outdated = !refresh_statuses(app, &mut read).await?;
+
+    let (result, explanation) = overall_result(&read);
+    let outcomes = || read.iter().flat_map(|push| &push.endpoints).map(|at_endpoint| &at_endpoint.outcome);
+    let delivery_result = outcomes().map(Outcome::delivery_wait_result).max().unwrap_or(result);
+    let deployments = outcomes().filter_map(|outcome| outcome.deployment.as_ref());
+    let deploy_result = deployments.map(|deployment| deployment.stage().result()).max();
+    let deploy_result = deploy_result.unwrap_or(if read.is_empty() { result } else { ProgressResult::NotSent });
+
+    let mut pushes = Vec::new();
+    for PushOutcomes { event, push, endpoints } in read {
+        pushes.push(PushProgress {
+            event_id: event.event_id,
+            repository: event.aggregate_name,
+            pushed_at: event.created_at,
+            push,
+            outcome: Some(PushOutcome::new(&endpoints)),
+            endpoints: lines(app, event.event_id, &endpoints).await?,
+        });
     }
     let as_of = time::now(app).await?;
-    let (result, explanation) = overall_result(&pushes);
-    let deliveries = pushes.iter().flat_map(|push| &push.endpoints).map(EndpointProgress::delivery_result);
-    let delivery_result = deliveries.max().unwrap_or(result);
-    let deployments = pushes.iter().flat_map(|push| &push.endpoints).filter_map(|line| line.deployment.as_ref());
-    let deploy_result = deployments.map(|deployment| deployment.state.result()).max();
-    let deploy_result = deploy_result.unwrap_or(if pushes.is_empty() { result } else { ProgressResult::NotSent });
     Ok(CommitProgress {
         commit,
         result,
@@ -154,8 +154,7 @@ async fn pushes_of(
     let summaries = Pushes::load(app, keys.iter().map(|(_, event_id)| *event_id).collect()).await?;
     let mut events = history::events(&app.database, &keys).await?;
     // Pushes that were captured together have the same time.
-    events
-        .sort_by_cached_key(|event| std::cmp::Reverse((event.created_at, summaries.summary(event.event_id).sequence)));
+    events.sort_by_cached_key(|event| Reverse((event.created_at, summaries.summary(event.event_id).sequence)));
     let mut found = Vec::new();
     let mut refs = HashSet::new();
     for event in events {
@@ -188,31 +187,53 @@ async fn pull_requests_of(
     Ok(found)
 }
 
-async fn describe(app: &App, found: &[(Event, PushSummary)]) -> Result<Vec<PushProgress>, AppError> {
-    let mut pushes = Vec::new();
-    for (event, push) in found {
-        let endpoints = Box::pin(lines(app, event)).await?;
-        pushes.push(PushProgress {
-            event_id: event.event_id,
-            repository: event.aggregate_name.clone(),
-            pushed_at: event.created_at,
-            push: push.clone(),
-            outcome: Some(PushOutcome::of(&endpoints)),
-            endpoints,
-        });
+/// Reads the statuses of the first commits from their forges, and then the outcomes again if any is new. Returns false
+/// if a read has failed.
+async fn refresh_statuses(app: &App, pushes: &mut [PushOutcomes]) -> Result<bool, AppError> {
+    let is_pending = overall_result(pushes).0 == ProgressResult::Pending;
+    let mut commits = HashSet::new();
+    let mut is_refreshed = false;
+    let mut has_failed = false;
+    for PushOutcomes { event, push, endpoints } in pushes.iter() {
+        if endpoints.iter().any(|at_endpoint| at_endpoint.outcome.depends_on_statuses())
+            && commits.len() < REFRESHED_MAX
+            && commits.insert((&event.aggregate_name, &push.commit))
+        {
+            match Box::pin(builds::refresh(&app.database, event.event_id, is_pending)).await? {
+                ExtraRead::Stored => is_refreshed = true,
+                ExtraRead::Unneeded => {}
+                // Each further read could wait for the same timeout.
+                ExtraRead::Failed => {
+                    has_failed = true;
+                    break;
+                }
+            }
+        }
     }
-    Ok(pushes)
+
+    if is_refreshed {
+        for push in pushes {
+            push.endpoints = Box::pin(outcomes_of(app, &push.event)).await?;
+        }
+    }
+    Ok(!has_failed)
 }
 
 /// The result of a commit, and why that is no success.
-fn overall_result(pushes: &[PushProgress]) -> (ProgressResult, Option<String>) {
-    let lines = Vec::from_iter(pushes.iter().flat_map(|push| push.endpoints.iter().map(move |line| (push, line))));
-    let results = Vec::from_iter(lines.iter().map(|(_, line)| outcome::result_of(line)));
+fn overall_result(pushes: &[PushOutcomes]) -> (ProgressResult, Option<String>) {
+    let mut outcomes = Vec::new();
+    for push in pushes {
+        outcomes.extend(push.endpoints.iter().map(|at_endpoint| (&push.event.aggregate_name, at_endpoint)));
+    }
+    let results: Vec<_> =
+        outcomes.iter().map(|(_, at_endpoint)| at_endpoint.outcome.result(at_endpoint.as_of)).collect();
+
     match EndpointResult::overall(&results) {
         Some((_, ProgressResult::Success)) => (ProgressResult::Success, None),
         Some((index, result)) => {
-            let (push, line) = lines[index];
-            (result, Some(line.explanation(&push.repository)))
+            let (repository, EndpointOutcome { endpoint, delivery_id, outcome, as_of, .. }) = outcomes[index];
+            let target = RemedyTarget { endpoint, repository, delivery_id: *delivery_id };
+            (result, Some(text::explanation(outcome, &target, *as_of)))
         }
         None if pushes.is_empty() => (ProgressResult::NotPushed, None),
         None => (ProgressResult::NotSent, None),
@@ -221,68 +242,60 @@ fn overall_result(pushes: &[PushProgress]) -> (ProgressResult, Option<String>) {
 
 pub(crate) async fn of_event(app: &App, event_id: Uuid) -> Result<Vec<EndpointProgress>, AppError> {
     match find_event(&app.database, event_id).await? {
-        Some(event) if filters::is_visible(app, &event.aggregate_id) => lines(app, &event).await,
+        Some(event) if filters::is_visible(app, &event.aggregate_id) => {
+            lines(app, event_id, &outcomes_of(app, &event).await?).await
+        }
         _ => Err(super::event_not_found(event_id)),
     }
 }
 
 /// Describes a delivery, without its build.
 pub(crate) async fn of_delivery(app: &App, delivery_id: Uuid) -> Result<EndpointProgress, AppError> {
-    match brief::of_deliveries(app, &[delivery_id]).await?.get(&delivery_id) {
-        Some(brief) if filters::is_visible(app, &brief.facts.delivery.aggregate_id) => {
-            Ok(EndpointProgress::of_delivery(brief))
+    match outcomes::of_deliveries(app, &[delivery_id]).await?.remove(&delivery_id) {
+        Some(reading) if filters::is_visible(app, &reading.facts.delivery.aggregate_id) => {
+            Ok(EndpointProgress::new(&reading.into(), Vec::new()))
         }
         _ => Err(crate::lookup::ids::delivery_not_found(delivery_id)),
     }
 }
 
-/// Describes the build that a delivery's endpoint expects of it. `None` unless it was delivered or withheld.
-pub(crate) async fn build_of_delivery(app: &App, delivery: &Delivery) -> Result<Option<EndpointProgress>, AppError> {
-    if expected::find(&app.database, delivery.endpoint_id, delivery.event_id).await?.is_none() {
-        return Ok(None);
-    }
-    let mut line = of_delivery(app, delivery.delivery_id).await?;
-    let recipients = Recipients::from([(delivery.event_id, vec![(delivery.endpoint_id, delivery.published_at)])]);
-    let builds = Box::pin(builds_of(app, &recipients)).await?;
-    let build = builds.get(&(delivery.event_id, delivery.endpoint_id));
-    let Some(build) = build.filter(|_| line.can_have_build()) else { return Ok(None) };
-    line.add_build(build, time::now(app).await?);
-    add_notes(app, delivery.event_id, std::slice::from_mut(&mut line)).await?;
-    Ok(Some(line))
-}
-
-/// Failures come first, and endpoints without a delivery last.
-async fn lines(app: &App, event: &Event) -> Result<Vec<EndpointProgress>, AppError> {
+/// The outcome at each endpoint that an event concerns. Failures come first, and endpoints without a delivery last.
+async fn outcomes_of(app: &App, event: &Event) -> Result<Vec<EndpointOutcome>, AppError> {
     let mut endpoints = audience::endpoint_matches(&app.database.session().await?, event).await?;
     endpoints.retain(|endpoint| {
         !endpoint.deliveries.is_empty()
             || (endpoint.is_in_scope && (endpoint.is_subscribed || endpoint.recorded_reason.is_some()))
     });
     let mut sent = HashMap::new();
-    inspect_lines(app, &[event.event_id], |_, lines| {
-        sent.extend(lines.into_iter().map(|line| (line.endpoint_id, line)));
+    outcomes::inspect_events(app, &[event.event_id], |_, outcomes| {
+        sent.extend(outcomes.into_iter().map(|at_endpoint| (at_endpoint.endpoint_id, at_endpoint)));
     })
     .await?;
     let mut absences = routing::explain::absences(&app.database, event, &endpoints).await?;
-    let mut lines = Vec::new();
+    let now = time::now(app).await?;
+
+    let mut outcomes = Vec::new();
     for endpoint in endpoints {
-        if let Some(line) = sent.remove(&endpoint.endpoint_id) {
-            lines.push(line);
+        if let Some(at_endpoint) = sent.remove(&endpoint.endpoint_id) {
+            outcomes.push(at_endpoint);
         } else if let Some(absence) = absences.remove(&endpoint.endpoint_id) {
-            lines.push(EndpointProgress::without_delivery(endpoint, absence));
+            outcomes.push(EndpointOutcome::without_delivery(endpoint.endpoint_id, endpoint.name, absence, now));
         }
     }
-    add_notes(app, event.event_id, &mut lines).await?;
-    lines.sort_by_key(|line| std::cmp::Reverse(line.result()));
-    Ok(lines)
+    outcomes.sort_by_key(|at_endpoint| Reverse(at_endpoint.outcome.build_wait_result()));
+    Ok(outcomes)
 }
 
-async fn add_notes(app: &App, event_id: Uuid, lines: &mut [EndpointProgress]) -> Result<(), AppError> {
-    if lines.iter().any(|line| line.state == ProgressState::Missing) {
-        let mut notes = missing_build_notes(app, event_id).await?;
-        for line in lines.iter_mut().filter(|line| line.state == ProgressState::Missing) {
-            line.notes = notes.remove(&line.endpoint_id).unwrap_or_default();
-        }
+/// The views of an event's outcomes. That of a missing build has notes about its likely causes.
+async fn lines(app: &App, event_id: Uuid, outcomes: &[EndpointOutcome]) -> Result<Vec<EndpointProgress>, AppError> {
+    let is_missing = |at_endpoint: &EndpointOutcome| at_endpoint.outcome.state() == ProgressState::Missing;
+    let mut notes = HashMap::new();
+    if outcomes.iter().any(is_missing) {
+        notes = Box::pin(missing_build_notes(app, event_id)).await?;
     }
-    Ok(())
+    let line = |at_endpoint: &EndpointOutcome| {
+        let notes = if is_missing(at_endpoint) { notes.remove(&at_endpoint.endpoint_id) } else { None };
+        EndpointProgress::new(at_endpoint, notes.unwrap_or_default())
+    };
+    Ok(outcomes.iter().map(line).collect())
 }

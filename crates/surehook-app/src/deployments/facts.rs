@@ -1,0 +1,84 @@
+//! Reads the facts from which core's `model/outcome` decides what became of an update at a deploy hook.
+
+use std::collections::HashMap;
+
+use surehook_core::model::deployments::keeps_previous_head;
+use surehook_core::model::outcome::delivery::DeliveryFacts;
+use surehook_core::model::outcome::deployment::{DeploymentFacts, NewestUpdate, RefDecision};
+use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::model::purpose::{DeployRule, Duty};
+use surehook_outbox::store::operate::DeliveryStatus;
+use surehook_runtime::{Database, DatabaseError};
+use uuid::Uuid;
+
+use super::sql::{self, DeployedRef, Deployment, Push};
+use crate::builds::sql::events::inspect_pushes;
+
+/// By delivery, for those of pushes to endpoints that deploy. It takes a few statements for each ref.
+pub(crate) async fn read_facts(
+    database: &Database,
+    deliveries: &[DeliveryFacts],
+) -> Result<HashMap<Uuid, DeploymentFacts>, DatabaseError> {
+    let mut by_event: HashMap<Uuid, Vec<(&DeliveryFacts, DeployRule)>> = HashMap::new();
+    for facts in deliveries {
+        match facts.purpose.duty {
+            Duty::Deploys(rule) => by_event.entry(facts.delivery.event_id).or_default().push((facts, rule)),
+            Duty::Sends | Duty::Rescues | Duty::OnlyAlerts | Duty::CarriesAlerts => {}
+        }
+    }
+
+    let event_ids: Vec<Uuid> = by_event.keys().copied().collect();
+    let mut by_ref: HashMap<DeployedRef, Vec<(&DeliveryFacts, DeploymentFacts)>> = HashMap::new();
+    inspect_pushes(database, &event_ids, |event_id, _, push| {
+        for (facts, rule) in by_event.remove(&event_id).unwrap_or_default() {
+            let after = push.after.clone();
+            let update = DeploymentFacts { rule, sequence: push.sequence, after, decision: None, newest: None };
+            by_ref.entry(DeployedRef::of(facts.delivery.endpoint_id, &push)).or_default().push((facts, update));
+        }
+    })
+    .await?;
+
+    let mut found = HashMap::new();
+    for (deployed, updates) in by_ref {
+        let decision = deployed.read(database).await?.map(RefDecision::from);
+        let may_lag = updates.iter().any(|(facts, _)| may_precede_decision(facts));
+        let newest = if may_lag { newest_pending(database, &deployed).await? } else { None };
+        for (facts, update) in updates {
+            let update = DeploymentFacts { decision: decision.clone(), newest: newest.clone(), ..update };
+            found.insert(facts.delivery.delivery_id, update);
+        }
+    }
+    Ok(found)
+}
+
+/// The decider starts when a delivery reaches the gate, and does not run for a paused endpoint.
+fn may_precede_decision(facts: &DeliveryFacts) -> bool {
+    facts.delivery.status == DeliveryStatus::Pending || facts.endpoint_state == EndpointState::Paused
+}
+
+async fn newest_pending(database: &Database, deployed: &DeployedRef) -> Result<Option<NewestUpdate>, DatabaseError> {
+    let pushes = sql::latest_pushes(database, std::slice::from_ref(deployed)).await?.concat();
+    let pending = sql::first_with_status(database, deployed.endpoint_id, &pushes, DeliveryStatus::Pending).await?;
+    let Some(event_id) = pending else { return Ok(None) };
+    let Some(push) = Push::read(database, event_id).await? else { return Ok(None) };
+
+    let previous_head = keeps_previous_head(&push.event).then(|| push.event.before.clone());
+    Ok(Some(NewestUpdate { sequence: push.event.sequence, commit: push.commit().map(String::from), previous_head }))
+}
+
+impl From<Deployment> for RefDecision {
+    fn from(row: Deployment) -> Self {
+        Self {
+            state: row.state,
+            detail: row.detail,
+            event_id: row.event_id,
+            sequence: row.sequence,
+            commit_sha: row.commit_sha,
+            head_sequence: row.head_sequence,
+            commits: row.commits,
+            forced_sequence: row.forced_sequence,
+            forced_delivery_ids: row.forced_delivery_ids,
+            is_open: row.is_open,
+        }
+    }
+}

@@ -1,0 +1,3 @@
+//! Reads the facts from which core decides an outcome.
+
+pub mod deliveries;

@@ -1,0 +1,47 @@
+//! The words for an update at a deploy hook.
+
+use jiff::Timestamp;
+
+use super::{WITHHELD, delivery};
+use crate::model::builds::{BuildState, Lack};
+use crate::model::outcome::build::BuildReport;
+use crate::model::outcome::{DeliveryOutcome, DeploymentOutcome};
+
+pub(super) fn clauses(deployment: &DeploymentOutcome, delivery: &DeliveryOutcome, now: Timestamp) -> Vec<String> {
+    let clause = match deployment {
+        DeploymentOutcome::Queued | DeploymentOutcome::Sent | DeploymentOutcome::Failed => {
+            return delivery::clauses(delivery, WITHHELD, now);
+        }
+        DeploymentOutcome::Unexamined => {
+            "sent when an operator resumes the endpoint, once its checks have passed".into()
+        }
+        DeploymentOutcome::AwaitsChecks { detail }
+        | DeploymentOutcome::AwaitsRelease { detail }
+        | DeploymentOutcome::Held { detail }
+        | DeploymentOutcome::Stuck { detail }
+        | DeploymentOutcome::Superseded { detail }
+        | DeploymentOutcome::Unneeded { detail } => detail.clone(),
+        DeploymentOutcome::HeldBack { by } => format!("held back by {by:.7}, unless that needs no build"),
+        DeploymentOutcome::Replaced { by: Some(commit) } => format!("superseded by {commit:.7}"),
+        DeploymentOutcome::Replaced { by: None } => "superseded by the deletion of the ref".into(),
+        DeploymentOutcome::RolledPast => "superseded by a forced redelivery".into(),
+        DeploymentOutcome::PassedOver => "it needs no build, so the update before it stands for the ref".into(),
+        DeploymentOutcome::WithheldEarlier => "it was withheld before the endpoint's --send changed".into(),
+    };
+    vec![clause]
+}
+
+/// Whether the build's own reason adds to that of the deployment.
+pub(super) fn needs_reason_of(deployment: &DeploymentOutcome, report: &BuildReport) -> bool {
+    if !matches!(deployment, DeploymentOutcome::Stuck { .. }) {
+        return matches!(deployment, DeploymentOutcome::Held { .. });
+    }
+
+    // The decider has named the build's ending, or the first thing that it lacks.
+    match &report.lack {
+        Some(Lack::Job | Lack::Execution) => matches!(report.state, BuildState::Ended(_)),
+        Some(Lack::Follower(_)) => true,
+        Some(Lack::Workflows(names) | Lack::Stages(names) | Lack::LaterJobs(names)) => names.len() > 1,
+        None => !matches!(report.state, BuildState::Excused(_) | BuildState::Ended(_) | BuildState::BuiltInFork),
+    }
+}
