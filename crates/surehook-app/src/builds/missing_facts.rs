@@ -2,19 +2,20 @@
 //! words for them.
 
 use surehook_core::model::alerts::builds::{
-    AlertedBuild, BuildLinks, BuildResult, CiResponse, EarlierBuild, MissCause, MissDiagnosis, WebhookOutcome,
+    AlertedBuild, BuildLinks, BuildResult, EarlierBuild, MissCause, MissDiagnosis,
 };
 use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::builds::status::CommitStatus;
 use surehook_core::model::builds::{
     BuildPolicy, CiKind, ContextGlob, LabeledFacts, Report, UpdateClass, WORKFLOW_ACCOUNTS,
 };
+use surehook_core::model::outcome::missed::{CiResponse, UnsentFacts, WebhookOutcome};
 use surehook_core::model::pushes::payload::PushEvent;
 use surehook_core::model::wording::truncate;
 use surehook_forge::Profile;
 use surehook_forge::hooks::PullRequestHeading;
 use surehook_outbox::model::endpoint::NATIVE;
-use surehook_outbox::model::send_mode::SendMode;
+use surehook_outbox::model::purpose::Duty;
 use surehook_outbox::store::operate;
 use surehook_outbox::store::operate::bodies::inspect_payloads;
 use surehook_runtime::Database;
@@ -276,14 +277,12 @@ impl<'a> MissingBuild<'a> {
     async fn webhook_outcome(&self, database: &Database, quotes_body: bool) -> Result<WebhookOutcome, AppError> {
         let build = self.build;
         if !build.is_sent {
-            return Ok(match self.policy.send {
-                _ if build.rescue_obstacle.is_some() => WebhookOutcome::Withheld(build.rescue_obstacle),
-                _ if build.rescued_at.is_some() => WebhookOutcome::Undelivered,
-                SendMode::Never => WebhookOutcome::NeverSent,
-                SendMode::IfPassed => WebhookOutcome::AwaitsPass,
-                _ if build.expectation.started_at.is_some() => WebhookOutcome::Unneeded,
-                SendMode::IfMissing | SendMode::Always | SendMode::Latest => WebhookOutcome::Withheld(None),
-            });
+            return Ok(WebhookOutcome::decide_unsent(&UnsentFacts {
+                duty: Duty::of_mode(self.policy.send),
+                rescue_obstacle: build.rescue_obstacle,
+                is_rescue_queued: build.rescued_at.is_some(),
+                has_started: build.expectation.started_at.is_some(),
+            }));
         }
 
         let attempt = operate::attempts(database, build.delivery_id)

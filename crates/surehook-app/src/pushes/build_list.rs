@@ -184,7 +184,12 @@ impl ExpectedBuildView {
         if let Some(outcome) = self.outcome.as_ref().filter(|outcome| outcome.covered_by.is_some()) {
             return Some(outcome.detail.clone());
         }
-        self.reason.clone().or_else(|| self.unsent_reason.as_ref().map(|reason| format!("withheld, because {reason}")))
+        self.reason.clone().or_else(|| self.rescue_note())
+    }
+
+    /// Why it was not rescued.
+    pub fn rescue_note(&self) -> Option<String> {
+        self.unsent_reason.as_ref().map(|reason| format!("withheld, because {reason}"))
     }
 
     /// The branch, the pull request, or the full name of another ref.

@@ -4,9 +4,9 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::model::builds::rescue::RescueObstacle;
 use crate::model::builds::status::{CommitStatus, StartFailure};
 use crate::model::builds::{CiKind, Ending, ExpectationState};
+use crate::model::outcome::missed::WebhookOutcome;
 
 /// A build that is or was missing. It is stored and sent, so names must not change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,32 +146,6 @@ pub enum MissCause {
     /// The commit was built for another ref or a pull request.
     OtherRefBuilt,
     Unreported,
-}
-
-/// What surehook did with the webhook of a missing build.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WebhookOutcome {
-    /// The endpoint only alerts.
-    NeverSent,
-    /// The endpoint sends only what has passed.
-    AwaitsPass,
-    /// A rescue could have repeated a build or canceled a newer one, for this reason if it is known.
-    Withheld(Option<RescueObstacle>),
-    /// The build had started without it.
-    Unneeded,
-    /// A rescue has become a dead letter.
-    Undelivered,
-    /// `None` if its attempt has expired.
-    Delivered(Option<CiResponse>),
-}
-
-/// The CI server's response to a webhook.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CiResponse {
-    pub status: i32,
-    /// The start of its body, without anything that resembles a credential. It can be empty.
-    pub excerpt: String,
-    pub is_to_rescue: bool,
 }
 
 /// A build of an update like the missing one.

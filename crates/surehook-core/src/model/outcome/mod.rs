@@ -13,6 +13,8 @@
 //! | [`build`] | What has the CI server reported? |
 //! | [`deployment`] | Does a deploy hook get this update? |
 //!
+//! [`missed`] has the little that is still known of a webhook when an alert reports its missing build.
+//!
 //! To add an outcome, give it a variant that carries its own data, and decide it in that module. Matches on these
 //! enums have no `_`, so the compiler then lists each result, permission and sentence that needs an answer.
 
@@ -20,6 +22,7 @@ pub mod build;
 pub mod delivery;
 pub mod deployment;
 pub mod failure;
+pub mod missed;
 pub mod results;
 pub mod text;
 

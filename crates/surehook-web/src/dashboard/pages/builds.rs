@@ -163,9 +163,12 @@ fn row(event_id: Uuid, events: &[EventView], listed: &[(&ExpectedBuildView, Html
 /// What the push's outcome does not say about one of its `listed` builds.
 fn particulars(build: &ExpectedBuildView, outcome: &PushOutcome, listed: usize) -> Html {
     let name = build.endpoint_name.as_str();
+    let is_decisive = outcome.endpoint.as_deref() == Some(name);
+    // The detail of the deciding build says why it is covered or was dismissed, but not why it was not rescued.
+    let explanation = if is_decisive && build.outcome.is_some() { build.rescue_note() } else { build.explanation() };
     html! {
-        @if listed > 1 || outcome.endpoint.as_deref() != Some(name) { small { (name) ": " (build.result().to_string()) } }
-        @if let Some(reason) = build.explanation().filter(|reason| !outcome.detail.contains(reason)) { small { (reason) } }
+        @if listed > 1 || !is_decisive { small { (name) ": " (build.result().to_string()) } }
+        @if let Some(reason) = explanation { small { (reason) } }
     }
 }
 

@@ -10,7 +10,6 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 use surehook_core::model::alerts::builds::{
     AlertedBuild, BuildLinks, BuildOutcome, BuildResult, EarlierBuild, MissCause, MissDiagnosis, MissingRef,
-    WebhookOutcome,
 };
 use surehook_core::model::alerts::message::{Origin, ended_builds, missing_builds, render, render_follow_up, slack};
 use surehook_core::model::alerts::problem::page::{Page, PageMessage, PageNumbers};
@@ -19,6 +18,7 @@ use surehook_core::model::alerts::problem::{Cause, Kind, Member, OpenProblem, Pr
 use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::builds::status::{CommitStatus, StatusState};
 use surehook_core::model::builds::{CiKind, ExpectationState};
+use surehook_core::model::outcome::missed::WebhookOutcome;
 use uuid::Uuid;
 
 use super::reported::ReportedBuilds;

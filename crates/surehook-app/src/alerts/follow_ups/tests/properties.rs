@@ -1,8 +1,9 @@
 //! Every missing build is named or counted in some message, and messages stop once nothing changes.
 
 use jiff::SignedDuration;
-use surehook_core::model::alerts::builds::{AlertedBuild, MissDiagnosis, WebhookOutcome};
+use surehook_core::model::alerts::builds::{AlertedBuild, MissDiagnosis};
 use surehook_core::model::builds::status::StatusState;
+use surehook_core::model::outcome::missed::WebhookOutcome;
 use surehook_core::model::wording::short_id;
 
 use super::{Sent, World, id, lost_webhook};

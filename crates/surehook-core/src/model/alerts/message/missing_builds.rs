@@ -14,12 +14,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::alerts::builds::{
-    AlertedBuild, BuildResult, CiResponse, MissCause, MissDiagnosis, PageBuilds, WebhookOutcome, items,
-};
+use crate::model::alerts::builds::{AlertedBuild, BuildResult, MissCause, MissDiagnosis, PageBuilds, items};
 use crate::model::builds::pull_request::number_in;
 use crate::model::builds::status::StartFailure;
 use crate::model::builds::{ANY_CONTEXT, CiKind, short_ref_name};
+use crate::model::outcome::missed::WebhookOutcome;
+use crate::model::outcome::text;
 use crate::model::wording::{count, list, short_id, span_words, truncate};
 
 const REPOSITORY_CHARS_MAX: usize = 50;
@@ -83,8 +83,9 @@ pub fn details_of_repositories(repositories: &[&str], newest: &str) -> String {
 
 /// Sentences without final periods: what became of the webhook, the notes, the likely cause and the remedy.
 pub fn full_explanation(build: &AlertedBuild, diagnosis: &MissDiagnosis) -> Vec<String> {
-    let brief = explanation(build, diagnosis);
-    let mut sentences = Vec::from_iter(webhook_outcome(&diagnosis.webhook).filter(|outcome| !brief.contains(outcome)));
+    let mut webhook = text::missed::webhook(&diagnosis.webhook);
+    let brief = cause_and_remedy(build, diagnosis, &mut webhook);
+    let mut sentences: Vec<String> = webhook.into_iter().collect();
     sentences.extend_from_slice(&diagnosis.notes);
 
     if let (MissCause::Stuck, Some(context)) = (&diagnosis.cause, &build.context) {
@@ -100,6 +101,11 @@ pub fn full_explanation(build: &AlertedBuild, diagnosis: &MissDiagnosis) -> Vec<
 
 /// Sentences without final periods, with the likely cause and the remedy.
 pub fn explanation(build: &AlertedBuild, diagnosis: &MissDiagnosis) -> Vec<String> {
+    cause_and_remedy(build, diagnosis, &mut text::missed::webhook(&diagnosis.webhook))
+}
+
+/// Takes the sentence about the `webhook` if the remedy is to send that.
+fn cause_and_remedy(build: &AlertedBuild, diagnosis: &MissDiagnosis, webhook: &mut Option<String>) -> Vec<String> {
     let dismiss = format!("surehook build dismiss {}", short_id(build.delivery_id));
     let remember = if diagnosis.can_be_remembered { " --remember" } else { "" };
     let is_usual = diagnosis.precedent.is_some();
@@ -146,7 +152,7 @@ pub fn explanation(build: &AlertedBuild, diagnosis: &MissDiagnosis) -> Vec<Strin
     }
 
     sentences.push(precedent(build, diagnosis));
-    sentences.extend(remedy(build, diagnosis));
+    sentences.extend(remedy(build, diagnosis, webhook));
     if matches!(diagnosis.cause, MissCause::UnrecognizedContexts(_)) && diagnosis.can_be_remembered {
         sentences.push(format!("If that status comes from your CI, accept it: {dismiss} --remember"));
     }
@@ -274,7 +280,7 @@ fn precedent(build: &AlertedBuild, diagnosis: &MissDiagnosis) -> String {
 }
 
 /// How to start a build of which the CI server has reported nothing.
-fn remedy(build: &AlertedBuild, diagnosis: &MissDiagnosis) -> Vec<String> {
+fn remedy(build: &AlertedBuild, diagnosis: &MissDiagnosis, webhook: &mut Option<String>) -> Vec<String> {
     if diagnosis.is_outdated {
         return vec!["It has a newer update, whose build will cover this one".into()];
     }
@@ -313,28 +319,7 @@ fn remedy(build: &AlertedBuild, diagnosis: &MissDiagnosis) -> Vec<String> {
             return vec![format!("The forge's webhook may be lost: {resend}"), repeat];
         }
     };
-    webhook_outcome(&diagnosis.webhook).into_iter().chain([step]).collect()
-}
-
-fn webhook_outcome(outcome: &WebhookOutcome) -> Option<String> {
-    let reason = match outcome {
-        WebhookOutcome::Delivered(response) => return response.as_ref().map(describe_response),
-        WebhookOutcome::Undelivered => {
-            return Some("surehook tried to send the webhook, but it was not delivered".into());
-        }
-        WebhookOutcome::NeverSent => "the endpoint only alerts",
-        WebhookOutcome::AwaitsPass => "the endpoint deploys only a commit that has passed",
-        WebhookOutcome::Unneeded => "the build had started",
-        WebhookOutcome::Withheld(Some(obstacle)) => obstacle.describe(),
-        WebhookOutcome::Withheld(None) => "it could repeat a build or cancel a newer one",
-    };
-    Some(format!("surehook sent no webhook, because {reason}"))
-}
-
-fn describe_response(response: &CiResponse) -> String {
-    let sent = if response.is_to_rescue { ", which surehook sent after the first deadline," } else { "" };
-    let answer = format!("The CI server answered the webhook{sent} with HTTP {}", response.status);
-    if response.excerpt.is_empty() { answer } else { format!("{answer}: \"{}\"", response.excerpt) }
+    webhook.take().into_iter().chain([step]).collect()
 }
 
 fn quoted(context: &str) -> String {

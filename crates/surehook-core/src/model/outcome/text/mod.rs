@@ -9,6 +9,7 @@ mod build;
 pub mod delivery;
 mod deployment;
 pub mod failure;
+pub(crate) mod missed;
 
 use jiff::Timestamp;
 use uuid::Uuid;

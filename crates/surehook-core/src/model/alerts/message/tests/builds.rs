@@ -5,8 +5,7 @@ use uuid::Uuid;
 use super::{chat_text, minute, page, resolved, with_dashboard};
 use crate::model::alerts::builds::MissCause::{Conflict, Unreported};
 use crate::model::alerts::builds::{
-    AlertedBuild, BuildLinks, BuildOutcome, BuildResult, CiResponse, EarlierBuild, MissCause, MissDiagnosis,
-    MissingRef, PageBuilds, WebhookOutcome,
+    AlertedBuild, BuildLinks, BuildOutcome, BuildResult, EarlierBuild, MissCause, MissDiagnosis, MissingRef, PageBuilds,
 };
 use crate::model::alerts::message::{Origin, ended_builds, missing_builds};
 use crate::model::alerts::problem::page::PageMessage;
@@ -15,6 +14,7 @@ use crate::model::builds::pull_request::number_in;
 use crate::model::builds::rescue::RescueObstacle;
 use crate::model::builds::status::{CommitStatus, StartFailure, StatusState};
 use crate::model::builds::{CiKind, Ending, ExpectationState};
+use crate::model::outcome::missed::{CiResponse, WebhookOutcome};
 
 const COMMIT: &str = "434ed2c0a1b2";
 const MAIN: &str = "refs/heads/main";
