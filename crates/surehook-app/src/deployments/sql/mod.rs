@@ -378,7 +378,7 @@ pub(super) async fn first_with_status(
                         WHERE s.endpoint_id = $1 AND s.status = $3)
          ORDER BY asked.nth LIMIT 1"
     );
-    let params: Params<'_> = &[&endpoint_id, &event_ids, &status];
+    let params: Params<'_> = &[&endpoint_id, &event_ids, &status.as_str()];
     let row = fetch_planned(Plan::Indexed, database, &FIND_FIRST_WITH_STATUS, params).await?.pop();
     Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
