@@ -21,7 +21,7 @@ use crate::builds::sql::{keys, pull_request_changes};
 use crate::builds::{offers_remembering, queues};
 use crate::deliveries::sql::webhooks;
 use crate::lookup::filters;
-use crate::outcomes::{PushOutcome, inspect_events};
+use crate::outcomes::{DeploymentProgress, PushOutcome, inspect_events};
 use crate::time::{self, TimeSpec};
 use crate::{App, AppError, OpenEnum, Page, PageRequest};
 
@@ -153,6 +153,8 @@ row_view! {
         pub similar_updates: Option<String> = None,
         /// The result at this endpoint. Null if the event has expired, and after the first 100 items of a page.
         pub outcome: Option<PushOutcome> = None,
+        /// Set together with `outcome`, if the endpoint sends `latest` or `if-passed`.
+        pub deployment: Option<DeploymentProgress> = None,
         /// Its title and author. Null if the event has expired, and after the first 100 items of a page.
         pub change: Option<ChangeView> = None,
     }
@@ -342,6 +344,7 @@ async fn add_outcomes(app: &App, builds: &mut [ExpectedBuildView]) -> Result<(),
         for build in builds.iter_mut().take(OUTCOMES_MAX).filter(|build| build.event_id == event_id) {
             let own = outcomes.iter().find(|at_endpoint| at_endpoint.endpoint_id == build.endpoint_id);
             build.outcome = own.map(|own| PushOutcome::new(std::slice::from_ref(own)));
+            build.deployment = own.and_then(|own| DeploymentProgress::new(&own.outcome, own.as_of));
         }
     })
     .await

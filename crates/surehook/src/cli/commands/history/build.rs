@@ -289,9 +289,6 @@ fn reason(build: &ExpectedBuildView) -> String {
         reasons.push(outcome.detail.clone());
     }
     reasons.extend(build.explanation());
-    // The row already names the endpoint.
-    let prefix = format!("{}: ", build.endpoint_name);
-    let deployments = build.outcome.iter().flat_map(|outcome| &outcome.deployments);
-    reasons.extend(deployments.map(|text| text.strip_prefix(&prefix).unwrap_or(text).to_owned()));
+    reasons.extend(build.deployment.as_ref().map(|deployment| deployment.detail.clone()));
     if reasons.is_empty() { "-".into() } else { reasons.join("; ") }
 }
