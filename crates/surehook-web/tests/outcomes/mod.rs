@@ -53,6 +53,10 @@ fn compare(name: &str, current: &str) {
         std::fs::write(&path, current).unwrap();
     }
 
+    let rows = current.split("\n==== ");
+    let disagreeing: Vec<&str> = rows.filter(|row| row.contains(row::DISAGREES)).collect();
+    assert!(disagreeing.is_empty(), "an offered action was refused:\n{}", disagreeing.join("\n"));
+
     let stored = std::fs::read_to_string(&path).unwrap();
     let difference = stored.lines().zip(current.lines()).find(|(stored, current)| stored != current);
     assert!(stored == current, "{difference:#?}\nrun: UPDATE_DOCS=1 cargo test -p surehook-web outcomes::");
