@@ -25,7 +25,7 @@ use crate::{App, AppError, deployments};
 #[serde(default, deny_unknown_fields)]
 pub struct ReplayOptions {
     /// Send it even if it is outdated by a higher tag or a newer event of its ref or pull request, or an earlier replay was delivered.
-    /// For one delivery at an endpoint that sends `latest` or `if-passed`, this is a rollback, and implies `new_id`.
+    /// For one delivery at a deploy hook, this is a rollback, and implies `new_id`.
     pub force: bool,
     /// Use a new delivery id, so that a receiver that drops duplicates processes it again.
     pub new_id: bool,

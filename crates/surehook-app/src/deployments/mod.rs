@@ -1,4 +1,4 @@
-//! Sends a deploy hook only the newest good update of each ref: `--send latest` and `--send if-passed`.
+//! Sends a deploy hook only the newest good update of each ref.
 //!
 //! ```text
 //! push ─► delivery ─► gate ─► request

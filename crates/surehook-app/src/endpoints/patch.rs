@@ -100,7 +100,7 @@ macro_rules! define_patch {
             pub paths: Option<Vec<String>>,
             /// Whether to drop pushes that ask to skip CI.
             pub skip_ci: Option<bool>,
-            /// Whether to drop the deletions of refs. The default is true if `send` is `latest` or `if-passed`.
+            /// Whether to drop the deletions of refs. The default is true for a deploy hook.
             pub skip_deletions: Option<bool>,
             /// A Jinja template for the request body.
             pub body_template: Option<String>,

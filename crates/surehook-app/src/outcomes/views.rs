@@ -54,14 +54,14 @@ pub struct EndpointProgress {
     pub covered_by: Option<String>,
     /// The state is `superseded`, because the pull request was closed without a build. Its commit has passed on a branch.
     pub has_passed_on_branch: bool,
-    /// Set at an endpoint that sends `latest` or `if-passed`. Only its build then counts for the push's result.
+    /// Set at a deploy hook. Only its build then counts for the push's result.
     pub deployment: Option<DeploymentProgress>,
     /// The state that gives `word` its color in the dashboard. `None` if it is neither good nor bad.
     #[serde(skip)]
     pub conclusive_state: Option<ProgressState>,
 }
 
-/// What became of a push at an endpoint that sends `latest` or `if-passed`.
+/// What became of a push at a deploy hook.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentProgress {
     pub state: DeploymentStage,

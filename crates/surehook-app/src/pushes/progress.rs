@@ -57,7 +57,7 @@ pub struct CommitProgress {
     pub explanation: Option<String>,
     /// The result of the webhooks alone.
     pub delivery_result: ProgressResult,
-    /// The result at the endpoints that send `latest` or `if-passed`, which the other results ignore. It is `success` once
+    /// The result at the deploy hooks, which the other results ignore. It is `success` once
     /// each has accepted the commit's push or does not need it, and `failure` if one holds it or has a newer update.
     pub deploy_result: ProgressResult,
     /// For each ref, the latest push that contains the commit, and the pull requests whose head it is or was. Newest first,

@@ -13,9 +13,9 @@ use super::sql_enum::impl_sql_enum;
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum EndReason {
-    /// The endpoint sends `if-missing` or `never`, so its receiver gets the event from the forge.
+    /// The endpoint leaves the event to the forge, from which its receiver gets it.
     LeftToForge,
-    /// The endpoint sends `latest` or `if-passed`, and its gate did not admit the delivery.
+    /// The endpoint is a deploy hook, and its gate did not admit the delivery.
     WithheldByGate,
     /// It carried an alert that was resolved before it could be delivered.
     StaleAlert,

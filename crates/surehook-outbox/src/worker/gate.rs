@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::model::wait_reason::WaitReason;
 
-/// Decides about every attempt at an endpoint that sends `latest` or `if-passed`, also for a retry, replay or redelivery.
+/// Decides about every attempt at a deploy hook, also for a retry, replay or redelivery.
 ///
 /// A surehook server provides it. A worker without one leaves those deliveries to other workers.
 pub trait Gate: Send + Sync {

@@ -40,7 +40,7 @@ pub struct WorkerSettings {
     pub subscribers: Subscribers,
     /// Renders a URL template again after the URL has changed. Without it, such a delivery is left to other workers.
     pub path_renderer: Option<PathRenderer>,
-    /// Decides about the requests to endpoints that send `latest` or `if-passed`. Without it, they are left to other
+    /// Decides about the requests to deploy hooks. Without it, they are left to other
     /// workers.
     pub gate: Option<Arc<dyn Gate>>,
     /// Tracks the liveness of the worker's loops.

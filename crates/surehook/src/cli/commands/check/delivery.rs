@@ -125,7 +125,7 @@ pub(crate) enum DeliveryCommand {
         new_id: bool,
         /// Send it even if it is outdated by a higher tag or a newer event of its ref or pull request
         ///
-        /// With --send latest or if-passed, this is a rollback: it gets a new id, and supersedes everything that was pushed before it
+        /// At a deploy hook, this is a rollback: it gets a new id, and supersedes everything that was pushed before it
         #[arg(long = "force")]
         anyway: bool,
     },

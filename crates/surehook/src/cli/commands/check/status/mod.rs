@@ -37,8 +37,8 @@ const OWN_JOB_VARIABLES: [&str; 2] = ["CI_JOB_URL", "CI_PIPELINE_URL"];
     surehook status 3f2a91c --repo team/app --server https://git.example.com\n\n\
     The server, the repository and the token default to those that `git push` uses in the current directory.\n\
     Exits with 1 if the commit has not been pushed. With --wait, exits with 0 only if the build has passed and \
-    every webhook was delivered. With --wait=delivery, the webhooks are enough. Both ignore the endpoints with \
-    --send latest or if-passed; --wait=deploy waits until those have accepted the commit.")]
+    every webhook was delivered. With --wait=delivery, the webhooks are enough. Both ignore deploy hooks; \
+    --wait=deploy waits until those have accepted the commit.")]
 pub(crate) struct StatusArgs {
     /// A commit id, or any revision of the current clone
     #[arg(value_name = "COMMIT", default_value = "HEAD")]

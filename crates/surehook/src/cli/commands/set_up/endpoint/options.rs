@@ -103,7 +103,7 @@ pub(crate) struct OptionArgs {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Filters")]
     #[arg(help = "Skip pushes made with -o ci.skip, or whose head commit says [skip ci]")]
     skip_ci: Option<bool>,
-    /// Skip the deletion of a branch, tag or other ref [default: only with --send latest or if-passed]
+    /// Skip the deletion of a branch, tag or other ref [default: only for a deploy hook]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Filters")]
     skip_deletions: Option<bool>,
     /// Alert if a push gets no commit status whose context matches this glob; '*' for any, none to stop

@@ -25,7 +25,7 @@ pub(crate) struct TestArgs {
     /// Send this event
     #[arg(long, value_name = "ID", value_parser = parse_id)]
     event: Option<Uuid>,
-    /// Send the event even if it is outdated by a higher tag or a newer event of its ref or pull request. An endpoint with --send latest or if-passed needs it for any test
+    /// Send the event even if it is outdated by a higher tag or a newer event of its ref or pull request. A deploy hook needs it for any test
     #[arg(long)]
     force: bool,
 }
