@@ -116,7 +116,8 @@
 -- 101. crates/surehook-outbox/migrations/m0330_owned_scopes.sql
 -- 102. crates/surehook-outbox/migrations/m0340_named_notices.sql
 -- 103. crates/surehook-outbox/migrations/m0350_addresses.sql
--- 104. crates/surehook-outbox/migrations/m0380_paused_by.sql
+-- 104. crates/surehook-outbox/migrations/m0370_reason_codes.sql
+-- 105. crates/surehook-outbox/migrations/m0380_paused_by.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -416,8 +417,7 @@ CREATE TRIGGER endpoints_gone_pause BEFORE UPDATE OF gone_reason ON endpoints FO
 CREATE TRIGGER endpoints_paused_by BEFORE INSERT OR UPDATE OF state, state_reason ON endpoints FOR EACH ROW
     EXECUTE FUNCTION outbox_attribute_pause();
 CREATE TRIGGER endpoints_restart_deployments AFTER UPDATE OF send, state ON endpoints FOR EACH ROW
-    WHEN (new.send <> old.send OR new.state = 'removed'::text AND (old.send = ANY (ARRAY['latest'::text,
-    'if-passed'::text]))) EXECUTE FUNCTION surehook_restart_deployments();
+    WHEN (new.send <> old.send OR new.state = 'removed'::text) EXECUTE FUNCTION surehook_restart_deployments();
 CREATE TRIGGER endpoints_state_changed BEFORE UPDATE OF state ON endpoints FOR EACH ROW WHEN (new.state <> old.state)
     EXECUTE FUNCTION outbox_follow_state_change();
 
@@ -455,8 +455,9 @@ CREATE TABLE outbox_attempts (
     cause text,
     -- Up to 4 KiB of response headers as "name: value" lines, without credentials. Deleted together with response_body.
     response_headers bytea,
-    -- A more precise code for cause, such as connection_refused or certificate_expired, or withheld if the delivery was
-    -- skipped because of endpoints.send. NULL if none is known.
+    -- A more precise code for cause, such as connection_refused or certificate_expired. For a skip, its reason:
+    -- left_to_forge, withheld_by_gate, stale_alert, operator or foreign_event. Releases up to 0.12.0 store withheld for
+    -- the first two, and nothing for the others. NULL if none is known.
     cause_code text,
     CONSTRAINT outbox_attempts_pkey PRIMARY KEY (lane_id, seq, attempt, created_at),
     CONSTRAINT outbox_attempts_attempt_check CHECK (attempt >= 0),
@@ -986,6 +987,9 @@ CREATE TABLE outbox_lanes (
     parked_seq bigint,
     -- Unused. Release 0.12.0 still writes it.
     claimed_epoch bigint,
+    -- The code of last_error, such as slow_database, if that says why a worker postponed the head without a request.
+    -- Releases up to 0.12.0 do not set it.
+    wait_code text,
     CONSTRAINT outbox_lanes_counts CHECK (strikes >= 0 AND unanswered >= 0 AND crashes >= 0 AND attempts >= strikes),
     CONSTRAINT outbox_lanes_idle CHECK (last_seq > done_seq OR owner IS NULL AND attempts = 0 AND crashes = 0
         AND first_tried_at IS NULL),
@@ -999,6 +1003,9 @@ CREATE INDEX outbox_lanes_held ON outbox_lanes (endpoint_id, lane_id) WHERE held
 CREATE INDEX outbox_lanes_parked ON outbox_lanes (parked_for) WHERE parked_for IS NOT NULL;
 CREATE INDEX outbox_lanes_ready ON outbox_lanes (endpoint_id, ready_at) WHERE ready_at IS NOT NULL;
 CREATE INDEX outbox_lanes_turn ON outbox_lanes (lane_id, turn);
+CREATE TRIGGER outbox_lanes_end_wait BEFORE UPDATE OF last_error ON outbox_lanes FOR EACH ROW
+    WHEN (new.wait_code = old.wait_code AND new.last_error IS DISTINCT FROM old.last_error)
+    EXECUTE FUNCTION outbox_end_lane_wait();
 CREATE TRIGGER outbox_lanes_gone AFTER DELETE ON outbox_lanes REFERENCING OLD TABLE AS gone FOR EACH STATEMENT
     EXECUTE FUNCTION outbox_forget_lane_keys();
 CREATE TRIGGER outbox_lanes_set_turn BEFORE INSERT OR UPDATE ON outbox_lanes FOR EACH ROW
@@ -1394,6 +1401,7 @@ SELECT d.event_id, d.aggregate_id, e.event_type, ep.url AS webhook_url,
          WHERE place.delivery_id = d.delivery_id AND a.outcome <> 'not_sent')::integer AS attempts,
        (SELECT a.error FROM outbox_deliveries AS place JOIN outbox_attempts AS a ON a.lane_id = place.lane_id AND a.seq = place.seq
          WHERE place.delivery_id = d.delivery_id AND a.error IS NOT NULL
+           AND (a.ends IS DISTINCT FROM 'skipped' OR (a.lane_id = d.lane_id AND a.seq = d.seq))
          ORDER BY a.created_at DESC LIMIT 1) AS last_error,
        d.created_at,
        CASE WHEN ended.ends = 'published' THEN ended.created_at END AS published_at,
@@ -1588,6 +1596,15 @@ BEGIN
     RETURN NEW;
 END $function$;
 
+-- Internal. Whether an endpoint is a deploy hook that gets a commit only once its build has passed.
+CREATE OR REPLACE FUNCTION outbox_awaits_pass(send text)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE PARALLEL SAFE
+AS $function$
+    SELECT $1 = 'if-passed'
+$function$;
+
 -- Keeps credentials out of a removed endpoint, whichever program writes its row.
 CREATE OR REPLACE FUNCTION outbox_blank_credentials()
  RETURNS trigger
@@ -1612,7 +1629,7 @@ BEGIN
     RETURN NEW;
 END $function$;
 
--- Whether an endpoint with these event types is an alert endpoint, which gets alerts and nothing else. Internal.
+-- Internal. Whether an endpoint is an alert endpoint, which gets alerts and nothing else.
 CREATE OR REPLACE FUNCTION outbox_carries_alerts(event_types text[])
  RETURNS boolean
  LANGUAGE sql
@@ -1864,6 +1881,15 @@ AS $function$
     SELECT outbox_uuid_v8(h) FROM outbox_delivery_hash(endpoint_id, event_id, webhook_name) AS h
 $function$;
 
+-- Internal. Whether an endpoint is a deploy hook.
+CREATE OR REPLACE FUNCTION outbox_deploys(send text)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE PARALLEL SAFE
+AS $function$
+    SELECT $1 IN ('latest', 'if-passed')
+$function$;
+
 -- A cause code as a clause about an endpoint, for its owner. Internal.
 CREATE OR REPLACE FUNCTION outbox_describe_cause(cause text)
  RETURNS text
@@ -1923,6 +1949,34 @@ AS $function$
      WHERE ctid = ANY (ARRAY(SELECT ctid FROM outbox_lanes
                               WHERE endpoint_id = $1 AND ready_at > now() AND ready_at < 'infinity' AND owner IS NULL
                                 FOR UPDATE SKIP LOCKED))
+$function$;
+
+-- Clears outbox_lanes.wait_code when the last_error that it stands for is replaced, whichever release does that.
+CREATE OR REPLACE FUNCTION outbox_end_lane_wait()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET search_path TO 'public', 'pg_temp'
+AS $function$
+BEGIN
+    NEW.wait_code := NULL;
+    RETURN NEW;
+END $function$;
+
+-- Internal. Why a row of outbox_attempts skipped its delivery, or NULL if it did not.
+CREATE OR REPLACE FUNCTION outbox_end_reason(ends text, cause_code text, worker uuid, error text)
+ RETURNS text
+ LANGUAGE sql
+ IMMUTABLE PARALLEL SAFE
+AS $function$
+    SELECT CASE
+        WHEN ends IS DISTINCT FROM 'skipped' THEN NULL
+        WHEN cause_code <> 'withheld' THEN cause_code
+        WHEN error = 'withheld: the endpoint gets only the newest update that is ready' THEN 'withheld_by_gate'
+        WHEN error = 'skipped because its alert was resolved before it could be delivered' THEN 'stale_alert'
+        WHEN error = 'it is neither an event of the endpoint''s owner nor in its scopes' THEN 'foreign_event'
+        -- 0.6.0 stores no code at all. Its workers skip for no other reason, and an operator's skip has no worker.
+        WHEN cause_code = 'withheld' OR worker IS NOT NULL THEN 'left_to_forge'
+        ELSE 'operator' END
 $function$;
 
 -- Records one event in the caller's transaction and returns its id. Endpoints of the native format receive payload byte
@@ -2672,8 +2726,8 @@ CREATE OR REPLACE FUNCTION outbox_is_withheld(ends text, cause_code text, worker
  LANGUAGE sql
  IMMUTABLE PARALLEL SAFE
 AS $function$
-    -- 0.6.0 stores no code. Its workers skip for no other reason, and an operator's skip has no worker.
-    SELECT (ends = 'skipped' AND coalesce(cause_code = 'withheld', worker IS NOT NULL)) IS TRUE
+    -- An older row's text only distinguishes these two reasons from each other, so it is not needed.
+    SELECT (outbox_end_reason(ends, cause_code, worker, NULL) IN ('left_to_forge', 'withheld_by_gate')) IS TRUE
 $function$;
 
 -- Sets outbox_dlq.event_position, also in rows that older workers write.
@@ -2779,7 +2833,7 @@ AS $function$
            AS notices (types), surehook_migrations AS m JOIN endpoints AS e ON e.created_at < m.applied_at
      WHERE m.component = 'outbox' AND m.name = 'm0340_named_notices' AND m.applied_at > now() - interval '7 days'
        AND e.state <> 'removed' AND e.owner IS NULL AND e.format = 'native'
-       AND 'surehook.alert' = ANY (e.event_types) AND NOT e.event_types @> notices.types
+       AND outbox_receives_alerts(e.event_types) AND NOT e.event_types @> notices.types
        AND EXISTS (SELECT FROM endpoints WHERE owner IS NOT NULL AND state <> 'removed')
      GROUP BY notices.types
 $function$;
@@ -3303,7 +3357,7 @@ BEGIN
     PERFORM outbox_publish_notice(transition, endpoint_id, name, owner, cause, began_at, jsonb_build_object('message', message));
 END $function$;
 
--- The facts that decide an endpoint's purpose, as one column. Null if an outer join has found no endpoint. Internal.
+-- Internal. The facts that decide an endpoint's purpose, as one column. Null if an outer join has found no endpoint.
 CREATE OR REPLACE FUNCTION outbox_purpose(owner text, send text, event_types text[])
  RETURNS text[]
  LANGUAGE sql
@@ -3330,6 +3384,15 @@ BEGIN
 EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
     RETURN NULL;
 END $function$;
+
+-- Internal. True if an endpoint subscribes to alerts, as an alert endpoint or beside other events.
+CREATE OR REPLACE FUNCTION outbox_receives_alerts(event_types text[])
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE PARALLEL SAFE
+AS $function$
+    SELECT 'surehook.alert' = ANY ($1)
+$function$;
 
 -- Unused. Only a call that runs during the upgrade from release 0.12.0 can reach it.
 CREATE OR REPLACE FUNCTION outbox_record_events(event_types text[], aggregate_ids text[], payloads bytea[],
@@ -3699,6 +3762,24 @@ AS $function$
                     OFFSET 0) AS e
      WHERE outbox_subscribes_to(e.event_types, e.format, $1)
        AND ($1 <> 'RepositoryPushed' OR NOT outbox_scope_omits_pushes(e.endpoint_id))
+$function$;
+
+-- Internal. Whether an endpoint sends each event that it selects, and withholds none.
+CREATE OR REPLACE FUNCTION outbox_sends_every_event(send text)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE PARALLEL SAFE
+AS $function$
+    SELECT $1 = 'always'
+$function$;
+
+-- Internal. Whether an endpoint sends no event unless an operator asks.
+CREATE OR REPLACE FUNCTION outbox_sends_nothing(send text)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE PARALLEL SAFE
+AS $function$
+    SELECT $1 = 'never'
 $function$;
 
 -- Maintains outbox_lanes.turn.
@@ -6366,6 +6447,7 @@ END $function$;
 --  22. crates/surehook-store/migrations/m0322_required_status_guard.sql
 --  23. crates/surehook-store/migrations/m0331_owned_scopes.sql
 --  24. crates/surehook-store/migrations/m0332_owner_changes.sql
+--  25. crates/surehook-store/migrations/m0390_removed_deployments.sql
 
 -- Internal. The first request for each push that had passed. A context that first reports afterwards is the
 -- deployment's own, and no part of the build.
@@ -6576,7 +6658,7 @@ CREATE OR REPLACE FUNCTION surehook_leaves_page_to_others(endpoint uuid, event u
  SET search_path TO 'public', 'pg_temp'
 AS $function$
 BEGIN
-    IF NOT EXISTS (SELECT FROM endpoints WHERE endpoint_id = endpoint AND send = 'if-passed') THEN
+    IF NOT EXISTS (SELECT FROM endpoints WHERE endpoint_id = endpoint AND outbox_awaits_pass(send)) THEN
         RETURN false;
     END IF;
     RETURN EXISTS (SELECT FROM expected_builds AS b JOIN repositories AS r USING (repository_id)
@@ -6584,12 +6666,12 @@ BEGIN
         OR EXISTS (SELECT FROM expected_builds AS b JOIN endpoints AS e USING (endpoint_id)
                     WHERE b.event_id = event AND e.expect_status IS NOT NULL AND e.state <> 'removed'
                       AND (b.state IN ('expected', 'running', 'missing') OR b.state = 'dismissed' AND b.was_missed)
-                      AND (e.send <> 'if-passed' OR e.endpoint_id < endpoint))
+                      AND (NOT outbox_awaits_pass(e.send) OR e.endpoint_id < endpoint))
         -- The CI server has not even got its webhook.
         OR EXISTS (SELECT FROM outbox_deliveries AS d
                      JOIN outbox_lanes AS l ON l.lane_id = d.lane_id JOIN endpoints AS e USING (endpoint_id)
                     WHERE d.event_id = event AND d.seq > l.done_seq
-                      AND e.expect_status IS NOT NULL AND e.send = 'always' AND e.state = 'active');
+                      AND e.expect_status IS NOT NULL AND outbox_sends_every_event(e.send) AND e.state = 'active');
 END $function$;
 
 -- Internal. Makes a tag that is requested or forced the one that its deploy hook has of that prefix.
@@ -6696,7 +6778,7 @@ CREATE OR REPLACE FUNCTION surehook_refuse_unproven_decision()
 AS $function$
 BEGIN
     IF EXISTS (SELECT FROM endpoints
-                WHERE endpoint_id = NEW.endpoint_id AND send = 'if-passed' AND require_status <> '{}')
+                WHERE endpoint_id = NEW.endpoint_id AND outbox_awaits_pass(send) AND require_status <> '{}')
        OR EXISTS (SELECT FROM deployment_ledgers AS l, jsonb_array_elements(l.ledger -> 'pushes') AS push
                    WHERE l.endpoint_id = NEW.endpoint_id AND l.repository_id = NEW.repository_id AND l.ref = NEW.ref
                      AND (push -> 'sequence')::bigint BETWEEN NEW.requested_sequence + 1 AND NEW.sequence - 1

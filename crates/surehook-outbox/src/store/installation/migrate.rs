@@ -109,6 +109,6 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0330_owned_scopes",
     "m0340_named_notices",
     "m0350_addresses",
-    "m0380_paused_by",
     "m0370_reason_codes",
+    "m0380_paused_by",
 ];
