@@ -376,7 +376,7 @@ class SinceFormat8(SinceFormat7):
 
 class SinceFormat9(SinceFormat8):
     def repository_checks(self):
-        added = [self.assert_excuses_continue, self.assert_old_letters_need_force, self.assert_shared_pushes_continue]
+        added = [self.assert_excuses_continue, self.assert_old_letters_need_no_force, self.assert_shared_pushes_continue]
         return [*super().repository_checks(), *added]
 
     def assert_excuses_continue(self, address):
@@ -386,13 +386,10 @@ class SinceFormat9(SinceFormat8):
         for file, state in (("VERSION", "dismissed"), ("settings.toml", "dismissed"), ("main.txt", "missing")):
             scenario_7.wait_for_build(site, "excusing", scenario_9.push_file(site, address, file), state)
 
-    def assert_old_letters_need_force(self, _address):
-        site = self.site
-        letters = [letter["delivery_id"] for letter in site.cli("dlq list --endpoint releases")]
-        replays = {letter: site.attempt(*site.command(f"dlq replay {letter}")) for letter in letters}
-        self.assertEqual([replay.returncode for replay in replays.values()], [1, 1])
-        # Only the summary still knows the newer delivery.
-        self.assertIn(site.credentials["expired delivery"], replays[site.credentials["outdated letter"]].stderr)
+    def assert_old_letters_need_no_force(self, _address):
+        """The release took the field `ref` of an application's event for that of a push, and stored a summary of it."""
+        for letter in self.site.cli("dlq list --endpoint releases"):
+            self.site.cli(f"dlq replay {letter['delivery_id']}")
 
     def assert_shared_pushes_continue(self, _address):
         site, name = self.site, scenario_9.SHARED

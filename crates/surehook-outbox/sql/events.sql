@@ -94,7 +94,7 @@ EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION outbox_lane_subject IS
-    'Internal. The subject of an alert or an application''s event, as a surehook server names it, or NULL.';
+    'Internal. The subject of an alert, or the one that a program''s own rule may give its event, or NULL.';
 
 CREATE OR REPLACE FUNCTION outbox_subject_hash(scope text, subject text)
 RETURNS bytea

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 /// What stands before the first blank.
-fn subject_of(payload: &[u8]) -> Option<String> {
+fn subject_of(_: &str, payload: &[u8]) -> Option<String> {
     String::from_utf8(payload.to_vec()).ok()?.split_once(' ').map(|(subject, _)| subject.to_owned())
 }
 

@@ -32,7 +32,7 @@ async fn a_large_dead_letter_keeps_its_body_and_is_replayed_after_its_event_has_
 
     outbox.sql.execute("DELETE FROM outbox_events", &[]).await.unwrap();
     receiver.respond_to_all(MockResponse::status(200));
-    let settings = ReplaySettings { subject_of: Some(|_| None), new_id: false };
+    let settings = ReplaySettings { subject_of: Some(|_, _| None), new_id: false };
     replay(&outbox.database, delivery_id, &settings).await.unwrap();
     assert!(receiver.wait_for(2).await.iter().all(|request| request.body[..] == body(MIB)));
     worker.stop().await;

@@ -124,7 +124,7 @@ impl World {
     }
 }
 
-fn ref_of(payload: &[u8]) -> Option<String> {
+fn ref_of(_: &str, payload: &[u8]) -> Option<String> {
     let payload: serde_json::Value = serde_json::from_slice(payload).ok()?;
     payload["ref"].as_str().map(str::to_owned)
 }

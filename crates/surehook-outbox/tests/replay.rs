@@ -28,7 +28,7 @@ async fn a_replay_sends_the_same_id_and_bytes() {
     outbox.until("SELECT count(*) = 1 FROM outbox_dlq").await;
     let dead: Uuid = outbox.sql.query_one("SELECT delivery_id FROM outbox_dlq", &[]).await.unwrap().get(0);
     assert_eq!(
-        replay(&outbox.database, dead, &ReplaySettings { subject_of: Some(|_| None), new_id: false }).await.unwrap(),
+        replay(&outbox.database, dead, &ReplaySettings { subject_of: Some(|_, _| None), new_id: false }).await.unwrap(),
         Replayed::Appended { delivery_id: dead, ahead: 0 }
     );
     outbox.until("SELECT state = 'delivered' FROM outbox_dlq").await;

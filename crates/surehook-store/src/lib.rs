@@ -149,6 +149,7 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "m0331_owned_scopes",
     "m0332_owner_changes",
     "m0390_removed_deployments",
+    "m0371_only_pushes",
 ];
 
 /// The tables of a server or worker. `surehook_server` must stay last: the migrations of the other sets read it to find

@@ -94,7 +94,7 @@ pub(crate) async fn labels(app: &App, event_ids: &[Uuid]) -> Result<HashMap<Uuid
     let mut heads: HashMap<_, _> = heads.into_iter().map(|head| (head.target.event_id, head.target)).collect();
     let mut labels = HashMap::new();
     inspect_payloads(&app.database, event_ids, |event_id, event| {
-        let push = PushSummary::of(event.payload);
+        let push = PushSummary::of(event.event_type, event.payload);
         let change = match heads.remove(&event_id) {
             Some(head) => {
                 let PullRequestHeading { title, author, url, .. } = PullRequestHeading::read(event.payload);

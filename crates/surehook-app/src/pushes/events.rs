@@ -265,7 +265,7 @@ pub async fn show(app: &App, event_id: Uuid) -> Result<EventDetail, AppError> {
         Box::pin(views(app, vec![event.clone()], &labels, 1)).await?.pop().ok_or_else(|| event_not_found(event_id))?;
     let bytes = load_payload(&app.database, &event).await?.ok_or_else(|| event_not_found(event_id))?;
     // An event that awaits fan-out has no label.
-    let event = EventView { push: PushSummary::of(&bytes), ..view };
+    let event = EventView { push: PushSummary::of(&event.event_type, &bytes), ..view };
     Ok(EventDetail { event, endpoints, payload: Document::or_base64(&bytes) })
 }
 

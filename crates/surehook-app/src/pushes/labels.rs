@@ -2,19 +2,18 @@
 
 use std::collections::HashMap;
 
-use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::alerts::{ALERT_EVENT, ALERT_KEYS, FOLLOW_UP_EVENT, UPDATE_EVENT};
+use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_outbox::store::operate::bodies::inspect_payloads;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use crate::wording::split_lead;
 use crate::{App, AppError};
 
 /// Longer commit subjects are cut, and end with an ellipsis.
 const SUBJECT_CHARS_MAX: usize = 200;
-/// No push has a longer ref or commit, but an application's payload can have any text under those names.
+/// No push has a longer ref or commit, but an application can publish any text under the type of a push.
 const NAME_BYTES_MAX: usize = 1024;
 
 /// The summary of a push. Its fields are null for other events.
@@ -35,10 +34,16 @@ pub struct PushSummary {
 }
 
 impl PushSummary {
-    pub(crate) fn of(payload: &[u8]) -> Self {
-        let push = Push::parse(payload);
-        let alert = push.alert_id.and_then(|_| serde_json::from_slice::<AlertEvent>(payload).ok());
-        Self { alert: alert.and_then(AlertEvent::sentence), ..push.summary() }
+    /// The type decides what the payload is, because an application's event can have any fields.
+    pub(crate) fn of(event_type: &str, payload: &[u8]) -> Self {
+        match event_type {
+            EVENT_TYPE => Push::parse(payload).summary(),
+            ALERT_EVENT | FOLLOW_UP_EVENT | UPDATE_EVENT => {
+                let alert = serde_json::from_slice::<AlertEvent>(payload).ok();
+                Self { alert: alert.and_then(|alert| alert.sentence(event_type)), ..Self::default() }
+            }
+            _ => Self::default(),
+        }
     }
 
     /// What the event reports, if its aggregate `source` is that of an alert. No application can use such a name.
@@ -90,7 +95,7 @@ impl Pushes {
         event_ids.dedup();
         let mut pushes = HashMap::new();
         inspect_payloads(&app.database, &event_ids, |event_id, event| {
-            pushes.insert(event_id, PushSummary::of(event.payload));
+            pushes.insert(event_id, PushSummary::of(event.event_type, event.payload));
         })
         .await?;
         Ok(Self(pushes))
@@ -108,12 +113,10 @@ struct Push {
     after: Option<String>,
     head_commit: Option<Commit>,
     sequence: Option<i64>,
-    alert_id: Option<IgnoredAny>,
 }
 
 #[derive(Deserialize)]
 struct AlertEvent {
-    event_type: String,
     state: String,
     /// An earlier release has stored none.
     title: Option<String>,
@@ -121,15 +124,16 @@ struct AlertEvent {
 }
 
 impl AlertEvent {
-    fn sentence(self) -> Option<String> {
-        let lead = match self.event_type.as_str() {
-            ALERT_EVENT if self.state == "resolved" => "Resolved",
-            ALERT_EVENT => "Alert",
-            FOLLOW_UP_EVENT | UPDATE_EVENT => "Follow-up",
-            _ => return None,
-        };
-        let problem = self.title.as_deref().unwrap_or(split_lead(&self.details).0);
-        Some(format!("{lead}: {}", first_line(problem.trim_start_matches("Resolved: "))?))
+    fn sentence(self, event_type: &str) -> Option<String> {
+        let is_resolved = self.state == "resolved";
+        let problem = first_line(self.title.as_deref().unwrap_or(&self.details))?;
+        Some(match event_type {
+            // Such a title says by itself how the problem has ended.
+            _ if is_resolved && self.title.is_some() => problem,
+            ALERT_EVENT if is_resolved => format!("Resolved: {problem}"),
+            ALERT_EVENT => format!("Alert: {problem}"),
+            _ => format!("Follow-up: {problem}"),
+        })
     }
 }
 
@@ -187,28 +191,27 @@ mod tests {
     #[test]
     fn only_the_event_of_an_alert_reads_as_one() {
         let key = "surehook.alerts/circuit_open/0190";
-        let payload = |state: &str| {
-            format!(
-                r#"{{"event_type":"surehook.alert","alert_id":"1","state":"{state}","details":"ci is down; wait"}}"#
-            )
-        };
-        for (source, payload, expected) in [
-            (key, payload("open"), "Alert: ci is down"),
-            (key, payload("open").replace(';', "."), "Alert: ci is down"),
-            (key, payload("resolved"), "Resolved: ci is down"),
-            (key, String::new(), "Alert: circuit open"),
-            ("order-17", payload("open"), "order-17"),
+        let untitled = |state: &str| format!(r#"{{"alert_id":"1","state":"{state}","details":"ci is down"}}"#);
+        let titled = |state: &str, title: &str| format!(r#"{{"state":"{state}","title":"{title}","details":"…"}}"#);
+        for (event_type, source, payload, expected) in [
+            (ALERT_EVENT, key, titled("open", "CI is down"), "Alert: CI is down"),
+            (ALERT_EVENT, key, titled("resolved", "Resolved: CI is down"), "Resolved: CI is down"),
+            (FOLLOW_UP_EVENT, key, titled("open", "No build"), "Follow-up: No build"),
+            (ALERT_EVENT, key, untitled("open"), "Alert: ci is down"),
+            (ALERT_EVENT, key, untitled("resolved"), "Resolved: ci is down"),
+            (ALERT_EVENT, key, String::new(), "Alert: circuit open"),
+            ("order.paid", "order-17", untitled("open"), "order-17"),
         ] {
-            assert_eq!(PushSummary::of(payload.as_bytes()).source(source), expected);
+            assert_eq!(PushSummary::of(event_type, payload.as_bytes()).source(source), expected);
         }
     }
 
     #[test]
-    fn deletions_and_other_events_have_no_commit() {
-        let deleted = PushSummary::of(br#"{"ref":"refs/tags/v1","after":"00000000"}"#);
+    fn deletions_and_invalid_pushes_have_no_commit() {
+        let deleted = PushSummary::of(EVENT_TYPE, br#"{"ref":"refs/tags/v1","after":"00000000"}"#);
         assert_eq!((deleted.short_ref(), deleted.short_commit()), (Some("tags/v1"), None));
         for payload in [&b"\xff"[..], br#"["a","b"]"#, br#"{"after":"lunch"}"#] {
-            assert_eq!(PushSummary::of(payload).commit, None);
+            assert_eq!(PushSummary::of(EVENT_TYPE, payload).commit, None);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of deliveries.
 
 mod deleted_repositories;
+mod event_kinds;
 mod event_order;
 mod guarantees;
 mod history;

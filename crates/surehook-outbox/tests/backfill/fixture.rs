@@ -92,7 +92,7 @@ impl Outbox {
 
     pub(crate) fn service(&self, node: &str) -> (CancellationToken, tokio::task::JoinHandle<()>) {
         let stop = CancellationToken::new();
-        let settings = JobSettings { subject_of: |_| None, node: node.into(), observer: None };
+        let settings = JobSettings { subject_of: |_, _| None, node: node.into(), observer: None };
         let running = jobs::run(self.database.clone(), self.wake.clone(), settings, stop.clone());
         (stop, tokio::spawn(running))
     }

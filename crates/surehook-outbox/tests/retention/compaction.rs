@@ -140,9 +140,9 @@ async fn compaction_that_is_cut_off_loses_nothing() {
 #[tokio::test]
 async fn old_dead_letter_is_still_known_to_be_outdated() {
     let cases: [(&str, &str, SubjectOf); 3] = [
-        ("RepositoryPushed", r#"{"ref":"main"}"#, |_| Some("any name".into())),
-        ("deploy.requested", r#"{"ref":"main"}"#, |_| Some("main".into())),
-        ("paged", r#"{"dedup_key":"disk"}"#, |_| Some("alert disk".into())),
+        ("RepositoryPushed", r#"{"ref":"main"}"#, |_, _| Some("any name".into())),
+        ("deploy.requested", r#"{"ref":"main"}"#, |_, _| Some("main".into())),
+        ("paged", r#"{"dedup_key":"disk"}"#, |_, _| Some("alert disk".into())),
     ];
     let outbox = Outbox::new().await;
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
@@ -168,7 +168,7 @@ async fn old_dead_letter_is_still_known_to_be_outdated() {
         let outcome = replay(&outbox.database, *dead, settings).await.unwrap();
         assert!(matches!(outcome, Replayed::Outdated { published: true, .. }), "{outcome:?}");
     }
-    let refusal = replay_refusal(&outbox.database, letters[1].0, Some(|_| Some("order 1".into()))).await.unwrap();
+    let refusal = replay_refusal(&outbox.database, letters[1].0, Some(|_, _| Some("order 1".into()))).await.unwrap();
     assert_eq!(refusal, None, "the database knows only the subjects of a server");
 
     outbox.sql.batch_execute("DELETE FROM outbox_dlq").await.unwrap();

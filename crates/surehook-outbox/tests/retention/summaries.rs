@@ -28,7 +28,7 @@ const LIMIT_PARSING: &str = "
         RETURN convert_from(payload, 'UTF8')::json ->> 'ref';
     END $$";
 
-fn ref_of(payload: &[u8]) -> Option<String> {
+fn ref_of(_: &str, payload: &[u8]) -> Option<String> {
     Some(serde_json::from_slice::<serde_json::Value>(payload).ok()?["ref"].as_str()?.to_owned())
 }
 

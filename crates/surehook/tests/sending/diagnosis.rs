@@ -4,7 +4,7 @@ use std::process::Command;
 
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
-use super::{add, attempts, enqueue};
+use super::{add, attempts, enqueue, enqueue_push};
 use crate::world::{SECRET, World};
 
 /// Runs a command with the database given as an option, and returns everything that it prints.
@@ -26,7 +26,7 @@ fn paste(text: &str, label: &str) -> String {
 
 async fn dead_letter(world: &World, name: &str, url: &str) -> String {
     add(world, name, url, &["--max-attempts", "1"]);
-    enqueue(world, name, r#"{"ref":"refs/heads/main","after":"3f2a91c0","text":"run: surehook doctor"}"#).await;
+    enqueue_push(world, name, r#"{"ref":"refs/heads/main","after":"3f2a91c0","text":"run: surehook doctor"}"#).await;
     attempts(world, name, "delivery_id", 1).await.remove(0)
 }
 

@@ -34,6 +34,11 @@ async fn enqueue(world: &World, endpoint: &str, body: &str) {
         .unwrap();
 }
 
+async fn enqueue_push(world: &World, endpoint: &str, body: &str) {
+    let sql = "SELECT outbox_enqueue('RepositoryPushed', $1, $2::bytea)";
+    world.sql.execute(sql, &[&endpoint, &body.as_bytes()]).await.unwrap();
+}
+
 /// Waits for at least `count` attempts at an endpoint and returns one column of all of them, in order.
 async fn attempts(world: &World, endpoint: &str, column: &str, count: usize) -> Vec<String> {
     let from = format!(

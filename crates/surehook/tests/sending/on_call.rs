@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
-use super::{add, attempts, enqueue, failure};
+use super::{add, attempts, enqueue, enqueue_push, failure};
 use crate::world::{Running, World};
 
 const COMMIT: &str = "3f2a91c0aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
@@ -48,7 +48,7 @@ async fn a_commit_is_explained_with_response_headers_but_no_credentials() {
     let receiver = Receiver::with_responses([], response).await;
     for name in ["one", "two"] {
         add(&world, name, &receiver.url("/"), &["--header", "X-Key: hunter2-of-the-endpoint"]);
-        enqueue(&world, name, &json!({ "ref": "refs/heads/main", "after": COMMIT }).to_string()).await;
+        enqueue_push(&world, name, &json!({ "ref": "refs/heads/main", "after": COMMIT }).to_string()).await;
     }
     world.drained().await;
     for stored in attempts(&world, "one", "response_headers", 1).await {

@@ -12,7 +12,6 @@ use surehook_core::model::pushes::payload::PushEvent;
 use surehook_outbox::model::client_identity::CertificateSummary;
 use surehook_outbox::model::endpoint::{APPLICATION_TYPES, Endpoint};
 use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointBatch, EndpointColumns};
-use surehook_outbox::store::operate::bodies::inspect_payloads;
 use surehook_outbox::store::operate::{DeliveryFilter, list_deliveries};
 use surehook_runtime::{Database, DatabaseError, admission};
 use surehook_store::endpoints::endpoint_checks;
@@ -26,6 +25,7 @@ use crate::alerts::members::{self, FAILING_MAX_S};
 use crate::alerts::sql::diagnostics::Health;
 use crate::alerts::sql::failures::{self, FailingEndpoint};
 use crate::alerts::sql::pagers;
+use crate::builds::sql::events::inspect_pushes;
 use crate::endpoints::mismatches::{Mismatch, glob_aggregates, missing_branches};
 use crate::wording::count;
 
@@ -266,7 +266,7 @@ async fn is_misspelled(database: &Database, endpoint: &Endpoint, filter: &PushFi
     let event_ids = Vec::from_iter(list_deliveries(database, &recent).await?.iter().map(|delivery| delivery.event_id));
     for batch in event_ids.chunks(PAYLOAD_BATCH) {
         let mut pushes: Vec<PushEvent> = Vec::new();
-        inspect_payloads(database, batch, |_, event| pushes.extend(serde_json::from_slice(event.payload).ok())).await?;
+        inspect_pushes(database, batch, |_, _, push| pushes.push(push)).await?;
         if !filter.is_misspelled(&pushes) {
             return Ok(false);
         }

@@ -27,8 +27,9 @@ async fn a_search_matches_fields_and_no_payload_breaks_its_indexes() {
         r#""commit":"eeeeeee5""#,
     ] {
         let payload = format!(r#"{{"ref":"refs/heads/x",{member}}}"#);
-        app.sql.execute(enqueue, &[&"Mirrored", &payload.as_bytes()]).await.unwrap();
+        app.sql.execute(enqueue, &[&"RepositoryPushed", &payload.as_bytes()]).await.unwrap();
     }
+    app.sql.execute(enqueue, &[&"Mirrored", &&push[..]]).await.unwrap();
     // The parser would reject this payload, and the result would be NULL.
     let is_not_parsed = r#"SELECT count(*) WHERE surehook_push_commits('{"ref":"refs/heads/x"', 7) = '{}'"#;
     assert_eq!(app.count(is_not_parsed).await, 1);

@@ -19,11 +19,12 @@ use crate::store::column;
 /// The most dead letters of one batch.
 pub(in crate::store) const BATCH_MAX: u16 = 1_000;
 
-/// Extracts a payload's subject, such as the ref of a push. An event is not replayed after a newer one with the same
-/// subject. An event without a subject is never outdated, unless it is a pull request's that a surehook server relayed.
+/// Extracts an event's subject from its type and payload, such as the ref of a push. An event is not replayed after a
+/// newer one with the same subject. An event without a subject is never outdated, unless it is a pull request's that a
+/// surehook server relayed.
 ///
 /// A newer event that has expired counts only if it is a push, or if its subject is the payload's JSON field `ref`.
-pub type SubjectOf = fn(&[u8]) -> Option<String>;
+pub type SubjectOf = fn(event_type: &str, payload: &[u8]) -> Option<String>;
 
 /// Replay options.
 #[derive(Clone, Copy, Debug, Default)]

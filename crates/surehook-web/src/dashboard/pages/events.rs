@@ -8,7 +8,7 @@ use surehook_app::outcomes::EndpointProgress;
 use surehook_app::pushes::build_list;
 use surehook_app::pushes::events::{EventQuery, EventView};
 use surehook_app::wording::count;
-use surehook_core::model::pushes::payload::PushEvent;
+use surehook_core::model::pushes::payload::{EVENT_TYPE, PushEvent};
 use uuid::Uuid;
 
 use super::pushes::{self, PushRow, filter_fields, query};
@@ -106,7 +106,10 @@ async fn open_push(visit: Visit) -> PageResult {
 async fn show(visit: Visit) -> PageResult {
     let lines = visit.caller().event_progress(visit.id()?).await?;
     let (event, payload) = visit.caller().event_with_optional_payload(visit.id()?).await?;
-    let push = payload.as_ref().and_then(|payload| serde_json::from_str::<PushEvent>(payload.as_str()).ok());
+    let push = match &payload {
+        Some(payload) if event.event_type == EVENT_TYPE => serde_json::from_str::<PushEvent>(payload.as_str()).ok(),
+        _ => None,
+    };
     let mut actions = HashMap::new();
     if visit.is_admin() && event.missing_builds > 0 {
         for build in build_list::missing_of_event(visit.admin()?, event.event_id).await? {

@@ -30,7 +30,8 @@ pub(super) const PULL_REQUEST_SUBJECT: &str = "
            CASE c.change WHEN 'closed' THEN 'closed' WHEN 'draft' THEN 'draft ' || c.head_sha END
       FROM pull_request_changes AS c WHERE c.event_id = e.event_id";
 
-/// The subject query for an alert or an application's event.
+/// The subject query for an alert or an application's event. The latter's summary decides nothing unless a program's own
+/// `SubjectOf` gives the event that same subject.
 const LANE_SUBJECT: &str = "
     SELECT outbox_subject_hash(e.ordering_key, outbox_lane_subject(e.payload)), e.created_at, e.position_in_call, NULL
      WHERE NOT outbox_is_repository_event(e.event_type)";
@@ -40,9 +41,12 @@ pub(super) const LACKS_SUMMARY: Fragment = fragment!(include_str!("sql/expired_l
 
 /// Whether the dead letter `own.delivery_id` must count as outdated although no newer event is known. Retention of an
 /// earlier release, or an operator who detaches a partition, removes history without storing its subjects.
+///
+/// An earlier migration also marked the letters of applications' events that have a field `ref`, so the type is checked.
 pub(super) const IS_PRESUMED: &str = "
     (SELECT may_be_outdated OR is_outdated AND event_created_at < (SELECT removed_until FROM outbox_retention)
-       FROM outbox_dlq WHERE delivery_id = own.delivery_id) IS TRUE";
+       FROM outbox_dlq
+      WHERE delivery_id = own.delivery_id AND (event_type = 'RepositoryPushed' OR starts_with(event_type, 'surehook.'))) IS TRUE";
 
 /// The subject query for a push or an event of a pull request.
 pub(super) fn repository_subject(rule: OutdatedRule) -> String {

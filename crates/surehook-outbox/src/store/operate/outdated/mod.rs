@@ -262,7 +262,11 @@ impl Topic {
     ) -> Result<Option<Self>, DatabaseError> {
         let is_presumed_outdated: bool = row.try_get("is_presumed_outdated")?;
         let indexed_ref = row.try_get::<_, Option<&str>>("ref")?.filter(|_| rule.covers(SubjectKind::Ref));
-        let (subject, search) = match (row.try_get::<_, Option<&[u8]>>("payload")?.and_then(subject_of), indexed_ref) {
+        let subject = match row.try_get("payload")? {
+            Some(payload) => subject_of(row.try_get("event_type")?, payload),
+            None => None,
+        };
+        let (subject, search) = match (subject, indexed_ref) {
             (Some(subject), Some(name)) if subject == name => (subject, SubjectSearch::Rule(SubjectKind::Ref)),
             (Some(subject), Some(_)) => (subject, SubjectSearch::LaneAndRef),
             (Some(subject), None) => (subject, SubjectSearch::Lane),
@@ -327,7 +331,8 @@ impl Topic {
             let (ids, times): (Vec<Uuid>, Vec<Timestamp>) = page.iter().copied().unzip();
             let params: Params<'_> = &[endpoint_id, &ids, &times, event_created_at, &self.order.1];
             for row in client.fetch_all(&read_newer_payloads(rule), params).await? {
-                if subject_of(row.try_get("payload")?).as_deref() == Some(self.subject.as_str()) {
+                let subject = subject_of(row.try_get("event_type")?, row.try_get("payload")?);
+                if subject.as_ref() == Some(&self.subject) {
                     self.newer_in_lane = Some(NewerDelivery::from_row(&row)?);
                     return Ok(());
                 }
@@ -368,7 +373,7 @@ statement! {
     /// Reads those of the events `$2` at the times `$3` that follow the time `$4` and position `$5`, and count at endpoint
     /// `$1`. No forge sends an application's event that `never` has withheld.
     fn read_newer_payloads(rule: OutdatedRule) = "
-        SELECT counted.delivery_id, e.event_id, counted.event_created_at, e.payload,
+        SELECT counted.delivery_id, e.event_id, counted.event_created_at, e.event_type, e.payload,
                counted.state = 'published' AS is_published
           FROM (SELECT $1::uuid AS endpoint_id) AS own
          CROSS JOIN unnest($2::uuid[], $3::timestamptz[]) WITH ORDINALITY AS newer (event_id, queued_since, nth)
