@@ -1,6 +1,7 @@
 //! Endpoints and what an operator does, against a real PostgreSQL.
 
 use surehook_outbox::model::delivery_options::OnDead;
+use surehook_outbox::model::end_reason::EndReason;
 use surehook_outbox::model::endpoint::EndpointChange;
 use surehook_outbox::store::endpoints;
 use surehook_outbox::store::operate::{
@@ -439,5 +440,45 @@ async fn retry_replay_and_skip_each_unblock_a_lane() {
             world.end_head(lane, "published", false).await;
             assert_eq!(world.status(first).await, DeliveryStatus::Published);
         }
+    }
+}
+
+#[tokio::test]
+async fn a_skip_has_its_reason_whichever_release_has_stored_it() {
+    use EndReason::{ForeignEvent, LeftToForge, Operator, StaleAlert, WithheldByGate};
+
+    let world = world().await;
+    world.endpoint("ci").await;
+    let id = world.sent("app", "{}").await;
+    let reasons = async || {
+        let delivery = show_delivery(&world.database, id).await.unwrap().unwrap();
+        (delivery.end_reason, attempts(&world.database, id).await.unwrap().pop().and_then(|last| last.end_reason))
+    };
+    assert_eq!(reasons().await, (None, None));
+    assert_eq!(skip(&world.database, id, false).await.unwrap(), HeadOutcome::Done);
+    assert_eq!(reasons().await, (Some(Operator), Some(Operator)));
+
+    let to_forge = "withheld: the CI server gets this event from the forge";
+    for (code, has_worker, error, expected) in [
+        // A code needs no text.
+        (Some("left_to_forge"), true, "erased", LeftToForge),
+        (Some("withheld_by_gate"), true, "erased", WithheldByGate),
+        (Some("stale_alert"), false, "erased", StaleAlert),
+        (Some("foreign_event"), false, "erased", ForeignEvent),
+        // As 0.12.0 stores them.
+        (Some("withheld"), true, to_forge, LeftToForge),
+        (Some("withheld"), true, "withheld: the endpoint gets only the newest update that is ready", WithheldByGate),
+        (None, false, "skipped because its alert was resolved before it could be delivered", StaleAlert),
+        (None, false, "skipped by an operator", Operator),
+        // As 0.6.0 does.
+        (None, true, to_forge, LeftToForge),
+    ] {
+        // The result is what a running 0.12.0 asks about the row.
+        let store =
+            "UPDATE outbox_attempts SET cause_code = $1, worker = CASE WHEN $2 THEN gen_random_uuid() END, error = $3
+                     RETURNING outbox_is_withheld(ends, cause_code, worker)";
+        let stored = world.session.query_one(store, &[&code, &has_worker, &error]).await.unwrap();
+        assert_eq!(stored.get::<_, bool>(0), has_worker, "{code:?} {error}");
+        assert_eq!(reasons().await, (Some(expected), Some(expected)), "{code:?} {error}");
     }
 }

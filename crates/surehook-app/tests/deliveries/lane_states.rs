@@ -51,3 +51,22 @@ async fn explain_reports_why_a_delivery_waits() {
     assert_eq!(explained(second).await.lane, LaneState::Idle);
     assert!(read(&test.database, &[Uuid::new_v4()]).await.unwrap().is_empty());
 }
+
+#[tokio::test]
+async fn the_code_of_a_wait_ends_with_its_error_whichever_release_replaces_that() {
+    let test = TestApp::new().await;
+    test.execute(
+        "INSERT INTO endpoints (name, url, secret) VALUES ('ci', 'http://127.0.0.1:9/', 's');
+         SELECT outbox_enqueue('RepositoryPushed', 'app', '1')",
+    )
+    .await;
+    for (change, is_kept) in [
+        ("epoch = epoch + 1, last_error = last_error", true),
+        ("last_error = 'HTTP 500'", false),
+        ("last_error = NULL", false),
+    ] {
+        test.execute("UPDATE outbox_lanes SET last_error = 'any words', wait_code = 'slow_database'").await;
+        test.execute(&format!("UPDATE outbox_lanes SET {change}")).await;
+        assert_eq!(test.count("SELECT count(wait_code) FROM outbox_lanes").await, i64::from(is_kept), "{change}");
+    }
+}
