@@ -40,9 +40,9 @@ pub struct DeliveryExplanation {
     pub head_delivery_id: Option<Uuid>,
     /// Attempts made for the first delivery.
     pub head_attempts: i32,
-    /// Rejected attempts of the first delivery.
+    /// The first delivery's rejections that count toward `max_attempts`. An attempt ahead of its schedule does not.
     pub head_strikes: i32,
-    /// Rejected attempts after which a delivery is dead-lettered.
+    /// The counted rejections after which a delivery is dead-lettered.
     pub max_attempts: i32,
     pub head_last_error: Option<String>,
     /// The latest 1,000 attempts, oldest first.

@@ -9,6 +9,7 @@
 //!
 //! The list of events shows the result of each push, so it is in [`crate::pushes::events`].
 
+mod attempts_left;
 pub mod catch_up;
 pub mod causes;
 pub mod dead_letters;

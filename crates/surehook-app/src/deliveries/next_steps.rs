@@ -134,10 +134,8 @@ async fn of_pending(app: &App, facts: &DeliveryFacts, wait: &Wait, made: &[Attem
     if let Some(head) = facts.head_delivery_id {
         diagnosis.notes.push(format!("Deliveries are sent in order. The one being tried first is {head}."));
         diagnosis.actions.push(Action::Explain { delivery_id: head });
-    } else if facts.head_strikes > 0 {
-        let limit = facts.max_attempts;
-        let rejected = facts.head_strikes;
-        diagnosis.notes.push(format!("It becomes a dead letter after {limit} rejected attempts ({rejected} so far)."));
+    } else if facts.endpoint_state != EndpointState::Removed {
+        diagnosis.notes.extend(super::attempts_left::note(app, facts).await?);
     }
 
     diagnosis.suggest_fixes(app, facts, made).await?;

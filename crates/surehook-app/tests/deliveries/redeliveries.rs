@@ -198,3 +198,24 @@ async fn unknown_ids_expired_events_and_removed_endpoints_are_refused() {
     fixture.assert_refused(&id, "was removed").await;
     assert_eq!(fixture.test.count("SELECT count(*) FROM outbox_deliveries").await, 1);
 }
+
+#[tokio::test]
+async fn the_stated_attempts_until_a_dead_letter_include_the_one_after_a_minute() {
+    let test = TestApp::new().await;
+    let receiver = Receiver::with_responses([], MockResponse::status(400)).await;
+    test.add_endpoint("ci", &receiver.url("/"), json!({ "repository": "*" })).await;
+    let worker = test.start_worker();
+    test.execute("SELECT outbox_enqueue('RepositoryPushed', 'app', '{}')").await;
+    test.until("EXISTS (SELECT FROM outbox_lanes WHERE attempts > 0 AND owner IS NULL)").await;
+    worker.stop().await;
+    // The second attempt is due in five seconds, however long this test takes.
+    test.execute(
+        "UPDATE outbox_attempts SET started_at = now() + interval '1 day';
+         UPDATE outbox_lanes SET attempts = 1, strikes = 1, ready_at = now() + interval '1 day 5 seconds'",
+    )
+    .await;
+
+    let listed = deliveries::list(&test.app, DeliveryQuery::default(), PageRequest::first(1)).await.unwrap();
+    let explained = view(deliveries::explain(&test.app, listed.items[0].delivery_id).await.unwrap()).to_string();
+    assert!(explained.contains("a dead letter after 6 attempts (1 so far)"), "{explained}");
+}

@@ -93,6 +93,8 @@ impl EndpointBuilder {
     }
 
     /// The number of rejected attempts that dead-letters a delivery, from 1 to 1,000. Default: 5, or 11 with an owner.
+    ///
+    /// An attempt ahead of the retry schedule does not count, such as the extra one a minute after the first failure.
     pub fn max_attempts(mut self, attempts: u16) -> Self {
         self.settings.max_attempts = Some(attempts.into());
         self

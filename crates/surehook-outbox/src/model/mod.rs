@@ -1,6 +1,8 @@
 //! Types and rules that several layers share. Nothing here performs I/O.
 
 pub(crate) mod aead;
+#[doc(hidden)]
+pub mod attempts_left;
 pub mod client_identity;
 pub mod clock;
 pub(crate) mod credentials;

@@ -1,5 +1,6 @@
 //! Plays the retries of a delivery that always fails.
 
+use crate::model::attempts_left::NextAttempt;
 use crate::model::delivery_options::Conflict;
 
 use super::*;
@@ -17,21 +18,59 @@ fn status(code: u16) -> AttemptResponse {
     AttemptResponse::Status(code, None)
 }
 
-/// The second of each attempt with the most jitter, up to the dead letter or the ninth.
-fn attempt_times(policy: Policy, answer: AttemptResponse) -> Vec<u64> {
-    let mut times = vec![0];
+/// The time of each attempt and the state after it, up to the dead letter or the ninth.
+fn play(policy: Policy, answer: AttemptResponse, jitter: f64) -> Vec<(Duration, Head)> {
     let mut failing_for = Duration::ZERO;
-    let mut verdict = retry::evaluate(&policy, Head::default(), answer, || 1.0);
+    let mut verdict = retry::evaluate(&policy, Head::default(), answer, || jitter);
+    let mut attempts = vec![(failing_for, verdict.head)];
     while let Next::Retry(since_previous) = verdict.next
-        && times.len() < 9
+        && attempts.len() < 9
     {
         failing_for += since_previous;
-        times.push(failing_for.as_secs());
         let history = FailureHistory { failing_for, since_same_class: Some(since_previous), is_overtaken: false };
         let failed = FailedRetry { policy, schedule: Schedule::GENERAL, before: verdict.head, answer, history };
-        verdict = failed.revise(retry::evaluate(&policy, verdict.head, answer, || 1.0), 1.0);
+        verdict = failed.revise(retry::evaluate(&policy, verdict.head, answer, || jitter), jitter);
+        attempts.push((failing_for, verdict.head));
     }
-    times
+    attempts
+}
+
+/// The second of each attempt with the most jitter.
+fn attempt_times(policy: Policy, answer: AttemptResponse) -> Vec<u64> {
+    play(policy, answer, 1.0).iter().map(|(time, _)| time.as_secs()).collect()
+}
+
+#[test]
+fn the_predicted_number_of_attempts_is_the_one_that_is_made() {
+    for (max_attempts, delay_max_s, retry_after_s, is_exact) in [
+        (5, 300, None, true),
+        (4, 300, None, true),
+        (3, 300, None, true),
+        (7, 5, None, true),
+        (7, 20, None, false),
+        (7, 12, None, false),
+        (5, 300, Some(1), false),
+        (5, 300, Some(40), false),
+        (5, 5, Some(15), false),
+    ] {
+        let policy = Policy { max_attempts, retry_max_delay: Duration::from_secs(delay_max_s), ..POLICY };
+        let answer = AttemptResponse::Status(403, retry_after_s.map(Duration::from_secs));
+        for jitter in [0.0, 0.25, 0.5, 0.75, 1.0] {
+            let made = play(policy, answer, jitter);
+            for (index, &[(last_at, head), (next_at, _)]) in made.array_windows().enumerate() {
+                let next = NextAttempt {
+                    strikes: head.strikes,
+                    after_first: next_at,
+                    after_last: next_at - last_at,
+                    follows_retry_after: retry_after_s.is_some(),
+                };
+                let predicted = next.attempts_left_under(&policy, Schedule::GENERAL);
+                let left = u32::try_from(made.len() - index - 1).unwrap();
+                assert!(predicted.contains(&left), "{predicted:?} for {left}: {policy:?} {next:?}");
+                assert!(!is_exact || predicted == (left..=left), "{predicted:?} for {left}: {policy:?} {next:?}");
+            }
+        }
+    }
 }
 
 #[test]

@@ -33,7 +33,8 @@ pub(crate) struct OptionArgs {
     /// The longest delay between attempts [default: 5m, or 10h with an owner]
     #[arg(long, value_name = "TIME", value_parser = parse_ms, help_heading = "Retries and order")]
     retry_max_delay: Option<i32>,
-    /// Rejected attempts after which a delivery becomes a dead letter [default: 5, or 11 with an owner]
+    /// Rejected attempts after which a delivery becomes a dead letter. An attempt ahead of the retry schedule does not
+    /// count, such as the extra one after a minute [default: 5, or 11 with an owner]
     #[arg(long, value_name = "N", help_heading = "Retries and order")]
     max_attempts: Option<i32>,
     /// Timeouts or connection failures after which a delivery becomes a dead letter. They count only while other
