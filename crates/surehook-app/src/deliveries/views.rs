@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::state::StateWord;
 use surehook_outbox::model::end_reason::EndReason;
+use surehook_outbox::model::retry::AttemptOutcome;
 use surehook_outbox::store::operate::{Attempt, Delivery, DeliveryStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -48,7 +49,7 @@ row_view! {
         pub next_attempt_at: Option<Timestamp>,
         /// Whether it is first in its lane.
         pub is_head: bool,
-        /// Whether it was replayed or redelivered.
+        /// Whether it was replayed or redelivered. Sending a withheld webhook for the first time is neither.
         pub replay: bool,
         /// The lane: the ordered queue of one endpoint and ordering key.
         pub lane_id: i64,
@@ -85,10 +86,10 @@ impl DeliveryView {
 }
 
 row_view! {
-    /// One attempt to send a delivery.
+    /// One attempt to send a delivery, or the decision that ended it without a request.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
     pub struct AttemptView from (attempt: Attempt) {
-        /// The attempt's number. A replay starts again at 1.
+        /// The attempt's number. A replay starts again at 1. It has no meaning if `outcome` is `not_sent`.
         pub attempt: i32,
         /// `success`, `conflict` (duplicate), `strike` (rejected), `unanswered`, `busy`, `gone` or `not_sent`.
         pub outcome: String,
@@ -96,6 +97,9 @@ row_view! {
         #[schema(value_type = Option<String>)]
         pub ends: Option<OpenEnum<DeliveryStatus>> =
             attempt.ends.map(|status| status.parse().map_or(OpenEnum::Unknown(status), OpenEnum::Known)),
+        /// The delivery was skipped because of the endpoint's `send`, which is not a failure.
+        #[serde(default)]
+        pub is_withheld: bool = attempt.end_reason.is_some_and(EndReason::is_withheld),
         /// The HTTP status. Null without a response.
         pub status_code: Option<i32>,
         pub error: Option<String>,
@@ -122,6 +126,11 @@ impl AttemptView {
         Ok(attempts.into_iter().map(view).collect())
     }
 
+    /// The attempt's number, or `None` if no request was made.
+    pub fn number(&self) -> Option<i32> {
+        (self.outcome != AttemptOutcome::NotSent.as_str()).then_some(self.attempt)
+    }
+
     /// The outcome in plain words.
     pub fn outcome_label(&self) -> &str {
         match self.outcome.as_str() {
@@ -130,6 +139,8 @@ impl AttemptView {
             "strike" => "rejected",
             "unanswered" if self.status_code.is_some() => "unavailable",
             "unanswered" => "no response",
+            "not_sent" if self.is_withheld => "withheld",
+            "not_sent" if self.ends == Some(DeliveryStatus::Skipped.into()) => "skipped",
             "not_sent" => "not sent",
             other => other,
         }

@@ -97,6 +97,7 @@ pub(crate) fn attempt(view: AttemptView, causes: &HashMap<(i64, Timestamp), Stri
         attempt: view.attempt,
         outcome: view.outcome,
         ends: view.ends,
+        is_withheld: false,
         status_code: view.status_code,
         error: causes.get(&(view.seq, view.started_at)).map(|cause| sentence(cause)),
         response_body: view.response_body,

@@ -221,3 +221,28 @@ async fn a_job_shows_how_many_of_its_webhooks_have_failed_again() {
         assert!(page.contains(">Done<") && !page.contains("could not be delivered"), "{on_dead}: {page}");
     }
 }
+
+#[tokio::test]
+async fn a_withheld_webhook_has_no_attempt_and_its_first_request_is_no_replay() {
+    let receiver = Receiver::accepting().await;
+    let test = observed_app().await;
+    let _worker = test.start_worker();
+    let checkout = prepare(&test, "app", &receiver, json!({ "send": "never" })).await;
+    deliver_commit(&test, &checkout, "main", "1").await;
+    let id = last_delivery(&test).await.delivery;
+    let browser = Browser::sign_in(&test).await;
+    let send = async || {
+        replay::redeliver(&test.app, id, request(json!({}))).await.unwrap();
+        test.drained().await;
+        (deliveries::show(&test.app, id).await.unwrap().delivery, browser.page(&format!("/-/deliveries/{id}")).await)
+    };
+
+    let (delivery, page) = send().await;
+    assert_eq!((delivery.attempts, delivery.replay, delivery.last_error), (1, false, None));
+    assert!(page.contains("<h3>Withheld</h3>") && page.contains("<h3>Attempt 1: delivered</h3>"), "{page}");
+    assert!(!page.contains("Replay attempt"), "{page}");
+
+    let (delivery, page) = send().await;
+    assert_eq!((delivery.attempts, delivery.replay), (2, true));
+    assert!(page.contains("<h3>Replay attempt 1: delivered</h3>"), "{page}");
+}

@@ -57,6 +57,7 @@ pub struct Delivery {
     /// When the next attempt is due. Set only for the head of a lane that is neither leased nor blocked.
     pub next_attempt_at: Option<Timestamp>,
     pub is_head: bool,
+    /// Whether it is sent again. The first release of a withheld delivery is no replay.
     pub replay: bool,
     pub lane_id: i64,
     pub seq: i64,
@@ -115,11 +116,18 @@ pub struct DeliveryFilter {
 
 /// The columns of a [`Delivery`], from the row `s` of `outbox_status`.
 ///
-/// `OFFSET 0` reads a skip by its position, and not through the index of all skips.
+/// The view's `replay` is set whenever a delivery has been queued again, also if it was only withheld before. Each
+/// `OFFSET 0` reads attempts by their position, and not through the index of all skips.
 pub const COLUMNS: &str = "
     s.delivery_id, s.event_id, s.aggregate_id, s.aggregate_name, s.event_type, s.webhook_name, s.endpoint_id,
     s.endpoint_name, s.webhook_url, s.status, s.attempts, s.last_error, s.created_at, s.published_at,
-    nullif(s.next_attempt_at, 'infinity') AS next_attempt_at, s.is_head, s.replay, s.lane_id, s.seq,
+    nullif(s.next_attempt_at, 'infinity') AS next_attempt_at, s.is_head, s.lane_id, s.seq,
+    s.replay AND (EXISTS (SELECT FROM outbox_dlq WHERE delivery_id = s.delivery_id AND replays > 0)
+                  OR (SELECT bool_and(outbox_is_withheld(a.ends, a.cause_code, a.worker))
+                        FROM outbox_deliveries AS earlier,
+                             LATERAL (SELECT ends, cause_code, worker FROM outbox_attempts
+                                       WHERE lane_id = earlier.lane_id AND seq = earlier.seq OFFSET 0) AS a
+                       WHERE earlier.delivery_id = s.delivery_id AND earlier.seq <> s.seq) IS NOT TRUE) AS replay,
     CASE WHEN s.status = 'skipped' THEN
         (SELECT outbox_end_reason(ends, cause_code, worker, error)
            FROM (SELECT ends, cause_code, worker, error FROM outbox_attempts

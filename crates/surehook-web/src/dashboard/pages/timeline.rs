@@ -14,26 +14,29 @@ const ATTEMPTS_SHOWN: usize = 50;
 
 pub(super) fn of_delivery(delivery: &DeliveryView, attempts: &[AttemptView], progress: &EndpointProgress) -> Html {
     let (omitted, shown) = attempts.split_at(attempts.len().saturating_sub(ATTEMPTS_SHOWN));
+    // A delivery that was only withheld before is sent for the first time.
+    let first_seq = attempts.iter().find(|attempt| !attempt.is_withheld).map(|attempt| attempt.seq);
     html! {
         ol.timeline {
-            (start(delivery))
+            (start(delivery, attempts))
             @if !omitted.is_empty() {
                 (entry("omitted", Tone::Neutral, Icon::List, html! { h3 { "Earlier attempts" } },
                     ui::prose(&format!("List them with: surehook delivery show {}", delivery.delivery_id))))
             }
             @for (index, made) in shown.iter().enumerate() {
-                (attempt(made, made.seq != attempts[0].seq, index + 1 == shown.len()))
+                (attempt(made, Some(made.seq) != first_seq, index + 1 == shown.len()))
             }
             @if delivery.status == DeliveryStatus::Pending { (next_step(progress)) }
         }
     }
 }
 
-fn start(delivery: &DeliveryView) -> Html {
+fn start(delivery: &DeliveryView, attempts: &[AttemptView]) -> Html {
+    // A delivery that was queued again has that later time.
+    let is_requeued = delivery.replay || attempts.iter().any(|attempt| attempt.seq != delivery.seq);
     let heading = html! {
         h3 { @if let Some(name) = delivery.push.short_ref() { "Pushed to " (name) } @else { "Event recorded" } }
-        // A replay has its own, later time.
-        @if !delivery.replay { small { "Queued " (ui::local_time(delivery.created_at, "exact")) } }
+        @if !is_requeued { small { "Queued " (ui::local_time(delivery.created_at, "exact")) } }
     };
     let title = status::title(delivery.source(), &delivery.push, &delivery.webhook_name);
     entry("event", Tone::Busy, Icon::Commit, heading, html! { a href=(links::event(delivery.event_id)) { (title) } })
@@ -48,9 +51,18 @@ fn attempt(attempt: &AttemptView, is_replay: bool, is_latest: bool) -> Html {
     };
     let status = attempt.status_code.map(status_line);
     let heading = html! {
-        h3 { @if is_replay { "Replay attempt " } @else { "Attempt " } (attempt.attempt) ": " (attempt.outcome_label()) }
+        h3 {
+            @match attempt.number() {
+                Some(number) if is_replay => { "Replay attempt " (number) ": " (attempt.outcome_label()) }
+                Some(number) => { "Attempt " (number) ": " (attempt.outcome_label()) }
+                None => (ui::label(attempt.outcome_label())),
+            }
+        }
         @if let Some(status) = &status { (ui::badge(tone, status)) }
-        small { (ui::duration(attempt.duration_ms.into())) " · " (ui::local_time(attempt.started_at, "exact")) }
+        small {
+            @if attempt.number().is_some() { (ui::duration(attempt.duration_ms.into())) " · " }
+            (ui::local_time(attempt.started_at, "exact"))
+        }
     };
     let content = html! {
         @if let Some(error) = attempt.error.as_ref().filter(|_| attempt.error != status) { p.muted { (ui::masked(error)) } }

@@ -61,10 +61,14 @@ pub(crate) fn report(
 pub(crate) fn attempts_text(attempts: &[AttemptView], now: Timestamp, mask: Mask) -> Option<String> {
     let mut table = table(&["ATTEMPT", "STARTED", "DURATION", "HTTP", "OUTCOME", "ERROR"]);
     for attempt in attempts {
+        let (number, duration) = match attempt.number() {
+            Some(number) => (number.to_string(), format!("{} ms", attempt.duration_ms)),
+            None => ("-".into(), "-".into()),
+        };
         table.add_row([
-            attempt.attempt.to_string(),
+            number,
             when(attempt.started_at, now),
-            format!("{} ms", attempt.duration_ms),
+            duration,
             attempt.status_code.map_or("-".into(), |code| code.to_string()),
             attempt.outcome_label().to_owned(),
             error_cell(attempt.error.as_deref(), mask, 80),

@@ -77,14 +77,16 @@ fn describe(item: &FeedItem, mask: Mask) -> String {
     let outcome =
         if attempt.ends == Some(DeliveryStatus::Failed.into()) { DEAD_LETTER } else { attempt.outcome_label() };
     let result = attempt.error.clone().or(attempt.status_code.map(|code| format!("HTTP {code}")));
+    let request = match attempt.number() {
+        Some(number) => format!("attempt {number}, {} ms", attempt.duration_ms),
+        None => "no request".to_owned(),
+    };
     format!(
-        "{:.0}  {outcome:11}  {}  {} -> {}  attempt {}, {} ms  {}",
+        "{:.0}  {outcome:11}  {}  {} -> {}  {request}  {}",
         item.recorded_at,
         short_id(item.delivery_id),
         source_text(item.aggregate_name.as_ref().unwrap_or(&item.aggregate_id), &item.push),
         item.endpoint_name,
-        attempt.attempt,
-        attempt.duration_ms,
         error_cell(result.as_deref(), mask, LINE_CHARS_MAX),
     )
 }
