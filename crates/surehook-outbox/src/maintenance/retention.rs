@@ -18,7 +18,7 @@ use crate::store::retention::compaction::{self, Compacted};
 use crate::store::retention::pins::{self, Pins};
 use crate::store::retention::removal::{self, Stepped};
 use crate::store::retention::rows::{self, Page};
-use crate::store::retention::summaries::{FAILURE_PREFIX, Summarizer};
+use crate::store::retention::summaries::Summarizer;
 use crate::store::retention::{self, Horizons, LeaseOutcome, PARENTS, Partition, PartitionRange, merging};
 
 /// How long rows are kept, and how often retention runs.
@@ -170,14 +170,17 @@ pub async fn run_once(
     };
     let mut result = run.work(&mut session).await;
     let mut message = result.as_ref().err().map(|error| error_chain(error));
+    let has_summary_failed = run.summarizer_error.is_some();
     if let Some(error) = run.summarizer_error {
-        message = Some(format!("{FAILURE_PREFIX}{}", error_chain(&error)));
+        message = Some(format!("cannot summarize the expired history: {}", error_chain(&error)));
         result = Err(error);
     }
 
     let finished = matches!(result, Ok(Proceed::Yes)) && run.summary.busy.is_empty();
     // This also fails if the connection broke, so the first error takes precedence.
-    let released = retention::release(&session, id, settings.published_days, finished, message.as_deref()).await;
+    let released =
+        retention::release(&session, id, settings.published_days, finished, message.as_deref(), has_summary_failed)
+            .await;
     result?;
     released?;
     Ok(run.summary)

@@ -9,7 +9,6 @@ use surehook_runtime::postgres::pause::{self, PauseState};
 use tokio::time::{Instant, timeout_at};
 
 use super::Finding;
-use super::deliveries::START_SERVER;
 use crate::health::sql::delivery::workers_alive;
 use crate::{AppError, installation};
 
@@ -66,6 +65,6 @@ pub(super) async fn guard_starts(database: &Database, deadline: Instant, finding
 fn advises_start(finding: &Finding) -> bool {
     match &finding.problem {
         Some(problem) => matches!(problem.kind, Kind::WorkersAway | Kind::WorkerStuck | Kind::StorageUnserved),
-        None => finding.advice.as_deref() == Some(START_SERVER),
+        None => finding.advises_start,
     }
 }

@@ -14,7 +14,7 @@ use crate::health::sql::delivery;
 use crate::wording::{count, span_words};
 use crate::{App, AppError};
 
-pub(super) const START_SERVER: &str = "Start a worker or a server: surehook serve";
+const START_SERVER: &str = "Start a worker or a server: surehook serve";
 
 pub(super) async fn check(app: &App, health: &Health, purpose: Purpose) -> Result<Vec<Finding>, AppError> {
     let session = app.database.session().await?;
@@ -52,7 +52,10 @@ fn summarize(facts: &DeliveryFacts, problems: &[Problem]) -> Vec<Finding> {
     }
     let mut findings = vec![match (pending, workers) {
         (0, _) => Finding::ok("pending", "none"),
-        (_, 0) => Finding::fail("pending", format!("{found}, and no worker is running"), START_SERVER),
+        (_, 0) => Finding {
+            advises_start: true,
+            ..Finding::fail("pending", format!("{found}, and no worker is running"), START_SERVER)
+        },
         _ if has(Kind::OldestPending) => {
             Finding::warn("pending", found, "List them: surehook delivery list --state pending")
         }
@@ -62,7 +65,7 @@ fn summarize(facts: &DeliveryFacts, problems: &[Problem]) -> Vec<Finding> {
     if workers > 0 {
         findings.push(Finding::ok("workers", format!("{workers} running")));
     } else if pending == 0 {
-        findings.push(Finding::warn("workers", "none is running", START_SERVER));
+        findings.push(Finding { advises_start: true, ..Finding::warn("workers", "none is running", START_SERVER) });
     }
     for Worker { node, stalled, .. } in &facts.workers.registered {
         let Some(name) = stalled else { continue };

@@ -37,6 +37,9 @@ pub struct Finding {
     /// The kinds that the check could not look for. Their open alerts stay open.
     #[serde(skip)]
     pub(super) unchecked: &'static [Kind],
+    /// It has no problem, and its advice is to start a process, which must not be given for a copy of the database.
+    #[serde(skip)]
+    pub(super) advises_start: bool,
 }
 
 /// The findings of all checks.
@@ -72,7 +75,16 @@ impl DoctorReport {
 
 impl Finding {
     pub fn new(check: &str, result: Level, found: impl Into<String>, advice: Option<String>) -> Self {
-        Self { check: check.into(), result, found: found.into(), advice, kind: None, problem: None, unchecked: &[] }
+        Self {
+            check: check.into(),
+            result,
+            found: found.into(),
+            advice,
+            kind: None,
+            problem: None,
+            unchecked: &[],
+            advises_start: false,
+        }
     }
 
     /// What is wrong, as the title of an alert says it. `None` for a summary, and for a kind of a newer server.

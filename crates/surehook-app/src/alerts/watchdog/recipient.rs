@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use surehook_core::model::alerts::Alert;
-use surehook_core::model::alerts::message::RESOLVED_DETAILS;
 use surehook_core::model::alerts::problem::page::{Page, PageMessage, PageNumbers};
 use surehook_core::model::alerts::problem::{DATABASE_SUBJECT, Kind, OpenProblem, Severity};
 use uuid::Uuid;
@@ -43,7 +42,7 @@ pub(super) fn blank_message((kind, subject, number): &Key, opened_at: Timestamp)
     let kind = kind.name().to_owned();
     let subject = subject.clone();
     let name = String::new();
-    let details = RESOLVED_DETAILS.to_owned();
+    let details = String::new();
     let alert = Alert { alert_id: Uuid::new_v4(), kind, subject, name, details, opened_at, resolved_at: None };
     PageMessage::new(alert, *number)
 }

@@ -111,4 +111,5 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0350_addresses",
     "m0370_reason_codes",
     "m0380_paused_by",
+    "m0372_summary_failures",
 ];

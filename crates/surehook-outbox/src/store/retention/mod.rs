@@ -85,20 +85,20 @@ pub async fn release(
     published_days: u16,
     finished: bool,
     error: Option<&str>,
+    has_summary_failed: bool,
 ) -> Result<(), DatabaseError> {
     statement!(
         RELEASE_LEASE = "
         UPDATE outbox_retention
            SET held_by = NULL, held_until = NULL, published_days = $2,
                succeeded_at = CASE WHEN $3 THEN clock_timestamp() ELSE succeeded_at END,
-               failed_at = CASE WHEN starts_with($4::text, $5::text) AND starts_with(error, $5)
-                                THEN least(failed_at, clock_timestamp())
-                                WHEN $4 IS NOT NULL THEN clock_timestamp() END,
-               error = $4
+               failed_at = CASE WHEN $5 AND has_summary_failed THEN least(failed_at, clock_timestamp())
+                                WHEN $4::text IS NOT NULL THEN clock_timestamp() END,
+               error = $4, has_summary_failed = $5
          WHERE held_by = $1"
     );
     let days = i32::from(published_days);
-    session.run(&RELEASE_LEASE, &[&run_id, &days, &finished, &error, &summaries::FAILURE_PREFIX]).await?;
+    session.run(&RELEASE_LEASE, &[&run_id, &days, &finished, &error, &has_summary_failed]).await?;
     Ok(())
 }
 

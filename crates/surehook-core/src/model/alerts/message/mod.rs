@@ -32,8 +32,6 @@ use super::problem::page::PageMessage;
 use super::problem::{AdviceFacts, Cause, Kind, Severity};
 use super::{Alert, runbook};
 
-/// The details of a resolve whose trigger is unknown.
-pub const RESOLVED_DETAILS: &str = "resolved";
 pub const TITLE_CHARS_MAX: usize = 160;
 
 /// The most builds in one body.

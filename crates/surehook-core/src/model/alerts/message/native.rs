@@ -2,8 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::{Content, RESOLVED_DETAILS};
+use super::Content;
 use crate::model::alerts::{ALERT_EVENT, FOLLOW_UP_EVENT};
+
+/// The details of a resolve whose text is unknown.
+const RESOLVED_DETAILS: &str = "resolved";
 
 pub(super) fn page(content: &Content<'_>) -> Value {
     let builds = &content.message.builds;
@@ -50,7 +53,7 @@ fn common(content: &Content<'_>) -> Value {
         "name": alert.name,
         "severity": content.severity.as_str(),
         "title": content.title,
-        "details": alert.details,
+        "details": if alert.details.is_empty() { RESOLVED_DETAILS } else { &alert.details },
         "what_to_do": content.advice,
         "links": content.links(),
         "runbook": content.runbook,

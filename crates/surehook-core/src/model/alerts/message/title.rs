@@ -1,6 +1,6 @@
 //! The title of an alert: what is wrong, and where. It has no id.
 
-use super::{RESOLVED_DETAILS, TITLE_CHARS_MAX, ended_builds, missing_builds};
+use super::{TITLE_CHARS_MAX, ended_builds, missing_builds};
 use crate::model::alerts::Alert;
 use crate::model::alerts::builds::PageBuilds;
 use crate::model::alerts::problem::page::PageMessage;
@@ -68,9 +68,7 @@ impl<'a> Topic<'a> {
         match self.kind {
             Some(kind) if has_name => format!("{}: {}{}", self.headline(kind), self.place(kind), self.reason(kind)),
             // Only the details say which disk, token or job it is.
-            _ if !self.details.is_empty() && self.details != RESOLVED_DETAILS => {
-                capitalized(&without_ids(split_lead(self.details).0))
-            }
+            _ if !self.details.is_empty() => capitalized(&without_ids(split_lead(self.details).0)),
             Some(kind) => self.headline(kind).to_owned(),
             None => "An unknown problem".to_owned(),
         }

@@ -22,10 +22,6 @@ pub(crate) use self::successes::forget_successes;
 use super::PartitionRange;
 use super::pins::{self, Pins};
 
-/// Starts `outbox_retention.error` after a run whose summaries have failed. While such runs follow each other,
-/// `failed_at` keeps the time of the first.
-pub(crate) const FAILURE_PREFIX: &str = "cannot summarize the expired history: ";
-
 /// A part of the work, with the rows that remain.
 #[derive(Clone, Copy, Debug)]
 enum Stage {
@@ -116,10 +112,9 @@ impl Summarizer {
         statement!(
             FIND_LASTING_FAILURE = "
             SELECT FROM outbox_retention
-             WHERE starts_with(error, $1) AND failed_at <= now() - $2 * interval '1 second' OR unsummarized_until >= $3"
+             WHERE has_summary_failed AND failed_at <= now() - $1 * interval '1 second' OR unsummarized_until >= $2"
         );
-        let found =
-            session.fetch_optional(&FIND_LASTING_FAILURE, &[&FAILURE_PREFIX, &wait.as_secs_f64(), &self.until]).await?;
+        let found = session.fetch_optional(&FIND_LASTING_FAILURE, &[&wait.as_secs_f64(), &self.until]).await?;
         Ok(found.is_some())
     }
 
