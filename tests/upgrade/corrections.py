@@ -154,6 +154,20 @@ def advise_no_ping_after_403(listings: dict[str, Any]) -> None:
             diagnosis["actions"] = [each for each in diagnosis["actions"] if each["action"] != "test_endpoint"]
 
 
+def label_only_pushes(listings: dict[str, Any]) -> None:
+    """An application's event with a field `ref` was shown as a push."""
+    for shown in objects_with("ref", listings):
+        if shown.get("event_type") == "Released":
+            shown["ref"] = None
+
+
+def call_no_first_request_a_replay(listings: dict[str, Any]) -> None:
+    """These endpoints withhold a webhook first, and send it once as a rescue or a deployment."""
+    for delivery in objects_with("replay", listings):
+        if delivery.get("endpoint_name") in ("rescuer", "production", "publishing"):
+            delivery["replay"] = False
+
+
 # Each takes the output of the commands by command line, and usually edits `objects_with(FIELD, listings)`.
 LISTING_CORRECTIONS: dict[Callable[[dict[str, Any]], None], range] = {
     lengthen_the_default_timeout: range(1, 12),
@@ -161,6 +175,8 @@ LISTING_CORRECTIONS: dict[Callable[[dict[str, Any]], None], range] = {
     give_results_a_deadline: range(3, 12),
     keep_one_result: range(8, 12),
     advise_no_ping_after_403: range(1, 12),
+    label_only_pushes: range(9, 13),
+    call_no_first_request_a_replay: range(6, 13),
 }
 
 

@@ -95,7 +95,7 @@ def add_excuses(site: Installation, address: str) -> None:
 
 
 def add_expired_history(site: Installation) -> None:
-    """Retention keeps two dead letters and the pending deliveries, and removes the event that outdates one letter."""
+    """Retention keeps two dead letters and the pending deliveries, and removes a later event with the same `ref`."""
     site.receiver.statuses["releases"] = 422
     add_endpoint(site, "releases", "--aggregate release --max-attempts 1")
     for ref in ("outdated", "current"):

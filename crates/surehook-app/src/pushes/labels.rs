@@ -9,6 +9,7 @@ use surehook_outbox::store::operate::bodies::inspect_payloads;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use crate::wording::split_lead;
 use crate::{App, AppError};
 
 /// Longer commit subjects are cut, and end with an ellipsis.
@@ -118,7 +119,7 @@ struct Push {
 #[derive(Deserialize)]
 struct AlertEvent {
     state: String,
-    /// An earlier release has stored none.
+    /// Releases before 0.10.0 have stored none, so the start of `details` is shown.
     title: Option<String>,
     details: String,
 }
@@ -126,7 +127,7 @@ struct AlertEvent {
 impl AlertEvent {
     fn sentence(self, event_type: &str) -> Option<String> {
         let is_resolved = self.state == "resolved";
-        let problem = first_line(self.title.as_deref().unwrap_or(&self.details))?;
+        let problem = first_line(self.title.as_deref().unwrap_or(split_lead(&self.details).0))?;
         Some(match event_type {
             // Such a title says by itself how the problem has ended.
             _ if is_resolved && self.title.is_some() => problem,
@@ -191,7 +192,7 @@ mod tests {
     #[test]
     fn only_the_event_of_an_alert_reads_as_one() {
         let key = "surehook.alerts/circuit_open/0190";
-        let untitled = |state: &str| format!(r#"{{"alert_id":"1","state":"{state}","details":"ci is down"}}"#);
+        let untitled = |state: &str| format!(r#"{{"alert_id":"1","state":"{state}","details":"ci is down; wait"}}"#);
         let titled = |state: &str, title: &str| format!(r#"{{"state":"{state}","title":"{title}","details":"…"}}"#);
         for (event_type, source, payload, expected) in [
             (ALERT_EVENT, key, titled("open", "CI is down"), "Alert: CI is down"),
