@@ -25,7 +25,7 @@ async fn start_for_acme(outbox: &Outbox) -> Uuid {
 }
 
 async fn step(outbox: &Outbox, only: Option<Uuid>) -> Stepped {
-    jobs::step(&outbox.database, only, |_| None, "test", None).await.unwrap()
+    jobs::step(&outbox.database, only, |_, _| None, "test", None).await.unwrap()
 }
 
 /// Runs steps until the purge meets a condition.

@@ -44,7 +44,7 @@ async fn settled_backfill(outbox: &Outbox) -> (Uuid, Job) {
 /// Runs a step without its pause. Returns the number of deliveries, or `None` once the job has ended.
 async fn step_now(outbox: &Outbox, database: &Database) -> Option<i64> {
     outbox.sql.batch_execute("UPDATE outbox_jobs SET next_at = now()").await.unwrap();
-    match step(database, None, |_| None, "test", None).await.unwrap() {
+    match step(database, None, |_, _| None, "test", None).await.unwrap() {
         Stepped::Did { done, ended, .. } => (!ended).then_some(done),
         other => panic!("{other:?}"),
     }

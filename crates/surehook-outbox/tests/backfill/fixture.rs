@@ -41,7 +41,7 @@ impl Outbox {
     }
 
     pub(crate) async fn step_once(&self, job: &Job) -> Stepped {
-        step(&self.database, Some(job.job_id), |_| None, "test", None).await.unwrap()
+        step(&self.database, Some(job.job_id), |_, _| None, "test", None).await.unwrap()
     }
 
     /// Works on a job until it has ended, and says how it stands.

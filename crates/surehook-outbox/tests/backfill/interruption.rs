@@ -103,7 +103,7 @@ async fn interrupted_backfill_step_is_rolled_back() {
     other.batch_execute("BEGIN; LOCK outbox_deliveries IN SHARE ROW EXCLUSIVE MODE").await.unwrap();
     let (database, job_id) = (outbox.database.clone(), job.job_id);
     let stuck = tokio::spawn(async move {
-        surehook_outbox::store::jobs::step(&database, Some(job_id), |_| None, "test", None).await
+        surehook_outbox::store::jobs::step(&database, Some(job_id), |_, _| None, "test", None).await
     });
     let waiting = "FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()";
     outbox.until(&format!("SELECT count(*) = 1 {waiting}")).await;

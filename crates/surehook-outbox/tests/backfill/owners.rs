@@ -34,13 +34,13 @@ async fn dead_pending_missed_and_new_events_arrive_once_and_in_order() {
         outbox.record_numbered(ORDERS, missed, missed + 1).await;
         jobs.clear();
         for (endpoint_id, _) in &customers {
-            jobs.push(catch_up(&outbox.database, *endpoint_id, |_| None, RATE).await.unwrap().backfill.unwrap());
+            jobs.push(catch_up(&outbox.database, *endpoint_id, |_, _| None, RATE).await.unwrap().backfill.unwrap());
         }
     }
     outbox.record_numbered(ORDERS, 6, 7).await;
     let mut rejected = Vec::new();
     for (endpoint_id, receiver) in &customers {
-        let repeated = catch_up(&outbox.database, *endpoint_id, |_| None, RATE).await.unwrap();
+        let repeated = catch_up(&outbox.database, *endpoint_id, |_, _| None, RATE).await.unwrap();
         assert!(repeated.replayed == 0 && repeated.backfill.is_none(), "{repeated:?}");
         receiver.respond_to_all(MockResponse::status(200));
         rejected.push(receiver.requests().len());
@@ -68,7 +68,7 @@ async fn an_event_that_is_missed_during_the_call_precedes_newer_ones() {
     outbox.sql.batch_execute("UPDATE endpoints SET state = 'paused', disabled_at = now()").await.unwrap();
     let producer = outbox.test_database.client().await;
     producer.batch_execute("BEGIN; SELECT outbox_enqueue('Paid', 'acme/1', 'acme/1 1')").await.unwrap();
-    let job = catch_up(&outbox.database, endpoint_id, |_| None, RATE).await.unwrap().backfill.unwrap();
+    let job = catch_up(&outbox.database, endpoint_id, |_, _| None, RATE).await.unwrap().backfill.unwrap();
     producer.batch_execute("COMMIT").await.unwrap();
     outbox.record_numbered(&["acme/1"], 2, 3).await;
 
@@ -116,9 +116,9 @@ async fn a_catch_up_after_a_declined_one_sends_the_missed_events_once() {
     surehook_outbox::store::endpoints::endpoint_rows::set_paused(&outbox.database, "acme", None).await.unwrap();
     outbox.record_numbered(&["acme/2"], 0, 2).await;
 
-    let job = catch_up(&outbox.database, endpoint_id, |_| None, RATE).await.unwrap().backfill.unwrap();
+    let job = catch_up(&outbox.database, endpoint_id, |_, _| None, RATE).await.unwrap().backfill.unwrap();
     outbox.run_to_completion(&job).await;
     let enqueued = outbox.enqueued(endpoint_id).await;
     assert!(enqueued["acme/1"] == [0, 1] && enqueued["acme/2"] == [0, 1], "{enqueued:?}");
-    assert!(catch_up(&outbox.database, endpoint_id, |_| None, RATE).await.unwrap().backfill.is_none());
+    assert!(catch_up(&outbox.database, endpoint_id, |_, _| None, RATE).await.unwrap().backfill.is_none());
 }

@@ -153,7 +153,7 @@ async fn backfill_step_uses_no_sequential_scan() {
     for _ in 0..5 {
         outbox.sql.execute("UPDATE outbox_jobs SET next_at = now()", &[]).await.unwrap();
         let stepped =
-            surehook_outbox::store::jobs::step(&database, Some(job.job_id), |_| None, "test", None).await.unwrap();
+            surehook_outbox::store::jobs::step(&database, Some(job.job_id), |_, _| None, "test", None).await.unwrap();
         assert!(matches!(stepped, Stepped::Did { done: 10, .. }), "{stepped:?}");
     }
     database.close().await;

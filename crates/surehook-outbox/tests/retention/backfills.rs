@@ -47,7 +47,7 @@ async fn backfill_pins_partitions_until_its_deliveries_end() {
     assert!(outbox.pins().await.contains(&"backfill late".to_owned()), "{:?}", outbox.pins().await);
 
     surehook_testkit::eventually(DEADLINE, async || {
-        let stepped = step(&outbox.database, Some(job.job_id), |_| None, "test", None).await.unwrap();
+        let stepped = step(&outbox.database, Some(job.job_id), |_, _| None, "test", None).await.unwrap();
         matches!(stepped, Stepped::Did { ended: true, .. }).then_some(())
     })
     .await;

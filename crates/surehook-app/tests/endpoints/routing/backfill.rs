@@ -234,7 +234,7 @@ async fn a_waiting_event_survives_a_worker_without_a_router_and_a_narrower_backf
     let now = time::now(&site.app.app).await.unwrap();
     backfill::start(&site.app.app, "ci", request(json!({ "since": now }))).await.unwrap();
     assert!(matches!(
-        jobs::step(database, None, |_| None, "test", None).await.unwrap(),
+        jobs::step(database, None, |_, _| None, "test", None).await.unwrap(),
         Stepped::Nothing { due_in: None }
     ));
 
