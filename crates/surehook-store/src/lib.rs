@@ -148,8 +148,8 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "m0322_required_status_guard",
     "m0331_owned_scopes",
     "m0332_owner_changes",
-    "m0390_removed_deployments",
     "m0371_only_pushes",
+    "m0390_removed_deployments",
 ];
 
 /// The tables of a server or worker. `surehook_server` must stay last: the migrations of the other sets read it to find
