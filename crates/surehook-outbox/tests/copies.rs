@@ -70,7 +70,7 @@ async fn a_worker_at_a_new_address_waits_for_a_confirmation() {
     let (outbox, receiver) = Outbox::used_before_a_restart().await;
     let worker = outbox.worker_at(1, false).await;
     outbox.sql.batch_execute("SELECT outbox_publish('T', 'a', '2')").await.unwrap();
-    outbox.until("SELECT count(*) FROM outbox_lanes WHERE last_seq = 2 AND owner IS NULL").await;
+    outbox.until("SELECT count(*) = 1 FROM outbox_lanes WHERE last_seq = 2 AND owner IS NULL").await;
     assert!(worker.problems().concat().contains("outbox_accept_copy()"), "{:?}", worker.problems());
     assert_eq!(receiver.requests().len(), 1);
 

@@ -21,12 +21,14 @@ async fn installed_in(cluster: &Cluster) -> World {
 async fn a_base_backup_accepts_pushes_and_pages_once_until_it_is_confirmed() {
     let production = Cluster::start(Settings::default()).await;
     let mut world = installed_in(&production).await;
-    let receiver = subscribe(&world).await;
-    let mut worker = world.worker();
+    let receiver = Receiver::accepting().await;
+    world.endpoint("all", "*", &receiver.url("/"), &["--event-type", "push", "--event-type", "T"]);
+    let mut original = world.serve();
+    let url = world.repository(&original, "app");
     execute(&world, "SELECT outbox_publish('T', 'a', '1')").await;
     receiver.wait_for(1).await;
-    worker.signal("TERM");
-    worker.ended().await;
+    original.signal("TERM");
+    original.ended().await;
 
     // Production's open alert is none of the clone's business.
     let pager = add_pager(&world, "pager").await;
@@ -38,7 +40,7 @@ async fn a_base_backup_accepts_pushes_and_pages_once_until_it_is_confirmed() {
 
     let config = watchdog_option(&world, "database_unavailable_s = 1");
     let server = world.start_with(&world.database_url, &["serve", "--listen=127.0.0.1:0", &config]);
-    let work = world.checkout(&world.repository(&server, "app")).await;
+    let work = world.checkout(&url.replace(&original.address, &server.address)).await;
     for text in ["1", "2"] {
         work.commit("file", text).await;
         work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/main"]).await;

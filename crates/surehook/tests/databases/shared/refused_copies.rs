@@ -220,15 +220,22 @@ async fn a_worker_takes_no_work_from_a_copy_before_its_heartbeat_notices_it() {
 }
 
 #[tokio::test]
-async fn a_server_on_a_copy_of_its_database_stays_ready_and_names_the_cause() {
+async fn a_server_on_a_copy_of_its_database_stays_ready_but_calls_no_heartbeat_url() {
     let world = World::new().await;
-    let server = world.serve();
+    let monitor = Receiver::accepting().await;
+    let heartbeat = format!("[alerts]\nheartbeat_every_s = 1\nheartbeat_url = '{}'", monitor.url("/"));
+    let config = watchdog_option(&world, &heartbeat);
+    let server = world.start_with(&world.database_url, &["serve", "--listen=127.0.0.1:0", &config]);
+    monitor.wait_for(1).await;
     assert_eq!(server.get("/readyz").await, (200, "ready\n".into()));
     execute(&world, BECOME_COPY).await;
     until_logged(&world, "the database is a copy", 1).await;
     let (status, text) = server.get("/readyz").await;
     assert_eq!(status, 200);
     assert_mentions(&text, &["the database is a copy", "restore --resume"]);
+
+    let is_skip = |line: &str| line.contains("skipping the heartbeat") && line.contains("the database is a copy");
+    eventually(DEADLINE, async || world.log().lines().any(is_skip).then_some(())).await;
 }
 
 /// A world whose watchdog runs only on request, so that it does not take the load of a dump for an outage.
