@@ -243,7 +243,7 @@ def test_a_customer_of_the_example_has_several_endpoints_retries_and_rotates(sit
 
 def test_the_calls_in_the_guide_run_unchanged(site: Site) -> None:
     guide = "docs/guides/customers.md"
-    _, set_up, register, show_log, retry, rotate, enable, erase = blocks(guide, "sh")
+    _, set_up, register, show_log, retry, rotate, enable, stop, end_stop, erase = blocks(guide, "sh")
     [publish], [documented_notice] = blocks(guide, "sql"), map(json.loads, blocks(guide, "json"))
     assert not any('"$admin"' in block for block in (show_log, retry, rotate, enable))
     customer_port = free_port()
@@ -270,6 +270,7 @@ def test_the_calls_in_the_guide_run_unchanged(site: Site) -> None:
             wait_for("the retry", lambda: len(requests) == 3)
         assert [request.payload["order"] for request in requests] == [17, 18, 18]
         assert None not in json.loads(site.shell(rotate)).values()
+        assert [site.shell(stop), site.shell(end_stop)] == ["operator", "active"]
 
         purge = json.loads(site.shell(erase))
         state = f'api "$admin" GET jobs/{purge["job_id"]} | jq -r .state'

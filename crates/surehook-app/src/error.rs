@@ -3,6 +3,7 @@
 use surehook_core::message;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::message::{Message, Setting};
+use surehook_core::model::outcome::permit::{EndpointRefusal, Refusal};
 use surehook_runtime::admission::MemoryRefusal;
 use surehook_runtime::error::error_chain;
 use surehook_runtime::{ConnectionSettings, DatabaseError};
@@ -179,6 +180,21 @@ pub(crate) fn similar_name<'a>(name: &str, names: &'a [String]) -> Option<&'a st
     let comparable = names.iter().filter(|known| name.len() <= 2 * known.len() + 2);
     let (edits, closest) = comparable.map(|known| (strsim::levenshtein(name, known), known)).min()?;
     (edits <= 1 + name.chars().count() / 3).then_some(closest)
+}
+
+impl From<Refusal> for AppError {
+    fn from(refusal: Refusal) -> Self {
+        let kind = if refusal.is_forbidden() { ErrorKind::Forbidden } else { ErrorKind::Conflict };
+        let error = Self::new(kind, refusal.message()).hint(refusal.hint());
+        // Programs can recognize these refusals.
+        match refusal {
+            Refusal::Endpoint { reason: EndpointRefusal::TooManyEndpoints, .. } => {
+                error.code(ErrorCode::TooManyEndpoints)
+            }
+            Refusal::Endpoint { reason: EndpointRefusal::RevealsHeaders, .. } => error.about(Setting::Headers),
+            _ => error,
+        }
+    }
 }
 
 impl From<MemoryRefusal> for AppError {

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use surehook_core::model::message::Message;
+use surehook_core::model::outcome::permit;
 use surehook_git::owner::Owner;
 use surehook_outbox::model::owner;
 use surehook_runtime::DatabaseError;
@@ -127,6 +128,11 @@ impl App {
 }
 
 impl Actor {
+    /// Whose rules `permit` applies.
+    pub(crate) fn role(&self) -> permit::Actor {
+        if self.is_admin { permit::Actor::Administrator } else { permit::Actor::Owner }
+    }
+
     /// The account of this process. Its access to the database makes it an administrator.
     pub(super) fn local() -> Self {
         let name = format!("{}@{}", Owner::of_process().name(), surehook_core::config::node_name());

@@ -2,6 +2,7 @@
 
 use surehook_capture::routing::preview;
 use surehook_core::model::builds::ExpectationState;
+use surehook_core::model::outcome::permit::Refusal;
 use surehook_outbox::model::routing::Decision;
 use surehook_outbox::store::operate::events::{EventKey, find_built_in};
 use surehook_outbox::store::operate::{self, DeliveryStatus, Event, event_webhooks};
@@ -11,7 +12,6 @@ use uuid::Uuid;
 use super::sql::expected::{self, ExpectedBuild};
 use crate::AppError;
 use crate::deliveries::sql::webhooks;
-use crate::endpoints::sending::lacks_url;
 
 /// Returns the deliveries to queue for an operator who asks for `id`, in order. The withheld webhooks of an event go
 /// together, because some CI servers build a tag only for `create`.
@@ -21,7 +21,7 @@ pub(crate) async fn prepare_redelivery(database: &Database, id: Uuid) -> Result<
         return Ok(vec![id]);
     };
     if delivery.webhook_url.is_empty() {
-        return Err(lacks_url(&delivery.endpoint_name));
+        return Err(Refusal::NoUrl { endpoint: delivery.endpoint_name }.into());
     }
     let Some(build) = expected::find(database, delivery.endpoint_id, delivery.event_id).await? else {
         return Ok(vec![id]);

@@ -3,7 +3,8 @@
 //! - A request becomes a `patch`, with `flag_names`, `scopes` and `credentials`, and `save` stores it. `preview` only
 //!   validates it. `errors`, `sending`, `owned`, `pagers`, `mismatches` and `verification` have the errors and advice.
 //! - `alert_only` has the advised settings of an endpoint that only alerts, and `deploying` the rules for a deploy hook.
-//! - `kinds` keeps pushes and an application's events apart. `self_service` limits the changes of an owner's token.
+//! - `kinds` keeps pushes and an application's events apart. `self_service` records the changes of an owner's token.
+//! - `permission` asks `permit` whether an action may be taken or offered.
 //! - `read` lists endpoints, with their settings from `record` and their backlog from `status`.
 //! - This file pauses and retries one. `resume` ends a pause, `backfill` sends past events, and `probe` sends a test.
 //! - `removal` removes and erases an endpoint, and `owners` erases everything of one owner.
@@ -43,6 +44,7 @@ mod owned;
 pub mod owners;
 pub(crate) mod pagers;
 mod patch;
+pub mod permission;
 mod preview;
 pub mod probe;
 mod read;

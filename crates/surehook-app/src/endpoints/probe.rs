@@ -9,6 +9,7 @@ use surehook_core::config::network::ignored_proxy_variable;
 use surehook_core::manual;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::alerts::problem::advice::PROXY_FIX;
+use surehook_core::model::outcome::permit::EndpointAction;
 use surehook_core::model::outcome::text::failure::{FORBIDDEN_FIX, SIGNATURE_FIX};
 use surehook_outbox::http::proxy::{ProxyUse, proxy_use};
 use surehook_outbox::http::{Exchange, Sender};
@@ -16,6 +17,7 @@ use surehook_outbox::model::delivery::Delivery;
 use surehook_outbox::model::endpoint::{Endpoint, PAGERDUTY};
 use surehook_outbox::model::retry::AttemptResponse;
 use surehook_outbox::model::routing::{Decision, Webhook};
+use surehook_outbox::store::endpoints::EndpointError;
 use surehook_outbox::store::lanes::claim::target_of;
 use surehook_outbox::store::operate::events::{self, find_by_key};
 use surehook_outbox::store::operate::head::retry_recovered;
@@ -28,7 +30,7 @@ use surehook_store::endpoints::scopes::takes_pushes;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{accept_redirect_advice, find, paused_notice, standard_form_advice};
+use super::{accept_redirect_advice, find, paused_notice, permission, standard_form_advice};
 use crate::diagnosis::cause::may_reject_signature;
 use crate::views::mask::Mask;
 use crate::{App, AppError};
@@ -141,22 +143,10 @@ pub async fn send(app: &App, name: &str, subject: TestSubject, force: bool) -> R
 async fn send_to(app: &App, endpoint: &Endpoint, subject: TestSubject, force: bool) -> Result<TestReport, AppError> {
     let database = &app.database;
     let name = &endpoint.name;
-    if endpoint.url.is_empty() {
-        return Err(super::sending::lacks_url(name));
-    }
-    if endpoint.purpose().duty.deploys() && !force {
-        let message =
-            format!("Endpoint {name} deploys, and a hook may deploy on any request, even a ping. Nothing was sent.");
-        return Err(AppError::conflict(message).hint(format!(
-            "To try its pending deliveries now, run: surehook endpoint retry {name}\n\
-             Only a test with --force, or force in the API, is sent. The hook may then deploy a commit that has not passed."
-        )));
-    }
+    let action = EndpointAction::Test { is_ping: matches!(subject, TestSubject::Ping), force };
+    permission::require(app, &database.session().await?, endpoint, action).await?;
     let target = target_of(&database.session().await?, endpoint.endpoint_id).await?;
-    let target = target.filter(|target| target.url.starts_with("http")).ok_or_else(|| {
-        AppError::conflict(format!("Endpoint {name} is removed or is an in-process subscriber."))
-            .hint("Only HTTP endpoints can be tested.")
-    })?;
+    let target = target.ok_or_else(|| EndpointError::NotFound(name.clone()))?;
     let Rendered { event, webhooks } = render(database, endpoint, subject).await?;
     let event_id = event.as_ref().map(|event| event.event_id);
     if !force && let Some(event_id) = event_id {

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use surehook_core::model::outcome::permit::EndpointAction;
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::store::endpoints::{EndpointError, endpoint_lists, endpoint_rows};
 use surehook_outbox::store::jobs::purges;
@@ -9,7 +10,7 @@ use surehook_store::access::audit;
 use surehook_store::endpoints::owner_changes::OwnerChange;
 use utoipa::ToSchema;
 
-use super::{EndpointRecord, find, pagers, self_service};
+use super::{EndpointRecord, find, pagers, permission, self_service};
 use crate::jobs::{self, StartedJob};
 use crate::{App, AppError};
 
@@ -65,12 +66,18 @@ pub struct StartedPurge {
 pub async fn remove(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
     let stored = find(app, name).await?;
     let warning = pagers::replacement_warning(app, &stored).await?;
-    let change = async {
-        if stored.state != EndpointState::Removed {
-            self_service::record_changes(app, &app.database.session().await?, &stored, &[OwnerChange::Removal]).await?;
+    let change = Box::pin(async {
+        let mut session = app.database.session().await?;
+        let transaction = session.transaction().await?;
+        let locked = endpoint_rows::lock_state(&transaction, stored.endpoint_id).await?;
+        permission::require(app, &transaction, &locked, EndpointAction::Remove { purge: false }).await?;
+        if locked.state != EndpointState::Removed {
+            self_service::record_changes(app, &transaction, &locked, &[OwnerChange::Removal]).await?;
         }
-        Ok::<_, AppError>(endpoint_rows::remove(&app.database, name).await?)
-    };
+        let removed = endpoint_rows::set_state(&transaction, name, EndpointState::Removed, None).await?;
+        transaction.commit().await?;
+        Ok::<_, AppError>(endpoint_rows::finish_removal(&session, removed).await?)
+    });
     let (endpoint, cancelled) = app.audited("endpoint.remove", &stored.name, json!({}), change).await?;
     Ok(RemovedEndpoint { record: EndpointRecord::read(app, endpoint).await?, cancelled, purge: None, warning })
 }

@@ -2,17 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_capture::routing::Routing;
+use surehook_core::model::outcome::permit::EndpointAction;
 use surehook_outbox::model::endpoint::Endpoint;
-use surehook_outbox::model::routing::HIDDEN_TEMPLATE;
 use surehook_outbox::model::subject::subject_of;
-use surehook_outbox::store::endpoints::owned_scopes;
+use surehook_outbox::store::endpoints::endpoint_rows;
 use surehook_outbox::store::jobs::catch_up::{self, CaughtUp, Resumed};
 use utoipa::ToSchema;
 
-use super::{EndpointRecord, find, self_service};
+use super::{EndpointRecord, find, permission};
 use crate::jobs::{self, DEFAULT_RATE, StartedJob};
-use crate::views::mask::HIDDEN;
 use crate::wording::count;
 use crate::{App, AppError};
 
@@ -64,11 +62,12 @@ impl ResumedEndpoint {
 
 /// Resumes delivery. A disabled endpoint catches up, and one that was only paused does not. May be repeated.
 pub async fn resume(app: &App, name: &str) -> Result<ResumedEndpoint, AppError> {
-    let Endpoint { endpoint_id, name, disabled_at, .. } = find_resumable(app, name).await?;
+    let Endpoint { endpoint_id, name, disabled_at, .. } = find(app, name).await?;
     let change = Box::pin(async {
         let mut session = app.database.session().await?;
         let transaction = session.transaction().await?;
-        self_service::check_pause(app, &transaction, endpoint_id).await?;
+        let locked = endpoint_rows::lock_state(&transaction, endpoint_id).await?;
+        permission::require(app, &transaction, &locked, EndpointAction::RESUME).await?;
         let resumed = catch_up::resume_in(&transaction, endpoint_id, subject_of, DEFAULT_RATE).await?;
         transaction.commit().await?;
         Ok::<_, AppError>(resumed)
@@ -114,20 +113,10 @@ async fn describe(app: &App, caught_up: CaughtUp) -> Result<ResumedEndpoint, App
     })
 }
 
+/// Finds an endpoint at which the caller may choose whether it catches up.
 async fn find_resumable(app: &App, name: &str) -> Result<Endpoint, AppError> {
     let endpoint = find(app, name).await?;
-    let template = Routing::load(&app.database.session().await?, endpoint.endpoint_id).await?.template;
-    if endpoint.url.ends_with(HIDDEN) || template.path.as_deref() == Some(HIDDEN_TEMPLATE) {
-        return Err(AppError::conflict(format!("The URL of endpoint {} was discarded by a key reset.", endpoint.name))
-            .hint("Set its URL and secret again, then resume it."));
-    }
-    // The outbox refuses it too, but as an invalid setting. An owner first learns that only an administrator can resume it.
-    if app.actor().is_admin
-        && let Some(refusal) = owned_scopes::refusal(&app.database.session().await?, &endpoint).await?
-    {
-        let name = &endpoint.name;
-        return Err(AppError::conflict(format!("Cannot resume endpoint {name}: {}.", refusal.problem))
-            .hint(format!("First correct its scope with: surehook endpoint set {name} --repo 'OWNER/*'")));
-    }
+    let action = EndpointAction::Resume { sets_catch_up: true };
+    permission::require(app, &app.database.session().await?, &endpoint, action).await?;
     Ok(endpoint)
 }

@@ -86,8 +86,8 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     // One transaction, so that no event reaches the endpoint without its filter or ahead of its backfill.
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
-    self_service::check_creation(app, &transaction).await?;
     let endpoint = endpoint_rows::add(&transaction, &request.name, format.as_str(), change).await?;
+    self_service::check_creation(app, &transaction, &endpoint).await?;
     let policy = build_policies::update(&transaction, endpoint.endpoint_id, request.settings.policy_change()?).await?;
     deploying::check(&endpoint)?;
     sending::require_served(&sending::unserved_repositories(&transaction, &endpoint).await?, &[])?;

@@ -1,11 +1,11 @@
-//! The rules for an owner's token that depend on stored state. Each check runs in the transaction that makes the change,
-//! and passes for an administrator. `restricted_tokens::owner_changes` has the rules that depend only on the request.
+//! What only an owner's token needs: its own pause, the record of its changes, and the facts for permitting an addition
+//! or a change. The two checks run in the transaction that makes the change, and pass for an administrator.
 
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use surehook_capture::routing::Routing;
 use surehook_core::model::builds::BuildPolicy;
-use surehook_core::model::message::Setting;
+use surehook_core::model::outcome::permit::{EndpointAction, EndpointEdit};
 use surehook_outbox::model::endpoint::{APPLICATION_TYPES, Endpoint, NATIVE};
 use surehook_outbox::model::owner::may_select;
 use surehook_outbox::store::endpoints::{endpoint_rows, owner_pauses};
@@ -13,14 +13,9 @@ use surehook_runtime::{Sql, Transaction};
 use surehook_store::access::owner_limits;
 use surehook_store::endpoints::build_policies;
 use surehook_store::endpoints::owner_changes::{self, OwnerChange};
-use url::Url;
-use uuid::Uuid;
 
-use super::{EndpointPatch, EndpointRecord, OptionsView};
-use crate::{App, AppError, ErrorCode, access};
-
-/// An owner's token adds no endpoint beyond this number. An administrator can.
-const ENDPOINTS_MAX: i64 = 20;
+use super::{EndpointPatch, EndpointRecord, OptionsView, permission};
+use crate::{App, AppError, access};
 
 /// The settings that an owner can change at any of its endpoints. They affect neither what is sent nor where.
 pub(crate) const SECRET_SETTINGS: [&str; 3] = ["secret", "secret_next", "end_rotation"];
@@ -69,29 +64,17 @@ pub(crate) async fn pause(app: &App, endpoint: &Endpoint) -> Result<EndpointReco
     EndpointRecord::read(app, app.audited("endpoint.pause", &endpoint.name, details, change).await?).await
 }
 
-/// Fails if an administrator has paused the endpoint.
-pub(crate) async fn check_pause(app: &App, transaction: &impl Sql, endpoint_id: Uuid) -> Result<(), AppError> {
-    if app.actor().is_admin || !owner_pauses::lock_and_check(transaction, endpoint_id).await? {
-        return Ok(());
-    }
-    Err(AppError::forbidden("An administrator has paused this endpoint.").hint("Ask your provider to resume it."))
-}
-
-/// Fails if the owner cannot have another endpoint.
-pub(super) async fn check_creation(app: &App, transaction: &Transaction<'_>) -> Result<(), AppError> {
+/// Fails if the owner may not have this endpoint, which the transaction has just added.
+pub(super) async fn check_creation(app: &App, transaction: &Transaction<'_>, added: &Endpoint) -> Result<(), AppError> {
     if app.actor().is_admin {
         return Ok(());
     }
-    let endpoints = owner_limits::lock_and_count_endpoints(transaction, app.actor().token_id).await?;
-    if endpoints.ok_or_else(access::invalid_token)? >= ENDPOINTS_MAX {
-        return Err(AppError::conflict(format!("You can have at most {ENDPOINTS_MAX} endpoints."))
-            .code(ErrorCode::TooManyEndpoints)
-            .hint("Remove one that you no longer need."));
-    }
-    Ok(())
+    let owned = owner_limits::lock_and_count_endpoints(transaction, app.actor().token_id).await?;
+    let action = EndpointAction::Add { owned: owned.ok_or_else(access::invalid_token)? };
+    permission::require(app, transaction, added, action).await
 }
 
-/// Fails if the change would turn an administrator's setting, or a hidden header value, to another use.
+/// Fails if the owner may not make this change.
 /// `read` is the endpoint as it was before the transaction, from which masked values were filled in.
 pub(super) async fn check_update(
     app: &App,
@@ -110,24 +93,14 @@ pub(super) async fn check_update(
     let stored = endpoint_rows::lock(transaction, &endpoint_id.to_string()).await?;
     let policy = build_policies::load(transaction, endpoint_id).await?;
     let routing = Routing::load(transaction, endpoint_id).await?;
-    if !is_plain(&stored, &policy, &routing, &app.actor().event_types) {
-        return Err(AppError::forbidden(
-            "An administrator has configured this endpoint, so you can change only its secret.",
-        )
-        .hint("Add another endpoint, or ask your provider for the change."));
-    }
-
-    // The values are never shown, and a new receiver would learn them.
-    let origin = |url: &str| Url::parse(url.trim()).ok().map(|url| url.origin());
-    let source = if settings.headers.is_some() { read } else { &stored };
-    let destination = origin(settings.url.as_deref().unwrap_or(&stored.url));
-    let moves = destination.is_some() && destination != origin(&source.url);
-    if moves && !source.headers.is_empty() && !enters_headers {
-        return Err(AppError::forbidden("The stored header values are not sent to another host.")
-            .about(Setting::Headers)
-            .hint("Enter the headers again together with the URL, or remove them."));
-    }
-    Ok(())
+    let header_source = if settings.headers.is_some() { read } else { &stored };
+    let keeps_headers = !header_source.headers.is_empty() && !enters_headers;
+    let edit = EndpointEdit {
+        url: settings.url.as_deref().unwrap_or(&stored.url),
+        is_plain: is_plain(&stored, &policy, &routing, &app.actor().event_types),
+        url_of_kept_headers: keeps_headers.then_some(header_source.url.as_str()),
+    };
+    permission::require(app, transaction, &stored, EndpointAction::Change(edit)).await
 }
 
 /// Whether a token with these event types could have made the endpoint. All options are compared, including future ones.

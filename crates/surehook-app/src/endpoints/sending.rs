@@ -17,12 +17,6 @@ use surehook_store::forges::relay;
 use super::{EndpointPatch, alert_only, receiver_needs_secret};
 use crate::AppError;
 
-/// The error for a request that would send to an endpoint without a URL.
-pub(crate) fn lacks_url(name: &str) -> AppError {
-    AppError::conflict(format!("Endpoint {name} has no URL, and only alerts."))
-        .hint(format!("Start the build in the CI server, or add a URL with: surehook endpoint set {name} --url URL"))
-}
-
 /// The hosted repositories that an endpoint names although it sends nothing. No forge starts their builds either.
 pub(crate) async fn unserved_repositories(client: &impl Sql, endpoint: &Endpoint) -> Result<Vec<String>, AppError> {
     if !endpoint.purpose().duty.sends_nothing() {

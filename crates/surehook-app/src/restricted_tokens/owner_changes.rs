@@ -2,9 +2,10 @@
 //!
 //! Anything that is not listed here is denied. Each request is taken apart by name, so that a new field does not
 //! compile until it is allowed or refused. An endpoint's owner never changes, so a check of the owner holds for a later
-//! change by id. `endpoints::self_service` has the rules that depend on other stored state.
+//! change by id. `permit` decides whether an action is allowed, with its options.
 
 use surehook_core::model::message::Setting;
+use surehook_core::model::outcome::permit::EndpointAction;
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::model::endpoint_url::check_name;
 use surehook_outbox::model::owner::may_select;
@@ -19,7 +20,7 @@ use crate::endpoints::probe::{self, TestReport, TestSubject};
 use crate::endpoints::self_service::{self, SECRET_SETTINGS};
 use crate::endpoints::{
     self, CreateEndpoint, DEFAULT_PAUSE_REASON, EndpointPatch, EndpointRecord, RemoveEndpoint, RemovedEndpoint,
-    ResumeEndpoint, ResumedEndpoint, SavedEndpoint,
+    ResumeEndpoint, ResumedEndpoint, SavedEndpoint, permission,
 };
 use crate::{App, AppError, ErrorKind};
 
@@ -150,14 +151,13 @@ impl OwnerCaller {
     }
 
     async fn remove(&self, name: &str, RemoveEndpoint { purge }: RemoveEndpoint) -> Result<RemovedEndpoint, AppError> {
-        refuse(purge, "purge")?;
-        let id = self.find_current(name).await?.endpoint_id.to_string();
+        let id = self.find_permitted(name, EndpointAction::Remove { purge }).await?.endpoint_id.to_string();
         endpoints::remove(&self.app, &id).await.map(owner_views::removed)
     }
 
     async fn pause(&self, name: &str, reason: Option<&str>) -> Result<EndpointRecord, AppError> {
-        refuse(reason.is_some(), "reason")?;
-        self_service::pause(&self.app, &self.find_current(name).await?).await.map(owner_views::record)
+        let endpoint = self.find_permitted(name, EndpointAction::Pause { sets_reason: reason.is_some() }).await?;
+        self_service::pause(&self.app, &endpoint).await.map(owner_views::record)
     }
 
     async fn resume(
@@ -165,18 +165,15 @@ impl OwnerCaller {
         name: &str,
         ResumeEndpoint { catch_up }: ResumeEndpoint,
     ) -> Result<ResumedEndpoint, AppError> {
-        refuse(catch_up.is_some(), "catch_up")?;
-        let id = self.find_current(name).await?.endpoint_id.to_string();
+        let action = EndpointAction::Resume { sets_catch_up: catch_up.is_some() };
+        let id = self.find_permitted(name, action).await?.endpoint_id.to_string();
         endpoints::resume(&self.app, &id).await.map(owner_views::resumed)
     }
 
-    /// Only a ping: a test of an event could send one that the endpoint was never meant to get.
     async fn test(&self, name: &str, subject: TestSubject, force: bool) -> Result<TestReport, AppError> {
-        refuse(!matches!(subject, TestSubject::Ping), "subject")?;
-        refuse(force, "force")?;
-        let id = self.find_current(name).await?.endpoint_id;
-        self_service::check_pause(&self.app, &self.app.database.session().await?, id).await?;
-        probe::send(&self.app, &id.to_string(), subject, force).await.map(owner_views::test_report)
+        let action = EndpointAction::Test { is_ping: matches!(subject, TestSubject::Ping), force };
+        let id = self.find_permitted(name, action).await?.endpoint_id.to_string();
+        probe::send(&self.app, &id, subject, force).await.map(owner_views::test_report)
     }
 
     async fn redeliver(&self, id: Uuid, options: ReplayOptions) -> Result<QueuedRedelivery, AppError> {
@@ -184,6 +181,13 @@ impl OwnerCaller {
         refuse(force, "force")?;
         self.find_delivery(id).await?;
         replay::redeliver(&self.app, id, options).await
+    }
+
+    /// Like [`Self::find_current`], and fails unless the action is permitted with the options of this request.
+    async fn find_permitted(&self, name: &str, action: EndpointAction<'_>) -> Result<Endpoint, AppError> {
+        let endpoint = self.find_current(name).await?;
+        permission::require(&self.app, &self.app.database.session().await?, &endpoint, action).await?;
+        Ok(endpoint)
     }
 
     /// One of this owner's endpoints that is not removed. The use cases can find it by its id.

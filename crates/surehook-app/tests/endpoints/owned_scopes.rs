@@ -60,7 +60,9 @@ async fn an_upgrade_disables_and_reports_only_the_endpoints_that_can_select_othe
     let warnings = migrations::scope_warnings(&test.database, Role::Surehook).await;
     assert!(warnings.len() == 5 && warnings[0].starts_with("Endpoint wide-all is disabled"), "{warnings:?}");
 
-    assert_eq!(view(doctor::check(&test.app).await)["result"], "fail");
+    let report = view(doctor::check(&test.app).await);
+    assert_eq!(report["result"], "fail");
+    assert!(report.to_string().contains("Cannot resume endpoint wide-all"), "{report}");
     test.check_health().await;
     let alerts = test.open_alerts().await;
     let details =

@@ -340,7 +340,9 @@ async fn a_setting_that_commits_during_a_change_is_seen() {
     for (assignment, method, route, body) in [
         ("allow_private = true", "PATCH", &own, json!({ "url": OTHER_HOST_URL })),
         ("state = 'paused', state_reason = 'abuse'", "POST", &resume, json!({})),
+        ("state = 'paused', state_reason = 'abuse'", "DELETE", &own, Value::Null),
     ] {
+        shop.test.execute("UPDATE endpoints SET state = 'active'").await;
         let mut session = shop.test.database.session().await.unwrap();
         let transaction = session.transaction().await.unwrap();
         let sql = format!("UPDATE endpoints SET {assignment} WHERE name LIKE 'own.%'");
@@ -425,6 +427,44 @@ async fn an_owner_ends_its_own_pause_and_a_disabling_but_no_other() {
     shop.test.run_jobs().await;
     disable().await;
     pause_as_administrator().await;
+}
+
+#[tokio::test]
+async fn an_administrators_pause_keeps_only_its_owner_from_that_host_until_the_resume() {
+    let shop = Shop::new().await;
+    let paused = shop.create("paused").await;
+    let other = shop.create("other").await;
+    assert_eq!(shop.status("PATCH", &other, json!({ "url": OTHER_HOST_URL })).await, 200);
+    shop.test.add_endpoint("neighbor", &shop.receiver.url("/neighbor"), json!({ "owner": "acme" })).await;
+    for route in [paused.as_str(), "endpoints/acme-hook"] {
+        shop.as_admin("POST", &format!("{route}/pause"), json!({})).await;
+    }
+
+    let respelled = json!({ "url": "http://HOOKS.acme.invalid.:8080/again" });
+    let escapes = [
+        ("POST", "endpoints", json!({ "name": "again", "settings": respelled })),
+        ("PATCH", other.as_str(), respelled),
+        ("POST", "endpoints/neighbor/test", json!({})),
+        ("PATCH", paused.as_str(), json!({ "url": OTHER_HOST_URL })),
+        ("DELETE", paused.as_str(), Value::Null),
+    ];
+    let requests = shop.receiver.requests().len();
+    for (method, route, body) in &escapes {
+        let (status, refusal) = shop.as_acme(method, route, body.clone()).await;
+        assert_eq!((status, &refusal["hint"]), (403, &json!("Ask your provider to resume it.")), "{method} {route}");
+    }
+    assert_eq!(shop.receiver.requests().len(), requests);
+    assert_eq!(shop.as_acme("GET", &paused, Value::Null).await.1["paused_by"], "operator");
+
+    let globex = shop.test.token(json!({ "owner": "globex", "manage": true })).await;
+    assert_eq!(shop.call(&globex, "POST", "endpoints", &new_endpoint("theirs")).await.0, 201);
+
+    for route in [paused.as_str(), "endpoints/acme-hook"] {
+        shop.as_admin("POST", &format!("{route}/resume"), json!({})).await;
+    }
+    for (method, route, body) in escapes {
+        assert!(shop.status(method, route, body).await < 300, "{method} {route}");
+    }
 }
 
 #[tokio::test]

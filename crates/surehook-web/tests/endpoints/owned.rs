@@ -272,6 +272,16 @@ async fn the_dashboard_adds_an_endpoint_for_its_owners_events_and_lets_it_catch_
 }
 
 #[tokio::test]
+async fn the_dashboard_shows_the_obstacle_instead_of_a_resume_that_would_be_refused() {
+    let Application { test, receiver, .. } = Application::new().await;
+    test.add_endpoint("hook", &receiver.url("/"), json!({ "owner": "acme" })).await;
+    test.execute("UPDATE endpoints SET state = 'paused', disabled_at = now(), aggregate_group = NULL").await;
+
+    let page = Browser::sign_in(&test).await.page("/-/endpoints/hook").await;
+    assert!(page.contains("Cannot resume endpoint hook") && !page.contains("/resume"), "{page}");
+}
+
+#[tokio::test]
 async fn the_api_lets_a_disabled_endpoint_catch_up_unless_that_is_declined() {
     let Application { test, token, receiver } = Application::new().await;
     let cases = [("plain", None), ("empty", Some(json!({}))), ("declined", Some(json!({ "catch_up": false })))];

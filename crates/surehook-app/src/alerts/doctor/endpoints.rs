@@ -8,6 +8,7 @@ use surehook_capture::routing::Routing;
 use surehook_capture::routing::configure::relayed_events;
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_core::model::endpoints::filter::PushFilter;
+use surehook_core::model::outcome::permit::EndpointAction;
 use surehook_core::model::pushes::payload::PushEvent;
 use surehook_outbox::model::client_identity::CertificateSummary;
 use surehook_outbox::model::endpoint::{APPLICATION_TYPES, Endpoint};
@@ -20,14 +21,15 @@ use surehook_store::repositories::departures::{self, Departure};
 use uuid::Uuid;
 
 use super::{Finding, owners};
-use crate::AppError;
 use crate::alerts::members::{self, FAILING_MAX_S};
 use crate::alerts::sql::diagnostics::Health;
 use crate::alerts::sql::failures::{self, FailingEndpoint};
 use crate::alerts::sql::pagers;
 use crate::builds::sql::events::inspect_pushes;
 use crate::endpoints::mismatches::{Mismatch, glob_aggregates, missing_branches};
+use crate::endpoints::permission;
 use crate::wording::count;
+use crate::{App, AppError};
 
 /// How long before its expiry a client certificate is reported.
 const CERTIFICATE_NOTICE: SignedDuration = SignedDuration::from_hours(14 * 24);
@@ -52,7 +54,8 @@ struct Survey {
     is_incomplete: bool,
 }
 
-pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Finding>, AppError> {
+pub(super) async fn check(app: &App, health: &Health) -> Result<Vec<Finding>, AppError> {
+    let database = &app.database;
     let departed = departures::with_missed_pushes(&database.session().await?).await?;
     let mut survey = Survey::default();
     for batch in endpoint_lists::all_batches(database, false).await? {
@@ -80,7 +83,7 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     problems.extend(owned.iter().map(failing));
 
     for name in &health.endpoints_paused {
-        findings.push(paused(name, survey.disabled_at.get(name)));
+        findings.push(paused(app, name, survey.disabled_at.get(name)).await);
     }
     if !pagers::has_alert_endpoint(&session).await? {
         problems.push(Problem::new(Kind::NoAlertEndpoint, "alerts", "", "no endpoint receives alerts"));
@@ -286,11 +289,17 @@ fn excludes_pushes(endpoint: &Endpoint) -> Option<String> {
     option.or(aggregate.map(|id| format!("--aggregate {id}")))
 }
 
-fn paused(name: &str, disabled_at: Option<&Timestamp>) -> Finding {
-    let finding = |details: String| Finding::problem(Problem::new(Kind::EndpointPaused, name, name, details));
-    let Some(at) = disabled_at else { return finding(format!("{name} is paused")) };
-    finding(format!("{name} was disabled at {at:.0}"))
-        .with_advice(format!("See why: surehook endpoint show {name}\nResume it: surehook endpoint resume {name}"))
+async fn paused(app: &App, name: &str, disabled_at: Option<&Timestamp>) -> Finding {
+    let details = match disabled_at {
+        Some(at) => format!("{name} was disabled at {at:.0}"),
+        None => format!("{name} is paused"),
+    };
+    let finding = Finding::problem(Problem::new(Kind::EndpointPaused, name, name, details));
+    match admission::transient(permission::refusal(app, name, EndpointAction::RESUME)).await {
+        Ok(Some(refusal)) => finding.with_advice(AppError::from(refusal).with_hint().to_string()),
+        // Another check reports settings that cannot be decrypted, which must not hide the findings of this one.
+        Ok(None) | Err(_) => finding,
+    }
 }
 
 fn failing(endpoint: &FailingEndpoint) -> Problem {

@@ -117,7 +117,7 @@ impl Check {
             }
             Self::Deliveries => deliveries::check(app, health, purpose).await,
             Self::Endpoints => {
-                let mut findings = endpoints::check(database, health).await?;
+                let mut findings = endpoints::check(app, health).await?;
                 findings.extend(owners::unreceived_notices(database, purpose).await?);
                 if purpose == Purpose::Report {
                     findings.extend(owners::overlaps(database).await?);

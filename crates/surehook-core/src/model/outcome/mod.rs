@@ -23,6 +23,7 @@ pub mod delivery;
 pub mod deployment;
 pub mod failure;
 pub mod missed;
+pub mod permit;
 pub mod results;
 pub mod text;
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use secrecy::{ExposeSecret, SecretString};
-use surehook_runtime::{Database, DatabaseError, RunStatement as _, Sql, Statement, read_row, statement};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Session, Sql, Statement, read_row, statement};
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::ToSql;
@@ -91,6 +91,14 @@ pub async fn lock(transaction: &impl Sql, name_or_id: &str) -> Result<Endpoint, 
     select(transaction, name_or_id, &LOCK_ENDPOINT).await
 }
 
+/// Like [`find_by_id`], and keeps the endpoint from changing until the transaction ends. Unlike [`lock`], it neither
+/// waits for the transactions that queue its deliveries, nor blocks them.
+pub async fn lock_state(transaction: &impl Sql, endpoint_id: Uuid) -> Result<Endpoint, EndpointError> {
+    statement!(LOCK_ENDPOINT_STATE = "SELECT FROM endpoints WHERE endpoint_id = $1 FOR NO KEY UPDATE");
+    transaction.run(&LOCK_ENDPOINT_STATE, &[&endpoint_id]).await?;
+    find_by_id(transaction, endpoint_id).await
+}
+
 /// Subscribes the endpoints of the aggregates `from` to the aggregate `to` instead, and returns their names. An endpoint
 /// that excludes one of those aggregates then excludes `to`.
 pub async fn resubscribe(client: &impl Sql, from: &[String], to: &str) -> Result<Vec<String>, DatabaseError> {
@@ -167,11 +175,16 @@ pub async fn set_paused(
 /// credentials.
 pub async fn remove(database: &Database, name_or_id: &str) -> Result<(Endpoint, i64), EndpointError> {
     let session = database.session().await?;
-    let mut endpoint = set_state(&session, name_or_id, EndpointState::Removed, None).await?;
+    let endpoint = set_state(&session, name_or_id, EndpointState::Removed, None).await?;
+    finish_removal(&session, endpoint).await
+}
+
+/// The rest of [`remove`], for a caller that has committed the state itself.
+pub async fn finish_removal(session: &Session, mut endpoint: Endpoint) -> Result<(Endpoint, i64), EndpointError> {
     // If this fails, the sweep cancels them later.
     let mut cancelled = 0;
     for _ in 0..CANCEL_RETRIES.0 {
-        match cancellation::cancel_removed(&session, Some(endpoint.endpoint_id)).await {
+        match cancellation::cancel_removed(session, Some(endpoint.endpoint_id)).await {
             Ok(Cancelled { deliveries, all }) => {
                 cancelled += deliveries;
                 if all {
@@ -185,7 +198,7 @@ pub async fn remove(database: &Database, name_or_id: &str) -> Result<(Endpoint, 
     // A chat service or a customer chooses the path, so even a short one can be the secret.
     let is_path_secret = endpoint.format == "slack" || endpoint.purpose().audience.is_customer();
     let hide = if is_path_secret { mask::origin_only } else { mask::stored_url };
-    hide_url_tokens(&session, endpoint.endpoint_id, hide).await?;
+    hide_url_tokens(session, endpoint.endpoint_id, hide).await?;
     endpoint.url = hide(&endpoint.url);
     Ok((endpoint, cancelled))
 }
@@ -211,7 +224,7 @@ async fn hide_url_tokens(client: &impl Sql, endpoint_id: Uuid, hide: fn(&str) ->
 }
 
 /// A removed endpoint can only be removed again, and one that selects another owner's events cannot become active.
-pub(crate) async fn set_state(
+pub async fn set_state(
     client: &impl Sql,
     name_or_id: &str,
     state: EndpointState,

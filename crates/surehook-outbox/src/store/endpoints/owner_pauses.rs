@@ -1,7 +1,10 @@
-//! The pause that an owner makes, and may end.
+//! An owner's own pause, and the pauses of its other endpoints.
 
 use surehook_runtime::{DatabaseError, RunStatement as _, Sql, statement};
 use uuid::Uuid;
+
+use crate::model::endpoint::Endpoint;
+use crate::model::pause::PausedBy;
 
 /// The `state_reason` of an owner's pause. Release 0.12.0 compares it during a rolling upgrade.
 pub const OWNER_REASON: &str = "paused by its owner";
@@ -16,12 +19,11 @@ pub async fn pause(client: &impl Sql, endpoint_id: Uuid) -> Result<(), DatabaseE
     client.run(&PAUSE_FOR_OWNER, &[&endpoint_id, &OWNER_REASON]).await.map(drop)
 }
 
-/// Locks an endpoint until the transaction ends, and returns whether it has a pause that its owner may not end.
-pub async fn lock_and_check(transaction: &impl Sql, endpoint_id: Uuid) -> Result<bool, DatabaseError> {
+/// The URL of each other paused endpoint of this one's owner, and who paused it. Of an encrypted URL, only the origin.
+pub async fn list_others(client: &impl Sql, endpoint: &Endpoint) -> Result<Vec<(String, PausedBy)>, DatabaseError> {
     statement!(
-        LOCK_AND_CHECK_PAUSE = "
-        SELECT (paused_by NOT IN ('owner', 'gone', 'disabled')) IS TRUE
-          FROM endpoints WHERE endpoint_id = $1 FOR NO KEY UPDATE"
+        LIST_OTHER_PAUSES =
+            "SELECT url, paused_by FROM endpoints WHERE owner = $1 AND state = 'paused' AND endpoint_id <> $2"
     );
-    Ok(transaction.fetch_one(&LOCK_AND_CHECK_PAUSE, &[&endpoint_id]).await?.try_get(0)?)
+    client.fetch_pairs(&LIST_OTHER_PAUSES, &[&endpoint.owner, &endpoint.endpoint_id]).await
 }

@@ -11,13 +11,15 @@ use jiff::Timestamp;
 use maud::{Html, ToHtml as _, html};
 use surehook_app::deliveries::{DeliveryQuery, DeliveryStatus, explain};
 use surehook_app::diagnosis::Action;
-use surehook_app::endpoints::{self, DeployedRefView, EndpointDetail, EndpointView};
+use surehook_app::endpoints::{self, DeployedRefView, EndpointDetail, EndpointView, permission};
 use surehook_app::health::{HealthProblem, HealthState, summary};
 use surehook_app::pushes::build_list::BuildQuery;
 use surehook_app::views::mask::Mask;
 use surehook_app::wording::{count, span_words};
 use surehook_app::{AppError, PageRequest};
 use surehook_core::model::alerts::problem::Kind;
+use surehook_core::model::message::Interface;
+use surehook_core::model::outcome::permit::EndpointAction;
 
 use super::statistics::{self, Backlog};
 use super::ui::{self, Field, Tone};
@@ -101,13 +103,23 @@ async fn show(visit: Visit) -> PageResult {
     // An endpoint that only alerts can still have a URL, for redeliveries.
     let signs_webhooks = !is_removed && !endpoint.record.url.is_empty();
 
+    let id = visit.params().text("id");
+    let can_test = permission::refusal(visit.admin()?, id, EndpointAction::PING).await?.is_none();
+    let resume_refusal = match endpoint.record.paused_by {
+        Some(_) => permission::refusal(visit.admin()?, id, EndpointAction::RESUME).await?,
+        None => None,
+    };
+    let controls = controls(&visit, &endpoint, can_test, resume_refusal.is_none());
+    let obstacle = resume_refusal.map(|refusal| AppError::from(refusal).with_hint().spell(Interface::Dashboard));
+
     let screen = Screen::new(&endpoint.record.name)
         .parent("endpoints", "Endpoints")
         .subtitle(html! { (health::badge(endpoint.health, &endpoint.problems)) code { (fields::url(&endpoint)) } })
-        .actions(html! { @if !is_removed { (controls(&visit, &endpoint)) } });
+        .actions(html! { @if !is_removed { (controls) } });
     Ok(screen.show_live(html! {
         (delay)
         (problems(&endpoint))
+        (ui::warnings(obstacle.as_slice()))
         (ui::warnings(&ui::spelled(&warnings)))
         @if !deployed_refs.is_empty() { (deployments(&deployed_refs)) }
         @if !excused_updates.is_empty() { (builds::excused(&visit, &endpoint.record.name, &excused_updates)) }
@@ -254,20 +266,23 @@ fn scope_summary(scopes: &[String]) -> Html {
     }
 }
 
-fn controls(visit: &Visit, endpoint: &EndpointView) -> Html {
+fn controls(visit: &Visit, endpoint: &EndpointView, can_test: bool, can_resume: bool) -> Html {
     let path = links::endpoint(endpoint.record.endpoint_id);
     let is_paused = endpoint.health == HealthState::Paused;
-    let verb = if is_paused { "resume" } else { "pause" };
     html! {
         @if endpoint.pending > 0 && !is_paused { (visit.button(&format!("{path}/retry"), "Retry all now")) }
-        @if !endpoint.record.url.is_empty() && !endpoint.record.purpose().duty.deploys() { (visit.button(&format!("{path}/test"), "Send test")) }
+        @if can_test { (visit.button(&format!("{path}/test"), "Send test")) }
         @if endpoint.record.options.expect_status.is_some() {
             (visit.button(&format!("{path}/check-builds"), "Check builds"))
         }
-        @if endpoint.record.disabled_at.is_some() {
-            (visit.button(&format!("{path}/resume-without-catch-up"), "Resume without catching up"))
+        @if !is_paused {
+            (visit.button(&format!("{path}/pause"), "Pause"))
+        } @else if can_resume {
+            @if endpoint.record.disabled_at.is_some() {
+                (visit.button(&format!("{path}/resume-without-catch-up"), "Resume without catching up"))
+            }
+            (visit.button(&format!("{path}/resume"), "Resume"))
         }
-        (visit.button(&format!("{path}/{verb}"), &ui::label(verb)))
         a.button.primary href=(links::with_query(&format!("{path}/edit"), [("back", path.as_str())])) { "Edit" }
     }
 }

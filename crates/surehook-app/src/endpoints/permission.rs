@@ -1,0 +1,51 @@
+//! Reads the facts that [`permit`] needs about an action on an endpoint. The action, its button and its advice all ask
+//! here.
+
+use surehook_capture::routing::Routing;
+use surehook_core::model::outcome::permit::{Action, Actor, EndpointAction, EndpointActionFacts, Refusal, permit};
+use surehook_outbox::model::endpoint::Endpoint;
+use surehook_outbox::model::routing::HIDDEN_TEMPLATE;
+use surehook_outbox::store::endpoints::{owned_scopes, owner_pauses};
+use surehook_runtime::Sql;
+
+use super::find;
+use crate::views::mask::HIDDEN;
+use crate::{App, AppError};
+
+/// Why this action would be refused now, or `None` if it can be offered.
+pub async fn refusal(app: &App, name: &str, action: EndpointAction<'_>) -> Result<Option<Refusal>, AppError> {
+    let endpoint = find(app, name).await?;
+    read_refusal(app, &app.database.session().await?, &endpoint, action).await
+}
+
+/// Fails unless the caller may take this action.
+pub(crate) async fn require(
+    app: &App,
+    client: &impl Sql,
+    endpoint: &Endpoint,
+    action: EndpointAction<'_>,
+) -> Result<(), AppError> {
+    match read_refusal(app, client, endpoint, action).await? {
+        Some(refusal) => Err(refusal.into()),
+        None => Ok(()),
+    }
+}
+
+async fn read_refusal(
+    app: &App,
+    client: &impl Sql,
+    endpoint: &Endpoint,
+    action: EndpointAction<'_>,
+) -> Result<Option<Refusal>, AppError> {
+    let actor = app.actor().role();
+    let mut facts = EndpointActionFacts::of(endpoint);
+    if actor == Actor::Owner {
+        facts.other_pauses = owner_pauses::list_others(client, endpoint).await?;
+    }
+    if matches!(action, EndpointAction::Resume { .. }) {
+        let template = Routing::load(client, endpoint.endpoint_id).await?.template;
+        facts.is_url_discarded = endpoint.url.ends_with(HIDDEN) || template.path.as_deref() == Some(HIDDEN_TEMPLATE);
+        facts.scope_problem = owned_scopes::refusal(client, endpoint).await?.map(|refusal| refusal.problem);
+    }
+    Ok(permit(Action::OnEndpoint(action, &facts), endpoint.purpose(), actor).err())
+}

@@ -1,0 +1,318 @@
+//! What may be done with an endpoint itself: adding, changing, pausing, resuming, removing and testing it.
+//!
+//! An operator's pause of an owned endpoint stops that owner's tokens at the endpoint's *host*:
+//!
+//! | Action of the owner | At the paused endpoint | At another of its endpoints on that host |
+//! |---|---|---|
+//! | Add one, or move one there | | Refused |
+//! | Resume, test | Refused | Refused |
+//! | Remove it, or move it to another host | Refused, because that would free the host | Allowed |
+//! | Change its path, headers or event types | Allowed, as a repair | Refused |
+//! | Pause it, or change its secrets | Allowed | Allowed |
+
+use std::net::IpAddr;
+
+use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
+use surehook_outbox::model::pause::PausedBy;
+use surehook_outbox::model::purpose::{Duty, Purpose};
+use url::{Host, Url};
+
+use super::{Actor, Refusal};
+
+/// An owner's token adds no endpoint beyond this number. An administrator can.
+pub(super) const ENDPOINTS_MAX: i64 = 20;
+
+/// An action on an endpoint, with the options of its request. `owned` counts the owner's endpoints with the new one.
+#[derive(Clone, Copy, Debug)]
+pub enum EndpointAction<'a> {
+    Add { owned: i64 },
+    Change(EndpointEdit<'a>),
+    Pause { sets_reason: bool },
+    Resume { sets_catch_up: bool },
+    Remove { purge: bool },
+    Test { is_ping: bool, force: bool },
+}
+
+impl EndpointAction<'_> {
+    /// A resume without options.
+    pub const RESUME: Self = Self::Resume { sets_catch_up: false };
+    /// A test without options.
+    pub const PING: Self = Self::Test { is_ping: true, force: false };
+}
+
+/// A change of more than an endpoint's secrets.
+#[derive(Clone, Copy, Debug)]
+pub struct EndpointEdit<'a> {
+    /// The URL after the change.
+    pub url: &'a str,
+    /// Whether the actor's token could have made every stored setting.
+    pub is_plain: bool,
+    /// If the change keeps stored header values, the URL for which they were stored.
+    pub url_of_kept_headers: Option<&'a str>,
+}
+
+/// What the rules need to know about an endpoint.
+#[derive(Clone, Debug)]
+pub struct EndpointActionFacts {
+    pub name: String,
+    pub url: String,
+    pub is_removed: bool,
+    pub paused_by: Option<PausedBy>,
+    /// The URL of each other paused endpoint of its owner, and who paused it. Only an owner's actions need them.
+    pub other_pauses: Vec<(String, PausedBy)>,
+    /// A reset of the master key has discarded its URL. Only a resume needs this and the next fact.
+    pub is_url_discarded: bool,
+    /// Why its scope can select the events of other owners.
+    pub scope_problem: Option<String>,
+}
+
+impl EndpointActionFacts {
+    /// The facts that the endpoint itself has. The others are left empty.
+    pub fn of(endpoint: &Endpoint) -> Self {
+        Self {
+            name: endpoint.name.clone(),
+            url: endpoint.url.clone(),
+            is_removed: endpoint.state == EndpointState::Removed,
+            paused_by: endpoint.paused_by,
+            other_pauses: Vec::new(),
+            is_url_discarded: false,
+            scope_problem: None,
+        }
+    }
+}
+
+/// Why an action on an endpoint is refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum EndpointRefusal {
+    /// Only an administrator can set this field of the request.
+    OperatorsField(&'static str),
+    TooManyEndpoints,
+    PausedByOperator,
+    /// The operator has paused another endpoint of the owner at this host.
+    HostIsPaused,
+    /// The change would move an endpoint that the operator has paused to another host.
+    LeavesPausedHost,
+    /// The change would turn an administrator's setting to another use.
+    ConfiguredByOperator,
+    /// The stored header values are never shown, and a new receiver would learn them.
+    RevealsHeaders,
+    UrlDiscarded,
+    /// With the problem of the scope.
+    ScopeTooWide(String),
+    /// A deploy hook may deploy on any request.
+    TestMayDeploy,
+    /// The endpoint is removed, or is an in-process subscriber.
+    NotHttp,
+}
+
+impl EndpointRefusal {
+    pub(super) fn is_forbidden(&self) -> bool {
+        match self {
+            Self::OperatorsField(_)
+            | Self::PausedByOperator
+            | Self::HostIsPaused
+            | Self::LeavesPausedHost
+            | Self::ConfiguredByOperator
+            | Self::RevealsHeaders => true,
+            Self::TooManyEndpoints
+            | Self::UrlDiscarded
+            | Self::ScopeTooWide(_)
+            | Self::TestMayDeploy
+            | Self::NotHttp => false,
+        }
+    }
+}
+
+/// An owner first learns what only an administrator can do.
+pub(super) fn permit(
+    action: EndpointAction<'_>,
+    endpoint: &EndpointActionFacts,
+    purpose: Purpose,
+    actor: Actor,
+) -> Result<(), Refusal> {
+    let refuse = |reason| Refusal::Endpoint { endpoint: endpoint.name.clone(), reason };
+    match actor {
+        Actor::Administrator => {}
+        Actor::Owner => permit_owner(action, endpoint).map_err(refuse)?,
+    }
+    match action {
+        EndpointAction::Resume { .. } => permit_resume(endpoint).map_err(refuse),
+        EndpointAction::Test { .. } if endpoint.url.is_empty() => {
+            Err(Refusal::NoUrl { endpoint: endpoint.name.clone() })
+        }
+        EndpointAction::Test { force, .. } => permit_test(endpoint, purpose, force).map_err(refuse),
+        EndpointAction::Add { .. }
+        | EndpointAction::Change(_)
+        | EndpointAction::Pause { .. }
+        | EndpointAction::Remove { .. } => Ok(()),
+    }
+}
+
+fn permit_owner(action: EndpointAction<'_>, endpoint: &EndpointActionFacts) -> Result<(), EndpointRefusal> {
+    use EndpointAction::{Add, Change, Pause, Remove, Resume, Test};
+
+    match action {
+        Pause { sets_reason: true } => Err(EndpointRefusal::OperatorsField("reason")),
+        Resume { sets_catch_up: true } => Err(EndpointRefusal::OperatorsField("catch_up")),
+        Remove { purge: true } => Err(EndpointRefusal::OperatorsField("purge")),
+        // A test of an event could send one that the endpoint was never meant to get.
+        Test { is_ping: false, .. } => Err(EndpointRefusal::OperatorsField("subject")),
+        Test { force: true, .. } => Err(EndpointRefusal::OperatorsField("force")),
+
+        Add { owned } if owned > ENDPOINTS_MAX => Err(EndpointRefusal::TooManyEndpoints),
+        Resume { .. } | Remove { .. } | Test { .. } if endpoint.paused_by.is_some_and(binds_owner) => {
+            Err(EndpointRefusal::PausedByOperator)
+        }
+        // Resuming an active endpoint changes nothing.
+        Resume { .. } if endpoint.paused_by.is_none() => Ok(()),
+        Add { .. } | Resume { .. } | Test { .. } => permit_host(&endpoint.url, endpoint),
+        Change(edit) => permit_edit(edit, endpoint),
+        Pause { .. } | Remove { .. } => Ok(()),
+    }
+}
+
+fn permit_edit(edit: EndpointEdit<'_>, endpoint: &EndpointActionFacts) -> Result<(), EndpointRefusal> {
+    if !edit.is_plain {
+        return Err(EndpointRefusal::ConfiguredByOperator);
+    }
+
+    if !endpoint.paused_by.is_some_and(binds_owner) {
+        permit_host(edit.url, endpoint)?;
+    } else if host_of(edit.url) != host_of(&endpoint.url) {
+        return Err(EndpointRefusal::LeavesPausedHost);
+    }
+
+    // An invalid URL is rejected later, with its own error.
+    let origin = |url: &str| Url::parse(url.trim()).ok().map(|url| url.origin());
+    let destination = origin(edit.url);
+    if destination.is_some() && edit.url_of_kept_headers.is_some_and(|url| origin(url) != destination) {
+        return Err(EndpointRefusal::RevealsHeaders);
+    }
+    Ok(())
+}
+
+fn permit_host(url: &str, endpoint: &EndpointActionFacts) -> Result<(), EndpointRefusal> {
+    let host = host_of(url);
+    for (paused_url, paused_by) in &endpoint.other_pauses {
+        if binds_owner(*paused_by) && host.is_some() && host == host_of(paused_url) {
+            return Err(EndpointRefusal::HostIsPaused);
+        }
+    }
+    Ok(())
+}
+
+fn permit_resume(endpoint: &EndpointActionFacts) -> Result<(), EndpointRefusal> {
+    if endpoint.is_url_discarded {
+        return Err(EndpointRefusal::UrlDiscarded);
+    }
+    match &endpoint.scope_problem {
+        Some(problem) => Err(EndpointRefusal::ScopeTooWide(problem.clone())),
+        None => Ok(()),
+    }
+}
+
+fn permit_test(endpoint: &EndpointActionFacts, purpose: Purpose, force: bool) -> Result<(), EndpointRefusal> {
+    match purpose.duty {
+        Duty::Deploys(_) if !force => return Err(EndpointRefusal::TestMayDeploy),
+        Duty::Deploys(_) | Duty::Sends | Duty::Rescues | Duty::OnlyAlerts | Duty::CarriesAlerts => {}
+    }
+    if endpoint.is_removed || !endpoint.url.starts_with("http") {
+        return Err(EndpointRefusal::NotHttp);
+    }
+    Ok(())
+}
+
+/// Whether only an administrator can end this pause.
+fn binds_owner(paused_by: PausedBy) -> bool {
+    match paused_by {
+        PausedBy::Operator => true,
+        PausedBy::Owner | PausedBy::Gone | PausedBy::Disabled => false,
+    }
+}
+
+/// One spelling of a URL's host, whatever its scheme and port. The parser already unifies case, percent-encoding,
+/// international names and the forms of an address.
+fn host_of(url: &str) -> Option<String> {
+    let url = Url::parse(url.trim()).ok()?;
+    match url.host()? {
+        Host::Domain(name) => Some(name.trim_end_matches('.').to_owned()),
+        Host::Ipv4(address) => Some(address.to_string()),
+        Host::Ipv6(address) => Some(IpAddr::V6(address).to_canonical().to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HERE: &str = "https://hooks.acme.invalid/orders";
+    const ELSEWHERE: &str = "https://other.invalid/orders";
+
+    fn owned(url: &str, paused_by: Option<PausedBy>) -> EndpointActionFacts {
+        EndpointActionFacts { url: url.into(), paused_by, ..EndpointActionFacts::of(&Endpoint::default()) }
+    }
+
+    fn beside(endpoint: EndpointActionFacts, paused_url: &str, paused_by: PausedBy) -> EndpointActionFacts {
+        EndpointActionFacts { other_pauses: vec![(paused_url.into(), paused_by)], ..endpoint }
+    }
+
+    fn refused(reason: EndpointRefusal) -> Result<(), Refusal> {
+        Err(Refusal::Endpoint { endpoint: String::new(), reason })
+    }
+
+    fn edit(url: &str) -> EndpointAction<'_> {
+        EndpointAction::Change(EndpointEdit { url, is_plain: true, url_of_kept_headers: None })
+    }
+
+    #[test]
+    fn only_an_operators_pause_stops_an_owner_at_the_endpoint_and_at_its_host() {
+        use EndpointRefusal::{HostIsPaused, LeavesPausedHost, PausedByOperator};
+
+        // The results at the paused endpoint, and at another one on its host that the owner has paused.
+        for (action, at_paused, at_neighbor) in [
+            (EndpointAction::RESUME, refused(PausedByOperator), refused(HostIsPaused)),
+            (EndpointAction::PING, refused(PausedByOperator), refused(HostIsPaused)),
+            (EndpointAction::Remove { purge: false }, refused(PausedByOperator), Ok(())),
+            (EndpointAction::Pause { sets_reason: false }, Ok(()), Ok(())),
+            (edit(ELSEWHERE), refused(LeavesPausedHost), Ok(())),
+            (edit("https://hooks.acme.invalid/v2"), Ok(()), refused(HostIsPaused)),
+        ] {
+            let results = |paused_by: PausedBy, actor: Actor| {
+                let neighbor = beside(owned(HERE, Some(PausedBy::Owner)), HERE, paused_by);
+                [owned(HERE, Some(paused_by)), neighbor].map(|facts| permit(action, &facts, Purpose::default(), actor))
+            };
+            assert_eq!(results(PausedBy::Operator, Actor::Owner), [at_paused, at_neighbor], "{action:?}");
+            assert_eq!(results(PausedBy::Operator, Actor::Administrator), [Ok(()), Ok(())], "{action:?}");
+            for paused_by in [PausedBy::Owner, PausedBy::Gone, PausedBy::Disabled] {
+                assert_eq!(results(paused_by, Actor::Owner), [Ok(()), Ok(())], "{action:?} {paused_by:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn no_spelling_of_a_paused_host_can_be_added_or_moved_to() {
+        for (paused, url, is_same_host) in [
+            (HERE, "http://hooks.acme.invalid:8080/other?a=1", true),
+            (HERE, " HTTPS://HOOKS.Acme.invalid/", true),
+            (HERE, "https://hooks.acme.invalid./", true),
+            ("https://hooks.acme.invalid./***", HERE, true),
+            (HERE, "https://other.invalid@hooks.acme.invalid/", true),
+            (HERE, "https://hooks.%61cme.invalid/", true),
+            (HERE, "https://hooks\u{3002}acme.invalid/", true),
+            ("https://xn--bcher-kva.invalid/", "https://Bücher.invalid/", true),
+            ("http://192.0.2.1/", "http://0xc0.0.2.1./", true),
+            ("http://192.0.2.1/", "http://3221225985/", true),
+            ("http://192.0.2.1/", "http://[::ffff:c000:201]/", true),
+            ("http://[2001:db8::1]/", "http://[2001:DB8:0:0::01]/", true),
+            (HERE, "https://hooks.acme.invalid@other.invalid/", false),
+            (HERE, "https://www.acme.invalid/orders", false),
+            ("http://192.0.2.1/", "http://192.0.2.10/", false),
+        ] {
+            let expected = if is_same_host { refused(EndpointRefusal::HostIsPaused) } else { Ok(()) };
+            for (action, stored_url) in [(EndpointAction::Add { owned: 2 }, url), (edit(url), ELSEWHERE)] {
+                let facts = beside(owned(stored_url, None), paused, PausedBy::Operator);
+                assert_eq!(permit(action, &facts, Purpose::default(), Actor::Owner), expected, "{action:?} {url}");
+            }
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! The sentences of each refused action on an endpoint.
+
+use super::endpoint::{ENDPOINTS_MAX, EndpointRefusal};
+
+impl EndpointRefusal {
+    /// What was refused at the endpoint with this name, and why.
+    pub(super) fn message(&self, name: &str) -> String {
+        match self {
+            Self::OperatorsField(field) => format!("You cannot set {field}."),
+            Self::TooManyEndpoints => format!("You can have at most {ENDPOINTS_MAX} endpoints."),
+            Self::PausedByOperator => "An administrator has paused this endpoint.".into(),
+            Self::HostIsPaused => "An administrator has paused another of your endpoints at this host.".into(),
+            Self::LeavesPausedHost => "An administrator has paused this endpoint, so its host cannot change.".into(),
+            Self::ConfiguredByOperator => {
+                "An administrator has configured this endpoint, so you can change only its secret.".into()
+            }
+            Self::RevealsHeaders => "The stored header values are not sent to another host.".into(),
+            Self::UrlDiscarded => format!("The URL of endpoint {name} was discarded by a key reset."),
+            Self::ScopeTooWide(problem) => format!("Cannot resume endpoint {name}: {problem}."),
+            Self::TestMayDeploy => {
+                format!("Endpoint {name} deploys, and a hook may deploy on any request, even a ping. Nothing was sent.")
+            }
+            Self::NotHttp => format!("Endpoint {name} is removed or is an in-process subscriber."),
+        }
+    }
+
+    /// What to do instead.
+    pub(super) fn hint(&self, name: &str) -> String {
+        match self {
+            Self::OperatorsField(_) => "Leave it out of the request.".into(),
+            Self::TooManyEndpoints => "Remove one that you no longer need.".into(),
+            Self::PausedByOperator | Self::HostIsPaused | Self::LeavesPausedHost => {
+                "Ask your provider to resume it.".into()
+            }
+            Self::ConfiguredByOperator => "Add another endpoint, or ask your provider for the change.".into(),
+            Self::RevealsHeaders => "Enter the headers again together with the URL, or remove them.".into(),
+            Self::UrlDiscarded => "Set its URL and secret again, then resume it.".into(),
+            Self::ScopeTooWide(_) => {
+                format!("First correct its scope with: surehook endpoint set {name} --repo 'OWNER/*'")
+            }
+            Self::TestMayDeploy => format!(
+                "To try its pending deliveries now, run: surehook endpoint retry {name}\n\
+                 Only a test with --force, or force in the API, is sent. The hook may then deploy a commit that has not passed."
+            ),
+            Self::NotHttp => "Only HTTP endpoints can be tested.".into(),
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Decides whether somebody may do something now. Pure.
+//!
+//! An action calls [`permit`] before it acts. Its button and its advice call the same function, so nothing is offered
+//! that would be refused. The facts can change after they were read, so the outbox's checks under its locks, and the
+//! deployment gate, remain the final authority.
+//!
+//! A new action is a variant of its subject's enum, with its rule beside it. A new reason to refuse is a variant of
+//! [`Refusal`], with its sentences in `text`.
+
+mod endpoint;
+mod endpoint_text;
+mod text;
+
+use surehook_outbox::model::purpose::Purpose;
+
+pub use self::endpoint::{EndpointAction, EndpointActionFacts, EndpointEdit, EndpointRefusal};
+
+/// Who asks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Actor {
+    Administrator,
+    /// The managing token of the endpoint's owner.
+    Owner,
+}
+
+/// What somebody wants to do, with the facts about its subject.
+#[derive(Clone, Copy, Debug)]
+pub enum Action<'a> {
+    OnEndpoint(EndpointAction<'a>, &'a EndpointActionFacts),
+}
+
+/// Why an action is not permitted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The endpoint only alerts, and has nowhere to send a request.
+    NoUrl {
+        endpoint: String,
+    },
+    Endpoint {
+        endpoint: String,
+        reason: EndpointRefusal,
+    },
+}
+
+impl Refusal {
+    /// Whether the actor lacks the right. Otherwise the subject is in the wrong state for anybody.
+    pub fn is_forbidden(&self) -> bool {
+        match self {
+            Self::NoUrl { .. } => false,
+            Self::Endpoint { reason, .. } => reason.is_forbidden(),
+        }
+    }
+}
+
+/// `purpose` is that of the endpoint that the action concerns.
+pub fn permit(action: Action<'_>, purpose: Purpose, actor: Actor) -> Result<(), Refusal> {
+    match action {
+        Action::OnEndpoint(action, facts) => endpoint::permit(action, facts, purpose, actor),
+    }
+}

@@ -1,0 +1,23 @@
+//! The sentences of a refusal.
+
+use super::Refusal;
+
+impl Refusal {
+    /// What was refused, and why.
+    pub fn message(&self) -> String {
+        match self {
+            Self::NoUrl { endpoint } => format!("Endpoint {endpoint} has no URL, and only alerts."),
+            Self::Endpoint { endpoint, reason } => reason.message(endpoint),
+        }
+    }
+
+    /// What to do instead.
+    pub fn hint(&self) -> String {
+        match self {
+            Self::NoUrl { endpoint } => format!(
+                "Start the build in the CI server, or add a URL with: surehook endpoint set {endpoint} --url URL"
+            ),
+            Self::Endpoint { endpoint, reason } => reason.hint(endpoint),
+        }
+    }
+}
