@@ -100,7 +100,9 @@ pub enum EndpointRefusal {
     /// With the problem of the scope.
     ScopeTooWide(String),
     /// A deploy hook may deploy on any request.
-    TestMayDeploy,
+    TestMayDeploy {
+        is_paused: bool,
+    },
     /// The endpoint is removed, or is an in-process subscriber.
     NotHttp,
 }
@@ -117,7 +119,7 @@ impl EndpointRefusal {
             Self::TooManyEndpoints
             | Self::UrlDiscarded
             | Self::ScopeTooWide(_)
-            | Self::TestMayDeploy
+            | Self::TestMayDeploy { .. }
             | Self::NotHttp => false,
         }
     }
@@ -212,14 +214,13 @@ fn permit_resume(endpoint: &EndpointActionFacts) -> Result<(), EndpointRefusal> 
 }
 
 fn permit_test(endpoint: &EndpointActionFacts, purpose: Purpose, force: bool) -> Result<(), EndpointRefusal> {
-    match purpose.duty {
-        Duty::Deploys(_) if !force => return Err(EndpointRefusal::TestMayDeploy),
-        Duty::Deploys(_) | Duty::Sends | Duty::Rescues | Duty::OnlyAlerts | Duty::CarriesAlerts => {}
-    }
     if endpoint.is_removed || !endpoint.url.starts_with("http") {
         return Err(EndpointRefusal::NotHttp);
     }
-    Ok(())
+    match purpose.duty {
+        Duty::Deploys(_) if !force => Err(EndpointRefusal::TestMayDeploy { is_paused: endpoint.paused_by.is_some() }),
+        Duty::Deploys(_) | Duty::Sends | Duty::Rescues | Duty::OnlyAlerts | Duty::CarriesAlerts => Ok(()),
+    }
 }
 
 /// Whether only an administrator can end this pause.

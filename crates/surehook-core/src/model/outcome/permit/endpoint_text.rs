@@ -2,6 +2,9 @@
 
 use super::endpoint::{ENDPOINTS_MAX, EndpointRefusal};
 
+const FORCED_TEST: &str =
+    "Only a test with --force, or force in the API, is sent. The hook may then deploy a commit that has not passed.";
+
 impl EndpointRefusal {
     /// What was refused at the endpoint with this name, and why.
     pub(super) fn message(&self, name: &str) -> String {
@@ -17,7 +20,7 @@ impl EndpointRefusal {
             Self::RevealsHeaders => "The stored header values are not sent to another host.".into(),
             Self::UrlDiscarded => format!("The URL of endpoint {name} was discarded by a key reset."),
             Self::ScopeTooWide(problem) => format!("Cannot resume endpoint {name}: {problem}."),
-            Self::TestMayDeploy => {
+            Self::TestMayDeploy { .. } => {
                 format!("Endpoint {name} deploys, and a hook may deploy on any request, even a ping. Nothing was sent.")
             }
             Self::NotHttp => format!("Endpoint {name} is removed or is an in-process subscriber."),
@@ -38,10 +41,10 @@ impl EndpointRefusal {
             Self::ScopeTooWide(_) => {
                 format!("First correct its scope with: surehook endpoint set {name} --repo 'OWNER/*'")
             }
-            Self::TestMayDeploy => format!(
-                "To try its pending deliveries now, run: surehook endpoint retry {name}\n\
-                 Only a test with --force, or force in the API, is sent. The hook may then deploy a commit that has not passed."
-            ),
+            Self::TestMayDeploy { is_paused: true } => FORCED_TEST.into(),
+            Self::TestMayDeploy { is_paused: false } => {
+                format!("To try its pending deliveries now, run: surehook endpoint retry {name}\n{FORCED_TEST}")
+            }
             Self::NotHttp => "Only HTTP endpoints can be tested.".into(),
         }
     }
