@@ -3,18 +3,19 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use surehook_core::model::outcome::delivery::DeliveryFacts;
 use surehook_outbox::model::attempts_left::NextAttempt;
 use surehook_outbox::model::retry::AttemptOutcome;
+use surehook_outbox::store::operate::Attempt;
 use surehook_outbox::store::operate::deliveries::response_headers;
 
-use crate::diagnosis::sql::states::Explanation;
 use crate::{App, AppError, endpoints};
 
 /// The note for a pending delivery at the head of its lane. `None` unless its last attempt was rejected.
-pub(super) async fn note(app: &App, facts: &Explanation) -> Result<Option<String>, AppError> {
+pub(super) async fn note(app: &App, facts: &DeliveryFacts, all: &[Attempt]) -> Result<Option<String>, AppError> {
     // The list also has the attempts before a replay.
     let made = facts.head_attempts.unsigned_abs();
-    let attempts = &facts.attempts[facts.attempts.len().saturating_sub(made as usize)..];
+    let attempts = &all[all.len().saturating_sub(made as usize)..];
     let (Some(first), Some(last)) = (attempts.first(), attempts.last()) else { return Ok(None) };
     if last.outcome != AttemptOutcome::Strike.as_str() || last.ends.is_some() {
         return Ok(None);

@@ -135,7 +135,7 @@ async fn of_pending(app: &App, facts: &DeliveryFacts, wait: &Wait, made: &[Attem
         diagnosis.notes.push(format!("Deliveries are sent in order. The one being tried first is {head}."));
         diagnosis.actions.push(Action::Explain { delivery_id: head });
     } else if facts.endpoint_state != EndpointState::Removed {
-        diagnosis.notes.extend(super::attempts_left::note(app, facts).await?);
+        diagnosis.notes.extend(super::attempts_left::note(app, facts, made).await?);
     }
 
     diagnosis.suggest_fixes(app, facts, made).await?;
