@@ -36,6 +36,9 @@ pub struct Overview {
     pub oldest_pending_at: Option<Timestamp>,
     /// Dead letters awaiting replay or dismissal, including those of removed endpoints.
     pub dead_letters: i64,
+    /// Those that need no replay, because they are outdated or their endpoint was removed.
+    #[serde(default)]
+    pub obsolete_letters: i64,
     /// Workers with a recent heartbeat.
     pub workers: i64,
     pub jobs_running: i64,
@@ -80,6 +83,8 @@ row_view! {
         pub pending: i64 = backlog.pending,
         pub oldest_pending_at: Option<Timestamp> = backlog.oldest_pending_at,
         pub dead_letters: i64 = backlog.dead_letters,
+        #[serde(skip)]
+        obsolete_letters: i64 = backlog.obsolete_letters(),
         /// The latest error of a pending delivery or a dead letter, with credentials masked.
         pub last_error: Option<String> = backlog.latest_error().map(|(_, error)| Mask::Hide.text(error)),
         pub last_success_at: Option<Timestamp>,
@@ -97,6 +102,7 @@ pub async fn show(app: &App) -> Result<Overview, AppError> {
     let pending = endpoints.iter().map(|endpoint| endpoint.pending).sum();
     let oldest_pending_at = endpoints.iter().filter_map(|endpoint| endpoint.oldest_pending_at).min();
     let dead_letters = endpoints.iter().map(|endpoint| endpoint.dead_letters).sum();
+    let obsolete_letters = endpoints.iter().map(|endpoint| endpoint.obsolete_letters).sum();
 
     endpoints.retain(|endpoint| endpoint.health != HealthState::Removed);
     endpoints.sort_by_key(|endpoint| rank(endpoint.health));
@@ -109,6 +115,7 @@ pub async fn show(app: &App) -> Result<Overview, AppError> {
         pending,
         oldest_pending_at,
         dead_letters,
+        obsolete_letters,
         workers: delivery::workers_alive(&app.database).await?,
         jobs_running: jobs::count_running(&app.database).await?,
         endpoints,

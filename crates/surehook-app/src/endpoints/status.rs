@@ -28,6 +28,9 @@ pub struct BacklogView {
     pub next_try_at: Option<Timestamp>,
     /// Dead letters awaiting replay or dismissal.
     pub dead_letters: i64,
+    /// Those that need no replay, because they are outdated or the endpoint was removed.
+    #[serde(default)]
+    pub obsolete_letters: i64,
     /// Its open alerts.
     pub alerts: Vec<AlertView>,
 }
@@ -35,6 +38,7 @@ pub struct BacklogView {
 impl BacklogView {
     pub(super) fn new(backlog: EndpointFacts, alerts: Vec<AlertView>) -> Self {
         Self {
+            obsolete_letters: backlog.obsolete_letters(),
             pending: backlog.pending,
             oldest_pending_at: backlog.oldest_pending_at,
             lanes_with_work: backlog.lanes_with_work,

@@ -267,6 +267,7 @@ fn backlog(view: &BacklogView) -> BacklogView {
         last_error_at: view.last_error_at,
         next_try_at: view.next_try_at,
         dead_letters: view.dead_letters,
+        obsolete_letters: view.obsolete_letters,
         alerts: Vec::new(),
     }
 }

@@ -38,8 +38,8 @@ pub(super) async fn show(visit: Visit) -> PageResult {
             (notices(&overview))
         }));
     }
-    let Overview { pending, oldest_pending_at, dead_letters, .. } = overview;
-    let backlog = Backlog { pending, oldest_pending_at, dead_letters };
+    let Overview { pending, oldest_pending_at, dead_letters, obsolete_letters, .. } = overview;
+    let backlog = Backlog { pending, oldest_pending_at, dead_letters, obsolete_letters };
     let only_alerts = overview.endpoints.iter().all(|endpoint| endpoint.is_for_alerts || endpoint.only_alerts);
     let charts = statistics::section(&visit, None, backlog, only_alerts).await?;
     let offer = if ui::is_empty(&latest_pushes) { check_offer(&visit, &overview.endpoints) } else { None };

@@ -17,6 +17,8 @@ pub(super) struct Backlog {
     pub(super) pending: i64,
     pub(super) oldest_pending_at: Option<Timestamp>,
     pub(super) dead_letters: i64,
+    /// The dead letters that need no replay.
+    pub(super) obsolete_letters: i64,
 }
 
 pub(super) fn range_tabs(visit: &Visit) -> Html {
@@ -68,7 +70,10 @@ fn webhook_figures(Statistics { totals, .. }: &Statistics, backlog: &Backlog) ->
     let oldest = html! {
         @if let Some(at) = backlog.oldest_pending_at { "Oldest queued " (ui::time(at)) } @else { "Nothing is waiting" }
     };
-    let to_replay = if backlog.dead_letters > 0 { "Waiting for a replay" } else { "Nothing to replay" };
+    let to_replay = match backlog.dead_letters - backlog.obsolete_letters {
+        0 => "Nothing to replay".to_owned(),
+        waiting => format!("{} waiting for a replay", ui::number(waiting)),
+    };
     let slowest = totals.p95_ms.map_or("No responses yet".into(), |ms| format!("95% within {}", ui::duration(ms)));
     html! {
         dl.figures {

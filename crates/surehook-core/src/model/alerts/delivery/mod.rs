@@ -253,6 +253,15 @@ impl EndpointFacts {
         self.pending - self.staged
     }
 
+    /// The dead letters that need no replay, because they are outdated or their endpoint was removed. Among too many
+    /// others, the outdated ones are not counted.
+    pub fn obsolete_letters(&self) -> i64 {
+        if self.state == Some(EndpointState::Removed) {
+            return self.dead_letters;
+        }
+        if self.current_letters > LETTERS_EXAMINED_MAX { 0 } else { self.dead_letters - self.current_letters }
+    }
+
     /// The latest error of a pending delivery or a dead letter, with its time.
     pub fn latest_error(&self) -> Option<(Timestamp, &str)> {
         self.last_error_at.zip(self.last_error.as_deref()).max(self.last_dead_at.zip(self.last_dead_error.as_deref()))

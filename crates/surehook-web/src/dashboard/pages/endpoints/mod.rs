@@ -89,8 +89,12 @@ async fn show(visit: Visit) -> PageResult {
     let EndpointDetail { endpoint, now, excused_updates, deployed_refs, warnings, .. } =
         endpoints::show(visit.admin()?, visit.params().text("id")).await?;
     let endpoint = endpoint.masked(Mask::Hide);
-    let backlog =
-        Backlog { pending: now.pending, oldest_pending_at: now.oldest_pending_at, dead_letters: now.dead_letters };
+    let backlog = Backlog {
+        pending: now.pending,
+        oldest_pending_at: now.oldest_pending_at,
+        dead_letters: now.dead_letters,
+        obsolete_letters: now.obsolete_letters,
+    };
     let only_alerts = endpoint.record.purpose().duty.sends_nothing();
     let charts = statistics::section(&visit, Some(&endpoint.record), backlog, only_alerts).await?;
     let delay = delay(&visit, &endpoint).await?;

@@ -262,7 +262,10 @@ fn backlog_rows(detail: &EndpointDetail) -> Rows {
         ("next retry", when_or(backlog.next_try_at, now, "")),
     ];
     if backlog.dead_letters > 0 {
-        let letters = backlog.dead_letters;
+        let letters = match backlog.obsolete_letters {
+            0 => backlog.dead_letters.to_string(),
+            obsolete => format!("{} ({} waiting for a replay)", backlog.dead_letters, backlog.dead_letters - obsolete),
+        };
         rows.push(("dead letters", format!("{letters}; list them with: surehook dlq list --endpoint {name}")));
     }
     if backlog.lanes_blocked > 0 {
