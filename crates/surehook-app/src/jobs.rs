@@ -118,6 +118,9 @@ pub struct StartedJob {
     /// For a replay: the matching dead letters that a newer event with their ordering key has overtaken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overtaken: Option<i64>,
+    /// For a replay: the endpoints that do not get all replays at once and in order, for people.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Lists jobs, newest first.
@@ -172,7 +175,12 @@ pub async fn advance(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
 }
 
 pub(crate) async fn started(app: &App, job: Job) -> Result<StartedJob, AppError> {
-    Ok(StartedJob { job: job.into(), workers: workers_alive(&app.database).await?, overtaken: None })
+    Ok(StartedJob {
+        job: job.into(),
+        workers: workers_alive(&app.database).await?,
+        overtaken: None,
+        warnings: Vec::new(),
+    })
 }
 
 /// Validates a requested rate, or returns the default.

@@ -2,10 +2,9 @@
 
 use surehook_capture::routing::preview;
 use surehook_core::model::builds::ExpectationState;
-use surehook_core::model::outcome::permit::Refusal;
 use surehook_outbox::model::routing::Decision;
 use surehook_outbox::store::operate::events::{EventKey, find_built_in};
-use surehook_outbox::store::operate::{self, DeliveryStatus, Event, event_webhooks};
+use surehook_outbox::store::operate::{self, Event, event_webhooks};
 use surehook_runtime::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -16,13 +15,7 @@ use crate::deliveries::sql::webhooks;
 /// Returns the deliveries to queue for an operator who asks for `id`, in order. The withheld webhooks of an event go
 /// together, because some CI servers build a tag only for `create`.
 pub(crate) async fn prepare_redelivery(database: &Database, id: Uuid) -> Result<Vec<Uuid>, AppError> {
-    let delivery = operate::show_delivery(database, id).await?;
-    let Some(delivery) = delivery.filter(|delivery| delivery.status != DeliveryStatus::Pending) else {
-        return Ok(vec![id]);
-    };
-    if delivery.webhook_url.is_empty() {
-        return Err(Refusal::NoUrl { endpoint: delivery.endpoint_name }.into());
-    }
+    let Some(delivery) = operate::show_delivery(database, id).await? else { return Ok(vec![id]) };
     let Some(build) = expected::find(database, delivery.endpoint_id, delivery.event_id).await? else {
         return Ok(vec![id]);
     };

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_core::model::json::Document;
 use surehook_core::model::outcome::failure::CauseKind;
+use surehook_core::model::outcome::permit::DeliveryAction;
 pub use surehook_outbox::store::operate::DeadLetterState;
 use surehook_outbox::store::operate::bodies::load_letter_body;
 use surehook_outbox::store::operate::{
@@ -14,7 +15,8 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::AttemptView;
-use super::next_steps::{self, Diagnosis, dead_letter};
+use super::next_steps::{self, Diagnosis};
+use super::permission::{Examined, late_refusal};
 use crate::lookup::filters;
 use crate::outcomes::sql::deliveries;
 use crate::pushes::labels::{PushSummary, Pushes};
@@ -162,10 +164,10 @@ pub async fn list(app: &App, query: DeadLetterQuery, page: PageRequest) -> Resul
 }
 
 pub async fn show(app: &App, id: Uuid) -> Result<DeadLetterDetail, AppError> {
-    let letter = dead_letter(app, id).await?.ok_or_else(|| not_found(id))?;
+    let (examined, letter) = examine(app, id).await?;
     let facts = deliveries::read(&app.database, &[id]).await?.pop();
     let attempts = operate::attempts(&app.database, id).await?;
-    let diagnosis = next_steps::of_dead_letter(app, &letter, facts.as_ref(), &attempts).await?;
+    let diagnosis = next_steps::of_dead_letter(app, &examined, &letter, facts.as_ref(), &attempts).await?;
     let pushes = Pushes::load(app, vec![letter.event_id]).await?;
     let attempt_list = AttemptView::load(app, id, attempts).await?;
     let body = load_letter_body(&app.database, &letter).await?;
@@ -179,18 +181,14 @@ pub async fn show(app: &App, id: Uuid) -> Result<DeadLetterDetail, AppError> {
 
 /// Marks a dead letter as no longer needed. It can still be replayed until retention removes it.
 pub async fn dismiss(app: &App, id: Uuid) -> Result<Dismissal, AppError> {
-    let change = async {
-        match operate::dismiss(&app.database, id).await? {
-            Dismissed::Done => Ok(Dismissal { dismissed: 1, stop_their_lanes: 0 }),
-            Dismissed::StopsItsLane => {
-                Err(AppError::conflict(format!("Dead letter {id} is blocking later deliveries."))
-                    .hint(format!("Skip it first: surehook delivery skip {id}")))
-            }
-            Dismissed::Settled(state) => Err(AppError::conflict(format!("Dead letter {id} is already {state}."))
-                .hint(format!("See: surehook dlq show {id}"))),
-            Dismissed::Unknown => Err(not_found(id)),
+    let change = Box::pin(async {
+        let (examined, _) = examine(app, id).await?;
+        examined.permit(app, DeliveryAction::Dismiss)?;
+        if operate::dismiss(&app.database, id).await? != Dismissed::Done {
+            return Err(late_refusal(app, id, DeliveryAction::Dismiss).await);
         }
-    };
+        Ok(Dismissal { dismissed: 1, stop_their_lanes: 0 })
+    });
     app.audited("dead_letter.dismiss", id, json!({}), change).await
 }
 
@@ -203,6 +201,13 @@ pub async fn dismiss_many(app: &App, query: DeadLetterQuery) -> Result<Dismissal
     Ok(Dismissal { dismissed, stop_their_lanes })
 }
 
-pub(crate) fn not_found(id: Uuid) -> AppError {
+/// Fails unless there is a dead letter with this id.
+pub(super) async fn examine(app: &App, id: Uuid) -> Result<(Examined, DeadLetter), AppError> {
+    let mut examined = Examined::find(app, id).await?.ok_or_else(|| not_found(id))?;
+    let letter = examined.letter.take().ok_or_else(|| not_found(id))?;
+    Ok((examined, letter))
+}
+
+fn not_found(id: Uuid) -> AppError {
     AppError::not_found(format!("There is no dead letter {id}.")).hint(crate::lookup::ids::NO_DEAD_LETTER_HINT)
 }

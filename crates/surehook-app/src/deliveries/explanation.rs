@@ -2,18 +2,19 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use surehook_core::model::outcome::advice::{self, Redelivery, Step};
 use surehook_core::model::outcome::delivery::LaneState;
+use surehook_core::model::outcome::text::advice::missing_build_step;
 use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::store::operate::{self, Blocker, Delivery};
+use surehook_outbox::store::operate::{self, Blocker};
 use surehook_runtime::admission;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::next_steps::{self, Diagnosis};
-use super::offers::{self, RedeliveryOffer};
+use super::permission::Examined;
 use super::{AttemptView, DeliveryQuery, DeliveryView, list, view};
 use crate::builds::missing_build_notes;
-use crate::diagnosis::Action;
 use crate::lookup::ids::delivery_not_found;
 use crate::outcomes::{self, DeliveryBuild};
 use crate::pushes::progress::ProgressState;
@@ -58,6 +59,9 @@ pub struct DeliveryExplanation {
     pub explanation: Vec<String>,
     /// The diagnosis's actions as shell commands.
     pub next: Vec<String>,
+    /// The advised ways to send a delivered, withheld or skipped webhook again, for the dashboard's buttons.
+    #[serde(skip)]
+    pub redeliveries: Vec<Redelivery>,
 }
 
 row_view! {
@@ -101,17 +105,20 @@ pub async fn explain_many(
 pub async fn explain(app: &App, id: Uuid) -> Result<DeliveryExplanation, AppError> {
     let reading = Box::pin(outcomes::of_delivery(app, id)).await?.ok_or_else(|| delivery_not_found(id))?;
     let attempts = operate::attempts(&app.database, id).await?;
-    let mut diagnosis = next_steps::of_delivery(app, &reading, &attempts).await?;
+    let examined = Box::pin(Examined::of_delivery(app, &reading.facts)).await?;
+    let mut diagnosis = Box::pin(next_steps::of_delivery(app, &reading, &examined, &attempts)).await?;
     let delivery = view(app, &reading).await?;
     let facts = reading.facts;
     let build = DeliveryBuild::new(&reading.outcome, facts.as_of);
+    let is_build_missing = build.as_ref().is_some_and(|build| build.state == ProgressState::Missing);
+    let redeliveries = advice::redeliveries(&examined.subject, examined.purpose, is_build_missing);
     if let Some((report, build)) = reading.outcome.build.report().zip(build.as_ref()) {
         diagnosis.summary += &format!(" {}", build.summary);
         diagnosis.notes.extend(report.rule.map(|rule| format!("The deciding rule is \"{rule}\".")));
-        if build.state == ProgressState::Missing {
+        if is_build_missing {
             let mut notes = Box::pin(missing_build_notes(app, delivery.event_id)).await?;
             diagnosis.notes.extend(notes.remove(&delivery.endpoint_id).unwrap_or_default());
-            diagnosis.notes.push(Box::pin(step_for_missing_build(app, &facts.delivery)).await?);
+            diagnosis.notes.push(missing_build_step(&facts.delivery, redeliveries.first().copied()));
         }
     }
     Ok(DeliveryExplanation {
@@ -129,21 +136,9 @@ pub async fn explain(app: &App, id: Uuid) -> Result<DeliveryExplanation, AppErro
         as_of: facts.as_of,
         blocked_by: facts.blocker.map(Into::into),
         explanation: diagnosis.statements().into_iter().map(|(_, text)| text).collect(),
-        next: diagnosis.actions.iter().map(Action::command).collect(),
+        next: diagnosis.actions.iter().map(Step::command).collect(),
+        redeliveries,
         build,
         diagnosis,
-    })
-}
-
-async fn step_for_missing_build(app: &App, delivery: &Delivery) -> Result<String, AppError> {
-    let Delivery { delivery_id, endpoint_name, event_id, .. } = delivery;
-    let redeliver = format!("After you have corrected the cause, run: surehook delivery redeliver {delivery_id}");
-    Ok(match offers::of_delivery(app, *delivery_id).await? {
-        RedeliveryOffer::SameId => redeliver,
-        RedeliveryOffer::NewId => format!("{redeliver} --new-id"),
-        RedeliveryOffer::None | RedeliveryOffer::Forced => {
-            let dismiss = format!("surehook build dismiss --endpoint {endpoint_name} --event {event_id}");
-            format!("If the build is not needed, run: {dismiss}")
-        }
     })
 }

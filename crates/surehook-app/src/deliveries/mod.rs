@@ -3,7 +3,7 @@
 //! - This file lists, retries and skips deliveries, as the types in `views`. `request` rebuilds what was sent.
 //! - `explanation` and `next_steps` say why one waits or has failed, and what to do, from [`crate::diagnosis`].
 //! - `dead_letters` lists those that have failed for good, `causes` groups them, and `replay` sends them again.
-//!   `offers` predicts what that would accept.
+//! - `permission` asks core's `permit` before each action, and `missing_builds` has the redeliveries of a missing build.
 //! - `publish` adds an application's event, and `catch_up` serves events to a receiver that polls.
 //! - `feed` and `statistics` report on attempts.
 //!
@@ -15,8 +15,9 @@ pub mod causes;
 pub mod dead_letters;
 mod explanation;
 pub mod feed;
+pub mod missing_builds;
 pub mod next_steps;
-pub mod offers;
+mod permission;
 pub mod publish;
 pub mod replay;
 mod request;
@@ -26,17 +27,19 @@ mod views;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_core::model::state::StateWord as _;
+use surehook_core::model::outcome::permit::DeliveryAction;
+use surehook_core::model::outcome::text::advice::{self, Effect};
 pub use surehook_outbox::store::operate::DeliveryStatus;
 use surehook_outbox::store::operate::history::deliveries::deliveries_except;
 use surehook_outbox::store::operate::history::{DeliverySelection, EventSelection};
 use surehook_outbox::store::operate::{self, HeadOutcome};
+use surehook_runtime::DatabaseError;
 use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use self::permission::{Examined, late_refusal};
 use super::time::{self, TimeSpec};
-use super::wording::count;
 use super::{App, AppError, Page, PageRequest};
 use crate::access;
 use crate::lookup::filters;
@@ -46,10 +49,6 @@ use crate::pushes::labels::{Pushes, parse_commit};
 pub use explanation::{DeliveryExplanation, explain, explain_many};
 pub use request::request;
 pub use views::{AttemptView, DeliveryDetail, DeliveryView};
-
-/// How to send the events of a removed endpoint.
-const REMOVED_ENDPOINT_HINT: &str =
-    "Add a new endpoint, and send it earlier events with: surehook endpoint backfill NAME --since 7d";
 
 /// Selects deliveries. All conditions that are set must match.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -83,6 +82,8 @@ pub struct DeliveryChange {
     pub delivery_id: Uuid,
     /// `due` or `skipped`.
     pub result: String,
+    /// Why a delivery that is `due` is not being sent now, and how to lift that, for people.
+    pub obstacle: Option<String>,
 }
 
 /// Lists deliveries, newest first.
@@ -128,57 +129,41 @@ pub async fn show(app: &App, id: Uuid) -> Result<DeliveryDetail, AppError> {
 
 /// Makes the first delivery of a lane due now.
 pub async fn retry(app: &App, id: Uuid) -> Result<DeliveryChange, AppError> {
-    let if_in_flight = format!("Check the result with: surehook delivery explain {id}");
-    let change = async { require_done(id, operate::retry_now(&app.database, id).await?, if_in_flight) };
-    app.audited("delivery.retry", id, json!({}), change).await?;
-    app.wake_workers().await;
-    Ok(DeliveryChange { delivery_id: id, result: "due".into() })
+    let change = change_head(app, id, DeliveryAction::Retry, operate::retry_now(&app.database, id));
+    app.audited("delivery.retry", id, json!({}), Box::pin(change)).await?;
+    let obstacle = obstacle_after(app, id, Effect::Retried).await?;
+    Ok(DeliveryChange { delivery_id: id, result: "due".into(), obstacle })
 }
 
 /// Gives up on the first delivery of a lane. `force` allows that while it is in flight.
 pub async fn skip(app: &App, id: Uuid, force: bool) -> Result<DeliveryChange, AppError> {
-    let if_in_flight = format!("To skip it although it may still arrive, run: surehook delivery skip {id} --force");
-    let change = async { require_done(id, operate::skip(&app.database, id, force).await?, if_in_flight) };
-    app.audited("delivery.skip", id, json!({ "force": force }), change).await?;
+    let change = change_head(app, id, DeliveryAction::Skip { force }, operate::skip(&app.database, id, force));
+    app.audited("delivery.skip", id, json!({ "force": force }), Box::pin(change)).await?;
     app.wake_workers().await;
-    Ok(DeliveryChange { delivery_id: id, result: "skipped".into() })
+    Ok(DeliveryChange { delivery_id: id, result: "skipped".into(), obstacle: None })
+}
+
+/// Runs `change` if its action is permitted.
+async fn change_head(
+    app: &App,
+    id: Uuid,
+    action: DeliveryAction,
+    change: impl Future<Output = Result<HeadOutcome, DatabaseError>>,
+) -> Result<(), AppError> {
+    Examined::read(app, id).await?.permit(app, action)?;
+    if change.await? == HeadOutcome::Done { Ok(()) } else { Err(late_refusal(app, id, action).await) }
+}
+
+/// Reads what keeps a delivery waiting after an accepted action, and wakes the workers. They are woken last, because a
+/// lane that one of them has claimed shows no obstacle.
+async fn obstacle_after(app: &App, id: Uuid, effect: Effect) -> Result<Option<String>, AppError> {
+    let reading = Box::pin(outcomes::of_deliveries(app, &[id])).await?.remove(&id);
+    app.wake_workers().await;
+    Ok(reading.and_then(|reading| advice::obstacle(&reading.outcome, &reading.facts, effect, app.actor.role())))
 }
 
 async fn view(app: &App, reading: &DeliveryReading) -> Result<DeliveryView, AppError> {
     let delivery = reading.facts.delivery.clone();
     let pushes = Pushes::load(app, vec![delivery.event_id]).await?;
     Ok(DeliveryView::new(delivery, &pushes, Some(reading)))
-}
-
-fn require_done(id: Uuid, outcome: HeadOutcome, if_in_flight: String) -> Result<(), AppError> {
-    let (state, hint) = match outcome {
-        HeadOutcome::Done => return Ok(()),
-        HeadOutcome::Unknown => return Err(delivery_not_found(id)),
-        HeadOutcome::Behind { head, ahead } => {
-            let first = head.map(|head| format!(", starting with {head}")).unwrap_or_default();
-            (
-                format!("is queued behind {}{first}", count(ahead, "earlier delivery", "earlier deliveries")),
-                format!(
-                    "Only the first can be skipped. To retry them in order, use `surehook delivery redeliver {id}`. \
-                     See: surehook delivery explain {}",
-                    head.unwrap_or(id)
-                ),
-            )
-        }
-        HeadOutcome::Leased { .. } => ("is being sent right now".into(), if_in_flight),
-        HeadOutcome::Parked => (
-            "waits for a capture after the restore, because its ref may have a newer push".into(),
-            "Start `surehook serve`. If it is running, check the repository with: surehook doctor".into(),
-        ),
-        HeadOutcome::Ended(DeliveryStatus::Failed) => {
-            ("is a dead letter".into(), format!("Send it again with: surehook delivery redeliver {id}"))
-        }
-        HeadOutcome::Ended(DeliveryStatus::Cancelled) => {
-            ("was cancelled".into(), format!("Its endpoint was removed. {REMOVED_ENDPOINT_HINT}"))
-        }
-        HeadOutcome::Ended(status) => {
-            (format!("was already {}", status.word()), format!("Send it again with: surehook delivery redeliver {id}"))
-        }
-    };
-    Err(AppError::conflict(format!("Delivery {id} {state}.")).hint(hint))
 }

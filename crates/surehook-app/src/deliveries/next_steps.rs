@@ -2,24 +2,26 @@
 
 use serde::{Deserialize, Serialize};
 use surehook_core::model::alerts::problem::advice::unhandled_event_steps;
-use surehook_core::model::outcome::delivery::{DeliveryFacts, LaneState, Wait};
-use surehook_core::model::outcome::failure::CauseKind;
+use surehook_core::model::outcome::DeliveryOutcome;
+use surehook_core::model::outcome::advice::{self, FailureFacts, Step};
+use surehook_core::model::outcome::delivery::{DeliveryFacts, Wait};
+use surehook_core::model::outcome::failure::{CauseKind, Failure};
+use surehook_core::model::outcome::permit::{DeliveryAction, EndpointAction};
 use surehook_core::model::outcome::text::failure::SIGNATURE_FIX;
-use surehook_core::model::outcome::{DeliveryOutcome, text};
-use surehook_outbox::model::end_reason::EndReason;
+use surehook_core::model::outcome::text::summary;
 use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::model::subject::subject_of;
-use surehook_outbox::store::operate::dead_letters::find_dead_letter;
-use surehook_outbox::store::operate::{self, Attempt, DeadLetter, DeadLetterReason, DeadLetterState, Replayed};
+use surehook_outbox::store::operate::{Attempt, DeadLetter, DeadLetterState};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use crate::diagnosis::Action;
+use super::permission::Examined;
 use crate::diagnosis::cause::{Cause, may_reject_signature};
+use crate::diagnosis::sql::causes::last_failures;
 use crate::diagnosis::waiting::Waiting;
+use crate::endpoints::permission;
 use crate::outcomes::DeliveryReading;
-use crate::wording::{count, when};
-use crate::{App, AppError, deployments, endpoints};
+use crate::views::mask::HIDDEN;
+use crate::{App, AppError, endpoints};
 
 /// The reason for a delivery's status, and the next steps.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -33,12 +35,12 @@ pub struct Diagnosis {
     /// Other facts that affect the next step.
     pub notes: Vec<String>,
     /// Suggested steps: fixes first, then alternatives for the delivery itself.
-    pub actions: Vec<Action>,
+    pub actions: Vec<Step>,
 }
 
 impl Diagnosis {
-    fn new(summary: impl Into<String>) -> Self {
-        Self { summary: summary.into(), waiting: None, cause: None, notes: Vec::new(), actions: Vec::new() }
+    fn new(summary: String, failure: Option<Failure>) -> Self {
+        Self { summary, waiting: None, cause: failure.map(Cause::new), notes: Vec::new(), actions: Vec::new() }
     }
 
     /// All sentences in reading order, each with a label.
@@ -52,33 +54,54 @@ impl Diagnosis {
         statements
     }
 
-    async fn suggest_fixes(&mut self, app: &App, facts: &DeliveryFacts, made: &[Attempt]) -> Result<(), AppError> {
-        if let Some(cause) = self.cause.as_ref().filter(|_| facts.endpoint_state != EndpointState::Removed) {
-            self.actions.extend(cause.actions(&facts.delivery.endpoint_name, &facts.delivery.webhook_url));
-            // A hook may deploy on any request.
-            if !deployments::sql::deploying(&app.database, &[facts.delivery.endpoint_id]).await?.is_empty() {
-                self.actions.retain(|action| !matches!(action, Action::TestEndpoint { .. }));
-            }
-            if let Some(status) = cause.status_code.filter(|_| cause.kind == CauseKind::Redirect && app.actor.is_admin)
-            {
-                let endpoint = endpoints::find(app, &facts.delivery.endpoint_name).await?;
-                self.notes.extend(endpoints::accept_redirect_advice(&endpoint, status));
-            }
-        }
-        if self.cause.as_ref().is_some_and(|cause| cause.status_code == Some(403)) {
-            let response = made.last().and_then(|attempt| attempt.response_body.as_deref());
-            if response.is_some_and(may_reject_signature) {
+    /// Adds the notes and steps for the endpoint that may fix a failure. `is_same_url` is false if the failed request
+    /// went to another URL than the current one.
+    async fn suggest_fixes(
+        &mut self,
+        app: &App,
+        facts: &DeliveryFacts,
+        failure: &Failure,
+        attempts: &[Attempt],
+        is_same_url: bool,
+    ) -> Result<(), AppError> {
+        let name = &facts.delivery.endpoint_name;
+        let url = &facts.delivery.webhook_url;
+
+        // A 403 often comes from a firewall instead of the receiver.
+        let mut is_from_receiver = true;
+        if failure.status_code == Some(403) {
+            let response = attempts.last().and_then(|attempt| attempt.response_body.as_deref());
+            is_from_receiver = response.is_some_and(may_reject_signature);
+            if is_from_receiver {
                 self.notes.push(format!("The receiver itself may have rejected the signature. {SIGNATURE_FIX}"));
-            } else {
-                self.actions.retain(|action| !matches!(action, Action::SetSecret { .. }));
             }
         }
-        // The redirect's target has neither the URL's credentials nor its template, so adopting it would drop them.
-        if let Some(position) = self.actions.iter().position(|action| matches!(action, Action::SetUrl { .. })) {
-            let endpoint = endpoints::show(app, &facts.delivery.endpoint_name).await?.endpoint;
-            if endpoint.record.options.basic_auth || endpoint.template.path.is_some() {
-                self.actions.remove(position);
+        if facts.endpoint_state == EndpointState::Removed {
+            return Ok(());
+        }
+
+        let mut new_url = None;
+        if let (CauseKind::Redirect, Some(status)) = (failure.kind(), failure.status_code) {
+            self.notes.extend(endpoints::accept_redirect_advice(&endpoints::find(app, name).await?, status));
+
+            // The redirect's target has neither the URL's credentials nor its template, so adopting it would drop them.
+            let endpoint = Box::pin(endpoints::show(app, name)).await?.endpoint;
+            if is_same_url && !endpoint.record.options.basic_auth && endpoint.template.path.is_none() {
+                new_url = self.cause.as_ref().and_then(|cause| cause.new_url(url));
             }
+        }
+
+        let can_test = permission::refusal(app, name, EndpointAction::PING).await?.is_none();
+        let facts = FailureFacts { failure, new_url, may_reject_signature: is_from_receiver, can_test };
+        self.actions.extend(advice::for_failure(name, facts));
+        Ok(())
+    }
+
+    /// Adds the step that resumes a paused endpoint, or else a note about what must come first.
+    async fn suggest_resume(&mut self, app: &App, endpoint: &str) -> Result<(), AppError> {
+        match permission::refusal(app, endpoint, EndpointAction::RESUME).await? {
+            None => self.actions.push(Step::ResumeEndpoint { endpoint: endpoint.to_owned() }),
+            Some(refusal) => self.notes.push(format!("{} {}", refusal.message(), refusal.hint())),
         }
         Ok(())
     }
@@ -87,151 +110,110 @@ impl Diagnosis {
 pub(super) async fn of_delivery(
     app: &App,
     DeliveryReading { facts, outcome }: &DeliveryReading,
-    made: &[Attempt],
+    examined: &Examined,
+    attempts: &[Attempt],
 ) -> Result<Diagnosis, AppError> {
-    let delivery = &facts.delivery;
-    let attempts = count(delivery.attempts, "attempt", "attempts");
-    let mut cause = last_failure(app, delivery.delivery_id).await?;
-    let summary = match &outcome.delivery {
-        DeliveryOutcome::Absent(absence) => absence.reason().to_owned(),
-        DeliveryOutcome::Pending(wait) => return of_pending(app, facts, wait, made).await,
-        DeliveryOutcome::Dead { .. } => match dead_letter(app, delivery.delivery_id).await? {
-            Some(letter) => return of_dead_letter(app, &letter, Some(facts), made).await,
-            None => format!("Became a dead letter after {attempts}. The dead letter has expired."),
-        },
-        DeliveryOutcome::Delivered { at } => {
-            // A timeout still matters after a success, because it explains a duplicate.
-            cause = cause.filter(|cause| cause.kind == CauseKind::Timeout);
-            format!("Delivered {} after {attempts}.", when(*at, facts.as_of))
+    let mut diagnosis = Diagnosis::new(summary::of_delivery(outcome, facts), facts.failure.clone());
+    match (&outcome.delivery, &examined.letter) {
+        (DeliveryOutcome::Pending(wait), _) => add_wait(app, &mut diagnosis, examined, facts, wait, attempts).await?,
+        (DeliveryOutcome::Dead { .. }, Some(letter)) => {
+            return of_dead_letter(app, examined, letter, Some(facts), attempts).await;
         }
-        DeliveryOutcome::Ended(EndReason::LeftToForge | EndReason::WithheldByGate) => match &outcome.deployment {
-            Some(deployment) => {
-                format!("Withheld: {}.", text::deployment_detail(deployment, &outcome.delivery, facts.as_of))
-            }
-            None => "Withheld, because the CI server gets this event from the forge.".into(),
-        },
-        DeliveryOutcome::Ended(EndReason::StaleAlert) => {
-            "Skipped, because its alert was resolved before it could be delivered.".into()
+        // A timeout still matters after a success, because it explains a duplicate.
+        (DeliveryOutcome::Delivered { .. }, _) => {
+            let failure = last_failure(app, facts.delivery.delivery_id).await?;
+            diagnosis.cause = failure.filter(|failure| failure.kind() == CauseKind::Timeout).map(Cause::new);
         }
-        DeliveryOutcome::Ended(EndReason::ForeignEvent) => {
-            "Skipped, because it is neither an event of the endpoint's owner nor in its scopes.".into()
-        }
-        DeliveryOutcome::Ended(EndReason::Operator) => "Skipped by an operator. It will not be sent.".into(),
-        DeliveryOutcome::Cancelled => "Cancelled because its endpoint was removed.".into(),
-    };
-    Ok(Diagnosis { cause, ..Diagnosis::new(summary) })
+        (DeliveryOutcome::Dead { .. }, None)
+        | (DeliveryOutcome::Absent(_) | DeliveryOutcome::Ended(_) | DeliveryOutcome::Cancelled, _) => {}
+    }
+    Ok(diagnosis)
 }
 
-async fn of_pending(app: &App, facts: &DeliveryFacts, wait: &Wait, made: &[Attempt]) -> Result<Diagnosis, AppError> {
-    let progress = match (facts.ahead, facts.head_attempts) {
-        (0, 0) => "not sent yet".into(),
-        (0, attempts) => count(attempts, "failed attempt", "failed attempts"),
-        (ahead, _) => format!("behind {}", count(ahead, "earlier delivery", "earlier deliveries")),
-    };
-    let mut diagnosis =
-        Diagnosis::new(format!("Pending: queued {}, {progress}.", when(facts.delivery.created_at, facts.as_of)));
-    diagnosis.cause = wait.failure.clone().map(Cause::new);
-    if let Some(head) = facts.head_delivery_id {
-        diagnosis.notes.push(format!("Deliveries are sent in order. The one being tried first is {head}."));
-        diagnosis.actions.push(Action::Explain { delivery_id: head });
+async fn add_wait(
+    app: &App,
+    diagnosis: &mut Diagnosis,
+    examined: &Examined,
+    facts: &DeliveryFacts,
+    wait: &Wait,
+    attempts: &[Attempt],
+) -> Result<(), AppError> {
+    let mut head = None;
+    if let Some(head_id) = wait.head_id {
+        diagnosis.notes.push(format!("Deliveries are sent in order. The one being tried first is {head_id}."));
+        diagnosis.actions.push(Step::Explain { delivery_id: head_id });
+        head = Examined::find(app, head_id).await?;
     } else if facts.endpoint_state != EndpointState::Removed {
-        diagnosis.notes.extend(super::attempts_left::note(app, facts, made).await?);
+        diagnosis.notes.extend(super::attempts_left::note(app, facts, attempts).await?);
     }
 
-    diagnosis.suggest_fixes(app, facts, made).await?;
-    let is_not_found = diagnosis.cause.as_ref().is_some_and(|cause| cause.status_code == Some(404));
-    if is_not_found && app.actor.is_admin && facts.endpoint_state != EndpointState::Removed {
-        diagnosis.notes.extend(unhandled_event_steps(&facts.delivery.endpoint_name));
+    if let Some(failure) = &wait.failure {
+        diagnosis.suggest_fixes(app, facts, failure, attempts, true).await?;
+        if failure.status_code == Some(404) && facts.endpoint_state != EndpointState::Removed {
+            diagnosis.notes.extend(unhandled_event_steps(&facts.delivery.endpoint_name));
+        }
     }
 
     diagnosis.waiting = Some(Waiting::new(&wait.obstacle, facts.as_of));
-    diagnosis.actions.extend(diagnosis.waiting.iter().flat_map(|waiting| waiting.actions(facts)));
-    Ok(diagnosis)
+    if facts.endpoint_state == EndpointState::Paused {
+        return diagnosis.suggest_resume(app, &facts.delivery.endpoint_name).await;
+    }
+    let head = head.as_ref().unwrap_or(examined);
+    diagnosis.actions.extend(advice::for_pending(wait, &head.subject, head.purpose));
+    Ok(())
 }
 
 /// `facts` is `None` if the dead letter has outlived its delivery.
 pub(super) async fn of_dead_letter(
     app: &App,
+    Examined { subject, purpose, .. }: &Examined,
     letter: &DeadLetter,
     facts: Option<&DeliveryFacts>,
-    made: &[Attempt],
+    attempts: &[Attempt],
 ) -> Result<Diagnosis, AppError> {
-    let delivery_id = letter.replaced_by.unwrap_or(letter.delivery_id);
-    let replayed =
-        |summary: &str| Diagnosis { actions: vec![Action::Explain { delivery_id }], ..Diagnosis::new(summary) };
-    let state = match letter.state {
-        DeadLetterState::Delivered => return Ok(Diagnosis::new("A replay was delivered.")),
-        DeadLetterState::Replaying => return Ok(replayed("A replay is pending.")),
-        DeadLetterState::Replaced => return Ok(replayed(&format!("Replayed under the new id {delivery_id}."))),
-        DeadLetterState::Dead => "It is no longer retried automatically.",
-        DeadLetterState::Dismissed => "It was dismissed.",
-    };
-    let attempts = count(letter.attempts, "attempt", "attempts");
-    let mut diagnosis =
-        Diagnosis::new(format!("Became a dead letter after {attempts} ({}). {state}", reason_label(letter.reason)));
-    diagnosis.cause = last_failure(app, letter.delivery_id).await?;
+    let summary = summary::of_dead_letter(letter);
+    match letter.state {
+        DeadLetterState::Delivered => return Ok(Diagnosis::new(summary, None)),
+        DeadLetterState::Replaying | DeadLetterState::Replaced => {
+            let replay = Step::Explain { delivery_id: letter.replaced_by.unwrap_or(letter.delivery_id) };
+            return Ok(Diagnosis { actions: vec![replay], ..Diagnosis::new(summary, None) });
+        }
+        DeadLetterState::Dead | DeadLetterState::Dismissed => {}
+    }
+
+    // What to fix at the endpoint first.
+    let failure = last_failure(app, letter.delivery_id).await?;
+    let mut diagnosis = Diagnosis::new(summary, failure.clone());
     if let Some(facts) = facts {
-        diagnosis.suggest_fixes(app, facts, made).await?;
-        if facts.delivery.webhook_url != letter.url && !letter.url.ends_with(crate::views::mask::HIDDEN) {
-            diagnosis.notes.push(format!("The endpoint's URL has since changed to {}", facts.delivery.webhook_url));
-            diagnosis.actions.retain(|action| !matches!(action, Action::SetUrl { .. }));
+        let url = &facts.delivery.webhook_url;
+        let is_same_url = *url == letter.url || letter.url.ends_with(HIDDEN);
+        if let Some(failure) = &failure {
+            diagnosis.suggest_fixes(app, facts, failure, attempts, is_same_url).await?;
+        }
+        if !is_same_url {
+            diagnosis.notes.push(format!("The endpoint's URL has since changed to {url}"));
         }
         if facts.endpoint_state == EndpointState::Paused {
             diagnosis.notes.push("The endpoint is paused, so a replay will wait.".into());
-            diagnosis.actions.push(Action::ResumeEndpoint { endpoint: facts.delivery.endpoint_name.clone() });
+            diagnosis.suggest_resume(app, &subject.endpoint).await?;
         }
     }
-    let needs_rollback = Box::pin(deployments::needs_rollback(&app.database, delivery_id)).await?;
-    match operate::replay_refusal(&app.database, delivery_id, Some(subject_of)).await? {
-        None | Some(Replayed::Outdated { .. }) if needs_rollback => {
-            diagnosis.notes.push(deployments::rollback_hint(delivery_id));
+
+    // What can be done with the dead letter itself. The hint of a refusal is needed only if no step replaces it.
+    let steps = advice::for_dead_letter(subject, *purpose);
+    if let Err(refusal) = advice::check(DeliveryAction::Replay { force: false }, subject, *purpose) {
+        diagnosis.notes.push(refusal.message());
+        if !steps.iter().any(|step| matches!(step, Step::Replay { .. })) {
+            diagnosis.notes.push(refusal.hint());
         }
-        None => diagnosis.actions.push(Action::Replay { delivery_id, force: false }),
-        Some(Replayed::Outdated { by, published, subject }) => {
-            let newer = describe_newer(&subject, by, published);
-            diagnosis.notes.push(format!("{newer}."));
-            diagnosis.actions.push(Action::Replay { delivery_id, force: true });
-        }
-        Some(Replayed::EndpointRemoved) => {
-            diagnosis.notes.push("It cannot be replayed: its endpoint was removed.".into());
-        }
-        Some(_) => diagnosis.notes.push("It cannot be replayed: its body is no longer stored.".into()),
     }
-    if facts.is_some_and(|facts| facts.lane == LaneState::Blocked && facts.delivery.is_head) {
+    if matches!(subject.outcome, DeliveryOutcome::Dead { blocks_lane: true, .. }) {
         diagnosis.notes.push("It blocks later deliveries until it is replayed or skipped.".into());
-        diagnosis.actions.push(Action::Skip { delivery_id });
-    } else if letter.state == DeadLetterState::Dead {
-        diagnosis.actions.push(Action::Dismiss { delivery_id });
     }
+    diagnosis.actions.extend(steps);
     Ok(diagnosis)
 }
 
-fn reason_label(reason: DeadLetterReason) -> &'static str {
-    match reason {
-        DeadLetterReason::MaxAttempts => "attempt limit reached",
-        DeadLetterReason::MaxUnanswered => "too many timeouts or connection failures",
-        DeadLetterReason::MaxAge => "retry period expired",
-        DeadLetterReason::RowMissing => "stored data is missing",
-        DeadLetterReason::CrashedWorker => "workers crashed while sending it",
-        DeadLetterReason::Outdated => "outdated after a restore",
-    }
-}
-
-async fn last_failure(app: &App, delivery_id: uuid::Uuid) -> Result<Option<Cause>, AppError> {
-    let mut failures = crate::diagnosis::sql::causes::last_failures(&app.database, &[delivery_id]).await?;
-    Ok(failures.remove(&delivery_id).map(Cause::new))
-}
-
-/// Describes the newer delivery of [`Replayed::Outdated`].
-pub(crate) fn describe_newer(subject: &str, by: Uuid, is_published: bool) -> String {
-    if by.is_nil() {
-        return format!("A newer event for {subject} may have been delivered (that history has expired)");
-    }
-    let state = if is_published { "was delivered" } else { "is pending or was withheld" };
-    format!("A newer event for {subject} {state} (delivery {by})")
-}
-
-/// A dead letter without its body.
-pub(crate) async fn dead_letter(app: &App, id: Uuid) -> Result<Option<DeadLetter>, AppError> {
-    Ok(find_dead_letter(&app.database.session().await?, id).await?)
+async fn last_failure(app: &App, delivery_id: Uuid) -> Result<Option<Failure>, AppError> {
+    Ok(last_failures(&app.database, &[delivery_id]).await?.remove(&delivery_id))
 }

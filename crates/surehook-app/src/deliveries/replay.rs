@@ -1,24 +1,32 @@
 //! Sends webhooks again: one dead letter, many through a job, or a delivery in any state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use surehook_core::model::outcome::permit::{DeliveryAction, DeliveryRefusal};
+use surehook_core::model::outcome::text::advice::{Effect, replay_warnings};
 use surehook_outbox::model::subject::subject_of;
+use surehook_outbox::store::endpoints::endpoint_lists::{self, EndpointColumns};
 use surehook_outbox::store::jobs::{NewReplay, create_replay};
 use surehook_outbox::store::operate::{
     self, DeadLetterCount, DeadLetterReason, DeadLetterSelection, DeliveryStatus, HeadOutcome, ReplaySettings,
     Replayed, overtaken,
 };
+use surehook_runtime::admission;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::dead_letters::{self, DeadLetterQuery};
-use super::next_steps::{dead_letter, describe_newer};
+use super::obstacle_after;
+use super::permission::{Examined, refused};
 use crate::builds::prepare_redelivery;
 use crate::jobs::{self, StartedJob};
-use crate::lookup::ids;
+use crate::wording::abridged;
 use crate::{App, AppError, deployments};
+
+/// The most warnings about the endpoints of a bulk replay that are spelled out.
+const WARNINGS_MAX: usize = 10;
 
 /// Options of a replay or redelivery.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -60,6 +68,8 @@ pub struct QueuedReplay {
     pub ahead: i64,
     /// A newer event with its ordering key was delivered to the endpoint, or is queued ahead of it.
     pub is_overtaken: bool,
+    /// Why it is not being sent now, and how to lift that, for people.
+    pub obstacle: Option<String>,
 }
 
 /// A delivery that is sent again.
@@ -76,6 +86,8 @@ pub struct QueuedRedelivery {
     pub ahead: i64,
     /// A newer event with its ordering key was delivered to the endpoint, or is queued ahead of it.
     pub is_overtaken: bool,
+    /// Why it is not being sent now, and how to lift that, for people.
+    pub obstacle: Option<String>,
 }
 
 /// The outcome that a bulk replay would have now.
@@ -95,6 +107,9 @@ pub struct ReplayPreview {
     pub overtaken: i64,
     /// The matching dead letters by endpoint and reason.
     pub counts: Vec<DeadLetterGroup>,
+    /// The endpoints that would not get all replays at once and in order, for people.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 row_view! {
@@ -111,51 +126,59 @@ row_view! {
 
 /// Queues a dead letter again.
 pub async fn one(app: &App, id: Uuid, options: ReplayOptions) -> Result<QueuedReplay, AppError> {
-    let change = async {
-        let outcome = match Box::pin(deployments::resend(&app.database, id, &[id], options.force)).await? {
-            Some(outcome) => outcome,
-            None => operate::replay(&app.database, id, &ReplaySettings::from(&options)).await?,
-        };
-
-        queued(id, outcome, &options)?.ok_or_else(|| dead_letters::not_found(id))
-    };
+    let change = Box::pin(async {
+        let (examined, _) = dead_letters::examine(app, id).await?;
+        examined.permit(app, DeliveryAction::Replay { force: options.force })?;
+        if examined.subject.is_rollback(options.force) {
+            return queued(id, deployments::roll_back(&app.database, id, &[id]).await?);
+        }
+        queued(id, operate::replay(&app.database, id, &ReplaySettings::from(&options)).await?)
+    });
     let (delivery_id, ahead) = app.audited("dead_letter.replay", id, json!(options), change).await?;
-    app.wake_workers().await;
+
+    let obstacle = obstacle_after(app, delivery_id, Effect::Queued).await?;
     let replaces = (delivery_id != id).then_some(id);
     let is_overtaken = overtaken::is_overtaken(&app.database, delivery_id).await?;
-    Ok(QueuedReplay { delivery_id, replaces, result: "replaying".into(), ahead, is_overtaken })
+    Ok(QueuedReplay { delivery_id, replaces, result: "replaying".into(), ahead, is_overtaken, obstacle })
 }
 
 /// Sends a delivery again, whatever its state. A finished one is queued again, and a pending one is retried now. A dead
 /// letter that was replayed under a new id stands for that replay.
 pub async fn redeliver(app: &App, id: Uuid, options: ReplayOptions) -> Result<QueuedRedelivery, AppError> {
-    let change = async {
-        let id = latest_id(app, id).await?;
-        let delivery_ids = Box::pin(prepare_redelivery(&app.database, id)).await?;
+    let change = Box::pin(send_again(app, id, &options));
+    let ((delivery_id, ahead), effect) = app.audited("delivery.redeliver", id, json!(options), change).await?;
 
-        // A rollback needs a new id, so a pending delivery is refused for one.
-        let outcome = match Box::pin(deployments::resend(&app.database, id, &delivery_ids, options.force)).await? {
-            Some(rollback) => rollback,
-            None => match queue_again(app, id, delivery_ids, &options).await? {
-                Replayed::AlreadyReplaying => return Ok((id, retry_lane(app, id).await?, "due")),
-                outcome => outcome,
-            },
-        };
-        let (delivery_id, ahead) = queued(id, outcome, &options)?.ok_or_else(|| ids::delivery_not_found(id))?;
-        Ok::<_, AppError>((delivery_id, ahead, "queued"))
+    let obstacle = obstacle_after(app, delivery_id, effect).await?;
+    let result = match effect {
+        Effect::Queued => "queued",
+        Effect::Retried => "due",
     };
-    let (delivery_id, ahead, result) = app.audited("delivery.redeliver", id, json!(options), change).await?;
-    app.wake_workers().await;
     let is_overtaken = overtaken::is_overtaken(&app.database, delivery_id).await?;
-    Ok(QueuedRedelivery { delivery_id, redelivery_of: id, result: result.into(), ahead, is_overtaken })
+    Ok(QueuedRedelivery { delivery_id, redelivery_of: id, result: result.into(), ahead, is_overtaken, obstacle })
 }
 
-/// Follows a dead letter through its replays under new ids.
-async fn latest_id(app: &App, mut id: Uuid) -> Result<Uuid, AppError> {
-    while let Some(new_id) = dead_letter(app, id).await?.and_then(|letter| letter.replaced_by) {
-        id = new_id;
+/// Returns the id under which it is sent, the number of deliveries ahead of it, and what was done.
+async fn send_again(app: &App, asked: Uuid, options: &ReplayOptions) -> Result<((Uuid, i64), Effect), AppError> {
+    let mut examined = Examined::read(app, asked).await?;
+    while let Some(new_id) = examined.letter.as_ref().and_then(|letter| letter.replaced_by) {
+        examined = Examined::read(app, new_id).await?;
     }
-    Ok(id)
+    examined.permit(app, DeliveryAction::Redeliver { force: options.force })?;
+
+    // It may be withheld or skipped by now, and the permission does not cover queuing it again then.
+    let id = examined.subject.delivery_id;
+    if examined.subject.is_pending() {
+        return Ok(((id, retry_lane(app, id).await?), Effect::Retried));
+    }
+
+    let delivery_ids = Box::pin(prepare_redelivery(&app.database, id)).await?;
+    if examined.subject.is_rollback(options.force) {
+        return Ok((queued(id, deployments::roll_back(&app.database, id, &delivery_ids).await?)?, Effect::Queued));
+    }
+    match queue_again(app, id, delivery_ids, options).await? {
+        Replayed::AlreadyReplaying => Ok(((id, retry_lane(app, id).await?), Effect::Retried)),
+        replayed => Ok((queued(id, replayed)?, Effect::Queued)),
+    }
 }
 
 /// Queues these deliveries of one event, and returns the outcome for `asked`.
@@ -183,19 +206,19 @@ async fn retry_lane(app: &App, id: Uuid) -> Result<i64, AppError> {
         }
         outcome => (id, 0, outcome),
     };
-    match outcome {
+    let reason = match outcome {
         // A worker is sending it, or has just done so.
-        HeadOutcome::Leased { .. } | HeadOutcome::Ended(DeliveryStatus::Published | DeliveryStatus::Skipped) => {}
-        HeadOutcome::Ended(DeliveryStatus::Failed) if head != id => {
-            return Err(AppError::conflict(format!("Delivery {id} is queued behind the dead letter {head}."))
-                .hint(format!("See: surehook delivery explain {head}")));
-        }
-        outcome => super::require_done(head, outcome, String::new())?,
-    }
-    Ok(ahead)
+        HeadOutcome::Done
+        | HeadOutcome::Leased { .. }
+        | HeadOutcome::Ended(DeliveryStatus::Published | DeliveryStatus::Skipped) => return Ok(ahead),
+        HeadOutcome::Ended(DeliveryStatus::Failed) if head != id => DeliveryRefusal::BehindOutdatedLetter { head },
+        HeadOutcome::Parked => DeliveryRefusal::AwaitsCapture,
+        HeadOutcome::Ended(_) | HeadOutcome::Behind { .. } | HeadOutcome::Unknown => DeliveryRefusal::Changed,
+    };
+    Err(refused(id, reason))
 }
 
-/// Creates a job that replays the matching dead letters, oldest event first.
+/// Creates a job that queues the matching dead letters, in the order of their events.
 pub async fn start(app: &App, request: BulkReplay) -> Result<StartedJob, AppError> {
     let details = json!(request);
     let replay = NewReplay {
@@ -206,9 +229,10 @@ pub async fn start(app: &App, request: BulkReplay) -> Result<StartedJob, AppErro
     };
     let selection = DeadLetterSelection::new(&replay.filter, request.filter.cause.as_deref());
     let overtaken = Some(overtaken::count_letters(&app.database, &selection).await?);
+    let warnings = warnings(app, &operate::count_selected(&app.database.session().await?, &selection).await?).await?;
     let change = create_replay(&app.database, &replay, request.filter.cause.as_deref());
     let job = app.audited_creation("dead_letter.replay_many", details, change, |job| job.job_id).await?;
-    Ok(StartedJob { overtaken, ..jobs::started(app, job).await? })
+    Ok(StartedJob { overtaken, warnings, ..jobs::started(app, job).await? })
 }
 
 /// Counts what [`start`] would replay and skip. It checks every matching dead letter, and changes nothing.
@@ -225,45 +249,36 @@ pub async fn preview(app: &App, request: BulkReplay) -> Result<ReplayPreview, Ap
         outdated,
         skipped: preview.skipped,
         overtaken: overtaken::count_letters(&app.database, &filter).await?,
+        warnings: warnings(app, &counts).await?,
         counts: counts.into_iter().map(Into::into).collect(),
     })
 }
 
-/// Returns the queued id and the number of deliveries ahead of it, or `None` for an unknown id.
-fn queued(id: Uuid, outcome: Replayed, options: &ReplayOptions) -> Result<Option<(Uuid, i64)>, AppError> {
-    let new_id = if options.new_id { " --new-id" } else { "" };
-    let force = format!("To send it anyway, run: surehook delivery redeliver {id} --force{new_id}");
-    let (message, hint) = match outcome {
-        Replayed::Appended { delivery_id, ahead } => return Ok(Some((delivery_id, ahead))),
-        Replayed::Revived { delivery_id } => return Ok(Some((delivery_id, 0))),
-        Replayed::Unknown => return Ok(None),
-        Replayed::AlreadyReplaying => (
-            format!("Delivery {id} is still pending."),
-            format!(
-                "To send it now, use `surehook delivery redeliver {id}`. \
-                 Find out why it waits with: surehook delivery explain {id}"
-            ),
-        ),
-        Replayed::AlreadyDelivered => (
-            format!("A replay of {id} has already been delivered."),
-            format!("To send it again, run: surehook delivery redeliver {id}{new_id}"),
-        ),
-        Replayed::AlreadyReplaced { by } => (
-            format!("Delivery {id} was replayed under a new id."),
-            format!("See: surehook dlq show {}", by.unwrap_or(id)),
-        ),
-        Replayed::Outdated { by, published, subject } => {
-            let newer = describe_newer(&subject, by, published);
-            let dismiss = format!("If it is a dead letter that is not needed, run: surehook dlq dismiss {id}");
-            (format!("{newer}, so this one would arrive out of order."), format!("{force}\n{dismiss}"))
-        }
-        Replayed::EndpointRemoved => {
-            (format!("The endpoint of delivery {id} was removed."), super::REMOVED_ENDPOINT_HINT.into())
-        }
-        Replayed::BodyMissing => (
-            format!("The body of delivery {id} is no longer stored."),
-            "Only events within the retention period can be sent again.".into(),
-        ),
-    };
-    Err(AppError::conflict(message).hint(hint))
+/// The dead letters that a bulk replay without `force` would skip, with the reasons as a job records them. The ids are in
+/// the order of their events.
+pub async fn skipped_letters(app: &App, ids: Vec<Uuid>) -> Result<HashMap<Uuid, &'static str>, AppError> {
+    let refusals = Box::pin(operate::replay_refusals(&app.database, ids, subject_of)).await?;
+    Ok(refusals.into_iter().filter_map(|(id, refusal)| Some((id, refusal.skip_word()?))).collect())
+}
+
+/// `counts` is ordered by endpoint.
+async fn warnings(app: &App, counts: &[DeadLetterCount]) -> Result<Vec<String>, AppError> {
+    let mut endpoint_ids: Vec<Uuid> = counts.iter().map(|group| group.endpoint_id).collect();
+    endpoint_ids.dedup();
+
+    let mut warnings = Vec::new();
+    for batch in endpoint_lists::batches(&app.database, &endpoint_ids, false).await? {
+        let endpoints = admission::transient(batch.read(&app.database, EndpointColumns::Subscription)).await?;
+        warnings.extend(endpoints.iter().flat_map(replay_warnings));
+    }
+    Ok(abridged(warnings, WARNINGS_MAX))
+}
+
+/// Returns the queued id and the number of deliveries ahead of it, unless the outbox has refused it under its locks.
+fn queued(id: Uuid, replayed: Replayed) -> Result<(Uuid, i64), AppError> {
+    match replayed {
+        Replayed::Appended { delivery_id, ahead } => Ok((delivery_id, ahead)),
+        Replayed::Revived { delivery_id } => Ok((delivery_id, 0)),
+        refusal => Err(refused(id, DeliveryRefusal::of_outbox(refusal).unwrap_or(DeliveryRefusal::Changed))),
+    }
 }

@@ -12,7 +12,7 @@
 //!   the rules in core's `model/deployments`, and queues that update's withheld webhooks again.
 //! - `selection` checks for both that the endpoint still selects a push. `tags` compares a tag with the hook's.
 //! - `proof` holds a candidate that has passed while it lacks what core's `model/proof` requires.
-//! - `resend` handles an operator's redelivery or replay. A forced one is a rollback.
+//! - `rollback` sends a forced redelivery or replay past the gate.
 //! - `facts` has what the outcome of an update needs, and `task` runs the decider.
 
 mod candidate;
@@ -20,7 +20,7 @@ mod decider;
 mod facts;
 mod gate;
 mod proof;
-mod resend;
+mod rollback;
 mod selection;
 pub(crate) mod sql;
 mod tags;
@@ -29,5 +29,5 @@ mod task;
 pub use self::decider::decide_due;
 pub(crate) use self::facts::read_facts;
 pub use self::gate::DeploymentGate;
-pub(crate) use self::resend::{needs_rollback, resend, rollback_hint};
+pub(crate) use self::rollback::{if_queued, roll_back};
 pub use self::task::Deployments;

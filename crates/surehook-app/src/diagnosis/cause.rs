@@ -1,4 +1,4 @@
-//! The view of a failed attempt, and the steps that may fix it. Pure.
+//! The view of a failed attempt, and what its response suggests. Pure.
 
 use serde::{Deserialize, Serialize};
 use surehook_core::model::outcome::failure::{CauseKind, Failure};
@@ -6,7 +6,6 @@ use surehook_core::model::outcome::text;
 use url::Url;
 use utoipa::ToSchema;
 
-use super::Action;
 use crate::views::mask::{HIDDEN, Mask};
 
 /// The reason why an attempt failed.
@@ -40,27 +39,9 @@ impl Cause {
         Self { kind, message: message.into(), fix: fix.into(), error, status_code, location }
     }
 
-    /// The steps that may fix an endpoint with this name and current URL.
-    pub(crate) fn actions(&self, name: &str, url: &str) -> Vec<Action> {
-        let endpoint = name.to_owned();
-        let change = match self.kind {
-            CauseKind::Redirect => self.new_url(url).map(|url| Action::SetUrl { endpoint, url }),
-            CauseKind::Unauthorized => Some(Action::SetSecret { endpoint }),
-            CauseKind::PrivateAddress => Some(Action::AllowPrivate { endpoint }),
-            CauseKind::Conflict => Some(Action::AcceptConflicts { endpoint }),
-            CauseKind::Unreachable | CauseKind::Unavailable | CauseKind::ServerError => None,
-            _ => Some(Action::ShowEndpoint { endpoint }),
-        };
-        // A subscriber runs inside an application and takes no test requests. A receiver whose rules refuse with 403,
-        // such as adnanh/webhook, still refuses a ping after it has been corrected.
-        let can_test = url.contains("://") && self.status_code != Some(403);
-        let test = can_test.then(|| Action::TestEndpoint { endpoint: name.into() });
-        change.into_iter().chain(test).collect()
-    }
-
     /// The target of a permanent redirect, unless switching to it would give up TLS, or drop or display a credential.
     /// Temporary redirects often lead to a sign-in page, which would accept webhooks and discard them.
-    fn new_url(&self, current: &str) -> Option<String> {
+    pub(crate) fn new_url(&self, current: &str) -> Option<String> {
         let old = Url::parse(current).ok()?;
         let new = old.join(self.location.as_deref()?).ok()?;
         let is_public = |url: &Url| {

@@ -2,11 +2,9 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_core::model::outcome::delivery::{DeliveryFacts, Obstacle};
+use surehook_core::model::outcome::delivery::Obstacle;
 use surehook_core::model::outcome::text;
 use utoipa::ToSchema;
-
-use super::Action;
 
 /// The reason why the lane of a pending delivery is not advancing.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -46,21 +44,5 @@ impl Waiting {
             Obstacle::SlowDatabase | Obstacle::Due { .. } => WaitKind::Due,
         };
         Self { kind, message: text::delivery::obstacle(obstacle, now) }
-    }
-
-    pub(crate) fn actions(&self, facts: &DeliveryFacts) -> Vec<Action> {
-        let delivery_id = facts.delivery.delivery_id;
-        match self.kind {
-            WaitKind::EndpointPaused => vec![Action::ResumeEndpoint { endpoint: facts.delivery.endpoint_name.clone() }],
-            WaitKind::NoWorker | WaitKind::LeaseExpired | WaitKind::Due | WaitKind::AwaitingCapture => {
-                vec![Action::CheckHealth]
-            }
-            // Skipping is offered only for the delivery that was asked about.
-            WaitKind::BackingOff | WaitKind::BlockedByDeadLetter => match facts.head_delivery_id {
-                Some(head) => vec![Action::Retry { delivery_id: head }],
-                None => vec![Action::Retry { delivery_id }, Action::Skip { delivery_id }],
-            },
-            WaitKind::EndpointRemoved | WaitKind::OpenTransaction | WaitKind::InFlight => Vec::new(),
-        }
     }
 }

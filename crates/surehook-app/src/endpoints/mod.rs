@@ -6,7 +6,8 @@
 //! - `kinds` keeps pushes and an application's events apart. `self_service` records the changes of an owner's token.
 //! - `permission` asks `permit` whether an action may be taken or offered.
 //! - `read` lists endpoints, with their settings from `record` and their backlog from `status`.
-//! - This file pauses and retries one. `resume` ends a pause, `backfill` sends past events, and `probe` sends a test.
+//! - This file pauses one, and `resume` ends a pause. `retry` ends the waits of its lanes, `backfill` sends past events,
+//!   and `probe` sends a test.
 //! - `removal` removes and erases an endpoint, and `owners` erases everything of one owner.
 //!
 //! An endpoint's settings are three groups, each with its own type and its own columns of `endpoints`:
@@ -51,6 +52,7 @@ mod read;
 mod record;
 mod removal;
 mod resume;
+mod retry;
 mod save;
 mod scopes;
 pub(crate) mod self_service;
@@ -59,11 +61,9 @@ mod sql;
 mod status;
 mod verification;
 
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::store::endpoints::{EndpointError, endpoint_lists, endpoint_rows};
-use utoipa::ToSchema;
 
 pub(crate) use self::credentials::entered_url;
 pub use self::deploying::DeployedRefView;
@@ -80,53 +80,16 @@ pub use self::record::{EndpointRecord, OptionsView};
 pub(crate) use self::record::{FilterView, TemplateView};
 pub use self::removal::{RemoveEndpoint, RemovedEndpoint, StartedPurge, purge, remove};
 pub use self::resume::{ResumeEndpoint, ResumedEndpoint, StartedCatchUp, catch_up, resume, resume_without_catch_up};
+pub use self::retry::{RetriedEndpoint, retry};
 pub use self::save::{CreateEndpoint, SavedEndpoint, create, rotate_secret, update};
 pub use self::scopes::recreated_repositories;
 pub use self::sql::ConcurrencyView;
 pub(crate) use self::status::BacklogView;
 pub(crate) use self::verification::is_secret_unused;
 pub use self::verification::{receiver_needs_secret, standard_form_advice};
-use super::wording::count;
 use super::{App, AppError};
 
 pub const DEFAULT_PAUSE_REASON: &str = "paused by an operator";
-
-/// The result of retrying an endpoint's deliveries.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct RetriedEndpoint {
-    pub name: String,
-    /// Deliveries that were waiting for a retry or blocking their queue, and are due now. Those behind them follow.
-    pub retried: u64,
-    /// All pending deliveries.
-    pub pending: i64,
-}
-
-impl RetriedEndpoint {
-    pub fn message(&self) -> String {
-        let name = &self.name;
-        let pending = count(self.pending, "pending delivery", "pending deliveries");
-        match self.pending {
-            0 => format!(
-                "Endpoint {name} has no pending deliveries. \
-                 To send its dead letters, run: surehook dlq replay --endpoint {name}"
-            ),
-            _ => format!("Retrying {pending} of endpoint {name} now."),
-        }
-    }
-}
-
-/// Retries all waiting deliveries now, including dead letters that block them. Idempotent.
-pub async fn retry(app: &App, name: &str) -> Result<RetriedEndpoint, AppError> {
-    let endpoint = find(app, name).await?;
-    if let Some(notice) = paused_notice(&endpoint) {
-        return Err(AppError::conflict(notice));
-    }
-    let pending = show(app, name).await?.endpoint.pending;
-    let change = surehook_outbox::store::operate::head::retry_endpoint(&app.database, endpoint.endpoint_id);
-    let retried = app.audited("endpoint.retry", &endpoint.name, json!({}), change).await?;
-    app.wake_workers().await;
-    Ok(RetriedEndpoint { name: endpoint.name, retried, pending })
-}
 
 /// Holds an endpoint's deliveries until it is resumed. Idempotent.
 pub async fn pause(app: &App, name: &str, reason: &str) -> Result<EndpointRecord, AppError> {

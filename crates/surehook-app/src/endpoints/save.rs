@@ -11,7 +11,7 @@ use surehook_capture::routing::{Routing, configure};
 use surehook_core::message;
 use surehook_core::model::alerts::{ALERT_EVENT, PAGERDUTY_URL};
 use surehook_core::model::message::{Message, Part, Setting, Warning, WarningCode};
-use surehook_outbox::model::endpoint::{Endpoint, EndpointChange, PAGERDUTY};
+use surehook_outbox::model::endpoint::{Endpoint, EndpointChange, EndpointState, PAGERDUTY};
 use surehook_outbox::model::purpose::Duty;
 use surehook_outbox::model::scope::{Scope, Selector};
 use surehook_outbox::model::send_mode::SendMode;
@@ -215,7 +215,9 @@ async fn apply(
     }
     let mut retried = 0;
     if retries {
-        retried = undelivered::retry_now(&app.database.session().await?, endpoint_id).await?;
+        let lanes = undelivered::retry_now(&app.database.session().await?, endpoint_id).await?;
+        // The lanes of a paused endpoint are due, but nothing is sent before it is resumed.
+        retried = if endpoint.state == EndpointState::Paused { 0 } else { lanes };
         app.wake_workers().await;
     }
     Ok(SavedEndpoint { retried, ..saved(app, endpoint, warnings).await? })

@@ -1,8 +1,8 @@
-//! Reads an endpoint's concurrency at each worker.
+//! Reads an endpoint's concurrency at each worker, and the ends of its lanes.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_runtime::{DatabaseError, RunStatement as _, Session, read_row, statement};
+use surehook_runtime::{Database, DatabaseError, RunStatement as _, Session, read_row, statement};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -38,4 +38,17 @@ pub(super) async fn concurrency(session: &Session, endpoint_id: Uuid) -> Result<
         }))
     };
     rows.iter().map(read).collect()
+}
+
+/// The last delivery of each of the 100 lanes that are due last, which begin with the blocked and parked ones.
+pub(super) async fn last_of_lanes(database: &Database, endpoint_id: Uuid) -> Result<Vec<Uuid>, DatabaseError> {
+    statement!(
+        LIST_LAST_OF_LANES = "
+        SELECT d.delivery_id
+          FROM (SELECT lane_id, last_seq FROM outbox_lanes WHERE endpoint_id = $1 AND ready_at IS NOT NULL
+                 ORDER BY ready_at DESC LIMIT 100) AS l,
+               LATERAL (SELECT delivery_id FROM outbox_deliveries
+                         WHERE lane_id = l.lane_id AND seq = l.last_seq LIMIT 1) AS d"
+    );
+    database.session().await?.fetch_column(&LIST_LAST_OF_LANES, &[&endpoint_id]).await
 }

@@ -105,7 +105,7 @@ async fn a_pending_delivery_is_retried_now_and_so_is_the_one_ahead_of_it() {
     let behind = fixture.enqueue("topic").await;
 
     let due = fixture.try_redeliver(&head, json!({})).await.unwrap();
-    assert_eq!((due.result.as_str(), due.ahead), ("due", 0));
+    assert_eq!((due.result.as_str(), due.ahead, due.obstacle), ("due", 0, None));
     test.until("EXISTS (SELECT FROM outbox_lanes WHERE attempts = 2 AND owner IS NULL)").await;
 
     fixture.receiver.respond_to_all(MockResponse::status(200));
@@ -113,6 +113,18 @@ async fn a_pending_delivery_is_retried_now_and_so_is_the_one_ahead_of_it() {
     assert_eq!((due.result.as_str(), due.ahead), ("due", 1));
     test.drained().await;
     assert_eq!(fixture.received_ids(), [head.as_str(), &head, &head, &behind]);
+}
+
+#[tokio::test]
+async fn a_redelivery_behind_a_failing_one_names_that_one() {
+    let fixture = Fixture::new(json!({})).await;
+    let delivered = fixture.deliver("main").await;
+    fixture.receiver.respond_to_all(MockResponse::with_header(429, "retry-after", "3600"));
+    let head = fixture.enqueue("topic").await;
+    fixture.test.until("EXISTS (SELECT FROM outbox_lanes WHERE attempts = 1 AND owner IS NULL)").await;
+
+    let obstacle = fixture.try_redeliver(&delivered, json!({})).await.unwrap().obstacle.unwrap();
+    assert!(obstacle.contains("next automatic retry") && obstacle.ends_with(&format!("explain {head}")), "{obstacle}");
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use surehook_app::deliveries::{self, replay};
+use surehook_app::endpoints;
 use surehook_app::endpoints::probe::{self, TestSubject};
 use surehook_outbox::store::operate::{self, ReplaySettings};
 use surehook_test_app::{TestApp, request};
@@ -68,6 +69,31 @@ async fn a_replay_sends_only_the_newest_dead_letter() {
     assert_eq!(stage.sent().await, [&*a, &*b, &*b]);
     let states = "SELECT array_agg(state ORDER BY event_created_at) FROM outbox_dlq";
     assert_eq!(test.sql.query_one(states, &[]).await.unwrap().get::<_, Vec<&str>>(0), ["dismissed", "delivered"]);
+}
+
+#[tokio::test]
+async fn the_actions_at_a_paused_hook_promise_only_the_commit_that_it_then_gets() {
+    let test = TestApp::new().await;
+    let (mut stage, work) = hosted(&test, "latest", json!({})).await;
+    let _worker = test.start_worker();
+    let live = stage.push(&work, "file").await;
+    stage.sent().await;
+    endpoints::pause(&test.app, "prod", "maintenance").await.unwrap();
+    let older = stage.push(&work, "file").await;
+    let newest = stage.push(&work, "file").await;
+    let superseded = format!("superseded by {newest:.7}");
+
+    let id = stage.delivery_of(&older).await;
+    assert!(deliveries::explain(&test.app, id).await.unwrap().diagnosis.summary.contains(&superseded));
+    assert!(deliveries::retry(&test.app, id).await.unwrap().obstacle.unwrap().contains(&superseded));
+    assert!(error_text(replay::redeliver(&test.app, id, request(json!({}))).await.unwrap_err()).contains(&superseded));
+
+    let id = stage.delivery_of(&newest).await;
+    let obstacle = replay::redeliver(&test.app, id, request(json!({}))).await.unwrap().obstacle.unwrap();
+    assert!(obstacle.ends_with("surehook endpoint resume prod") && !obstacle.contains("superseded"), "{obstacle}");
+
+    endpoints::resume(&test.app, "prod").await.unwrap();
+    assert_eq!(stage.sent().await, [live, newest]);
 }
 
 #[tokio::test]

@@ -98,6 +98,8 @@ async fn an_abandoned_request_is_not_followed_within_its_timeout() {
     worker.stop().await;
     let obstacle = "waiting: an abandoned request may still be running, so this one waits for its time-out";
     assert_eq!(stage.shown(&b).await, obstacle);
+    let retried = endpoints::retry(&test.app, "prod").await.unwrap().message();
+    assert!(retried.contains("waits until it times out") && !retried.contains("Retrying"), "{retried}");
 
     let _worker = test.start_worker();
     test.execute("UPDATE deployments SET busy_until = now()").await;

@@ -1,5 +1,7 @@
 //! Formats counts, times and durations, and shortens text, for messages.
 
+use std::borrow::Cow;
+use std::ffi::OsStr;
 use std::fmt::Display;
 
 use jiff::Timestamp;
@@ -82,6 +84,13 @@ pub fn capitalized(text: &str) -> String {
     let word = text.split(' ').next().unwrap_or_default();
     let is_ordinary = !word.is_empty() && word != "surehook" && word.bytes().all(|byte| byte.is_ascii_lowercase());
     if is_ordinary { text[..1].to_ascii_uppercase() + &text[1..] } else { text.to_owned() }
+}
+
+/// Quotes an argument for use in a suggested command.
+pub fn shell_quote(argument: impl AsRef<OsStr>) -> String {
+    let text = argument.as_ref().to_string_lossy();
+    // Only NUL cannot be quoted, and no path, URL or argument contains it.
+    shlex::try_quote(&text).map(Cow::into_owned).unwrap_or_default()
 }
 
 /// The prefix of an id that lists show, and that commands accept.

@@ -265,6 +265,67 @@ async fn the_options_of_an_operator_are_forbidden() {
 }
 
 #[tokio::test]
+async fn an_owner_cannot_send_what_an_operator_has_left_unsent() {
+    let shop = Shop::new().await;
+    let test = &shop.test;
+    let latest_route = async || {
+        let delivery = shop.delivery("acme-hook").await;
+        format!("deliveries/{}", delivery["delivery_id"].as_str().unwrap())
+    };
+    let publish = async || {
+        test.execute("SELECT outbox_enqueue('order.paid', 'orders/1', '{}')").await;
+        latest_route().await
+    };
+    let assert_kept = async |route: &str| {
+        assert_eq!(shop.status("POST", &format!("{route}/redeliver"), json!({})).await, 403, "{route}");
+    };
+    let delivered = latest_route().await;
+
+    let skipped = publish().await;
+    shop.as_admin("POST", &format!("{skipped}/skip"), json!({})).await;
+    assert_kept(&skipped).await;
+
+    // The other endpoints would get the same events.
+    for name in ["globex-hook", "audit"] {
+        shop.as_admin("DELETE", &format!("endpoints/{name}"), Value::Null).await;
+    }
+    shop.as_admin("PATCH", "endpoints/acme-hook", json!({ "max_attempts": 1 })).await;
+    shop.receiver.respond_to_all(MockResponse::status(400));
+    let dismissed = publish().await;
+    let worker = test.start_worker();
+    test.until("EXISTS (SELECT FROM outbox_dlq)").await;
+    worker.stop().await;
+    shop.as_admin("POST", &format!("{}/dismiss", dismissed.replace("deliveries", "dead-letters")), json!({})).await;
+    assert_kept(&dismissed).await;
+
+    test.execute("UPDATE endpoints SET send = 'never' WHERE name = 'acme-hook'").await;
+    let requests = shop.receiver.requests().len();
+    let withheld = publish().await;
+    let _worker = test.start_worker();
+    test.drained().await;
+    for route in [&withheld, &delivered] {
+        assert_kept(route).await;
+    }
+    test.drained().await;
+    assert_eq!(shop.receiver.requests().len(), requests);
+
+    shop.as_admin("POST", &format!("{withheld}/redeliver"), json!({})).await;
+    shop.receiver.wait_for(requests + 1).await;
+}
+
+#[tokio::test]
+async fn an_owners_redelivery_at_a_paused_endpoint_says_who_can_resume_it() {
+    let shop = Shop::new().await;
+    let route = format!("deliveries/{}/redeliver", shop.delivery("acme-hook").await["delivery_id"].as_str().unwrap());
+    let obstacle = async || shop.as_acme("POST", &route, json!({})).await.1["obstacle"].to_string();
+
+    assert_eq!(shop.status("POST", "endpoints/acme-hook/pause", json!({})).await, 200);
+    assert!(obstacle().await.contains("once you resume it"));
+    shop.as_admin("POST", "endpoints/acme-hook/pause", json!({ "reason": "globex has complained" })).await;
+    assert!(obstacle().await.contains("Ask your provider"));
+}
+
+#[tokio::test]
 async fn a_new_endpoint_gets_only_the_selectable_events_of_its_owner() {
     let shop = Shop::new().await;
     let own = shop.create("own").await;

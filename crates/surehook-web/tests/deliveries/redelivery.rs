@@ -67,6 +67,9 @@ async fn a_missing_build_is_redelivered_under_a_new_id_and_its_row_stays_in_plac
 
     worker.stop().await;
     let browser = Browser::sign_in(&test).await;
+    let page = browser.page(&format!("/-/deliveries/{original}")).await;
+    assert!(page.contains(">Redeliver with a new id<") && !page.contains(">Redeliver<"), "{page}");
+
     let next = press(&browser, row(&browser.page(MISSING).await, &older), "Redeliver with a new id").await;
     let page = browser.page(&next).await;
     assert!(row(&page, &older).contains("Redelivery queued") && !row(&page, &older).contains("/redeliver"), "{page}");
@@ -158,6 +161,55 @@ async fn outdated_dead_letters_are_marked_and_their_replay_asks_first() {
     let preview = replay::preview(&test.app, request(forced.clone())).await.unwrap();
     assert_eq!((preview.replayable, preview.outdated), (2, 1));
     assert_eq!(test.replay_many(forced).await["items_done"], 2);
+}
+
+#[tokio::test]
+async fn outdated_dead_letters_are_neither_offered_for_a_replay_nor_counted_as_waiting() {
+    let receiver = Receiver::accepting().await;
+    let test = test_app().await;
+    let _worker = test.start_worker();
+    let checkout = prepare(&test, "app", &receiver, json!({ "max_attempts": 1 })).await;
+    for (status, branch, text) in [(400, "main", "1"), (500, "topic", "2"), (200, "main", "3")] {
+        receiver.respond_to_all(MockResponse::status(status));
+        deliver_commit(&test, &checkout, branch, text).await;
+    }
+    test.send_alerts().await;
+
+    let browser = Browser::sign_in(&test).await;
+    let page = browser.page("/-/dead-letters").await;
+    let offers_replay = |cause: &str| {
+        let group = page.split_once(&format!(">{cause}</code>")).unwrap().1.split("</li>").next().unwrap();
+        group.contains("Review and replay")
+    };
+    assert_eq!(["http_400", "http_500"].map(offers_replay), [false, true], "{page}");
+    for path in ["/-/", "/-/endpoints/ci"] {
+        let page = browser.page(path).await;
+        assert!(page.contains("<strong>2</strong><small>1 waiting for a replay"), "{page}");
+    }
+}
+
+#[tokio::test]
+async fn a_replay_promises_no_order_at_an_unordered_endpoint_and_no_request_at_a_paused_one() {
+    let receiver = Receiver::with_responses([], MockResponse::status(400)).await;
+    let test = test_app().await;
+    let settings = json!({ "repository": "*", "max_attempts": 1, "ordered": false });
+    test.add_endpoint("shop", &receiver.url("/"), settings).await;
+    test.execute("SELECT outbox_publish('order.updated', 'order-7', to_jsonb(n)) FROM generate_series(1, 2) AS n")
+        .await;
+    let _worker = test.start_worker();
+    test.until("(SELECT count(*) FROM outbox_dlq) = 2").await;
+    endpoints::pause(&test.app, "shop", "for a test").await.unwrap();
+
+    let browser = Browser::sign_in(&test).await;
+    let page = browser.page("/-/dead-letters/replay").await;
+    assert!(page.contains("in any order") && page.contains("is paused") && !page.contains("oldest first"), "{page}");
+
+    let path = format!("/-/deliveries/{}", receiver.requests()[0].header("x-webhook-id").unwrap());
+    let next = press(&browser, &browser.page(&path).await, "Replay").await;
+    assert!(browser.page(&next).await.contains("cannot be sent now. The endpoint is paused"));
+
+    let started = replay::start(&test.app, request(json!({ "filter": { "all": true } }))).await.unwrap();
+    assert_eq!(started.warnings.len(), 2, "{:?}", started.warnings);
 }
 
 #[tokio::test]

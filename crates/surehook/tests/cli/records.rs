@@ -46,7 +46,7 @@ async fn events_and_deliveries_can_be_searched_explained_retried_and_skipped() {
         let advice = world.fails(&["dlq", "replay", id]).1;
         assert!(advice.contains("delivery redeliver"), "{advice}");
     }
-    assert!(world.text(&["delivery", "redeliver", &behind]).contains("behind 1 delivery, and the first is due now"));
+    assert!(world.text(&["delivery", "redeliver", &behind]).contains("cannot be sent now. No worker is running"));
     assert_eq!(world.json(&["delivery", "retry", &head])["result"], "due");
     world.text(&["endpoint", "pause", "ci", "--reason", "moving"]);
     let printed = world.text(&["delivery", "explain", &head]);
@@ -54,6 +54,11 @@ async fn events_and_deliveries_can_be_searched_explained_retried_and_skipped() {
         printed.contains("paused") && printed.contains("moving") && printed.contains("surehook endpoint resume ci"),
         "{printed}"
     );
+
+    for verb in ["retry", "redeliver"] {
+        let printed = world.text(&["delivery", verb, &head]);
+        assert!(printed.contains("surehook endpoint resume ci") && !printed.contains("due now"), "{printed}");
+    }
 
     assert_eq!(world.json(&["delivery", "skip", &head])["result"], "skipped");
     let shown = world.json(&["delivery", "show", &head]);
@@ -98,8 +103,12 @@ async fn dead_letters_can_be_listed_replayed_and_dismissed() {
     assert!(world.text(&["delivery", "explain", &dead[0]]).contains("surehook delivery redeliver"));
 
     assert!(world.fails(&["delivery", "retry", &dead[0]]).1.contains(&format!("delivery redeliver {}", dead[0])));
+    world.text(&["endpoint", "pause", "ci"]);
+    assert!(world.text(&["dlq", "replay", "--all", "--dry-run"]).contains("surehook endpoint resume ci"));
     let printed = world.text(&["dlq", "replay", &dead[0]]);
     assert!(printed.contains("409") && printed.contains("same id"), "{printed}");
+    assert!(printed.contains("cannot be sent now") && printed.contains("surehook endpoint resume ci"), "{printed}");
+    world.text(&["endpoint", "resume", "ci"]);
     assert!(world.fails(&["dlq", "replay", &dead[0]]).0.contains("still pending"));
     assert_eq!(world.json(&["dlq", "replay", "--all", "--endpoint", "ci"])["replayed"], 2);
     assert_eq!(world.json(&["dlq", "replay", "--all"])["replayed"], 0);

@@ -394,14 +394,6 @@ pub(crate) async fn awaits_read(database: &Database) -> Result<bool, DatabaseErr
     database.session().await?.fetch_value(&AWAITS_READ, &[]).await
 }
 
-/// Those of these endpoints that are deploy hooks.
-pub(crate) async fn deploying(database: &Database, endpoint_ids: &[Uuid]) -> Result<Vec<Uuid>, DatabaseError> {
-    statement!(
-        LIST_DEPLOYING = "SELECT endpoint_id FROM endpoints WHERE endpoint_id = ANY ($1) AND outbox_deploys(send)"
-    );
-    database.session().await?.fetch_column(&LIST_DEPLOYING, &[&endpoint_ids]).await
-}
-
 /// The pending deliveries of an event at an endpoint. A rollback can add one beside a retry.
 pub(super) async fn pending_deliveries(
     database: &Database,

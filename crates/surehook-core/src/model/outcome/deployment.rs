@@ -108,6 +108,11 @@ pub struct NewestUpdate {
 }
 
 impl DeploymentOutcome {
+    /// What would become of a delivery if it were pending. It is [`Self::Queued`] unless the gate would withhold it.
+    pub fn if_queued(facts: &DeploymentFacts, delivery_id: Uuid) -> Self {
+        Self::beside_decision(facts, delivery_id, Self::Queued, false)
+    }
+
     pub(super) fn decide(facts: &DeploymentFacts, delivery_id: Uuid, delivery: &DeliveryOutcome) -> Self {
         let by_delivery = match delivery {
             DeliveryOutcome::Delivered { .. } => return Self::Sent,
@@ -115,7 +120,11 @@ impl DeploymentOutcome {
             DeliveryOutcome::Ended(reason) if reason.is_withheld() => Self::WithheldEarlier,
             DeliveryOutcome::Ended(_) | DeliveryOutcome::Dead { .. } | DeliveryOutcome::Cancelled => Self::Failed,
         };
-        let is_withheld = delivery.is_withheld();
+        Self::beside_decision(facts, delivery_id, by_delivery, delivery.is_withheld())
+    }
+
+    /// `by_delivery` applies unless the decision about the ref says more.
+    fn beside_decision(facts: &DeploymentFacts, delivery_id: Uuid, by_delivery: Self, is_withheld: bool) -> Self {
         let is_paused =
             matches!(delivery, DeliveryOutcome::Pending(wait) if matches!(wait.obstacle, Obstacle::Paused { .. }));
         let undecided = match facts.rule {

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! queries ─► facts ─► decide ─► Outcome ─┬─► results: the states and exit codes that programs read
+//!                                        ├─► permit:  what may be done, of which `advice` picks what helps
 //!                                        └─► text:    the words and sentences that people read
 //! ```
 //!
@@ -18,6 +19,7 @@
 //! To add an outcome, give it a variant that carries its own data, and decide it in that module. Matches on these
 //! enums have no `_`, so the compiler then lists each result, permission and sentence that needs an answer.
 
+pub mod advice;
 pub mod build;
 pub mod delivery;
 pub mod deployment;

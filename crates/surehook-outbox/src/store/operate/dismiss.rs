@@ -23,6 +23,12 @@ pub(super) const BLOCKS_LANE: &str = "
     EXISTS (SELECT FROM outbox_lanes AS l
              WHERE l.lane_id = q.lane_id AND l.ready_at = 'infinity' AND l.done_seq + 1 = q.seq)";
 
+/// Whether there is a dead letter with this id that blocks its lane.
+pub async fn blocks_lane(database: &Database, delivery_id: Uuid) -> Result<bool, DatabaseError> {
+    statement!(IS_BLOCKING = "SELECT FROM outbox_dlq AS q WHERE delivery_id = $1 AND {BLOCKS_LANE}", BLOCKS_LANE);
+    Ok(database.session().await?.fetch_optional(&IS_BLOCKING, &[&delivery_id]).await?.is_some())
+}
+
 /// Dismisses a dead letter, so that it no longer raises an alert or delays retention. It can still be replayed until
 /// retention removes it. Atomic and safe to repeat.
 pub async fn dismiss(database: &Database, delivery_id: Uuid) -> Result<Dismissed, DatabaseError> {

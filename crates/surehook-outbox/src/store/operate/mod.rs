@@ -52,7 +52,7 @@ pub use dead_letters::{
     count_selected, show_dead_letter,
 };
 pub use deliveries::{Attempt, Delivery, DeliveryFilter, DeliveryStatus, attempts, show_delivery};
-pub use dismiss::{Dismissed, dismiss, dismiss_many, dismiss_selected};
+pub use dismiss::{Dismissed, blocks_lane, dismiss, dismiss_many, dismiss_selected};
 pub use events::{Event, EventFilter, SCANNED_MAX, show_event};
 pub use head::{HeadOutcome, retry_now, skip};
 pub use lists::{

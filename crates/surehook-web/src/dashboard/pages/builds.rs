@@ -8,18 +8,19 @@ use maud::{Html, ToHtml as _, html};
 use surehook_app::AppError;
 use surehook_app::builds::unbuilt_heads::UnbuiltHeadView;
 use surehook_app::builds::{self, DismissBuilds, ExpectationState, ForgetExcuses};
-use surehook_app::deliveries::offers::{self, RedeliveryOffer};
+use surehook_app::deliveries::missing_builds;
 use surehook_app::endpoints::ExcusedUpdates;
 use surehook_app::outcomes::PushOutcome;
 use surehook_app::pushes::build_list::{BuildQuery, ExpectedBuildView};
 use surehook_app::pushes::changes::ChangeView;
 use surehook_app::pushes::events::EventView;
 use surehook_app::pushes::progress::PushResult;
+use surehook_core::model::outcome::advice::Redelivery;
 use uuid::Uuid;
 
 use super::pushes::{self, PushRow};
 use super::ui::{self, Field, Tone};
-use super::{PageResult, Reply, Routes, Visit, action, links, page, unbuilt_heads};
+use super::{PageResult, Reply, Routes, Visit, action, deliveries, links, page, unbuilt_heads};
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -177,19 +178,16 @@ pub(super) async fn actions(visit: &Visit, build: &ExpectedBuildView) -> Result<
     if build.state != ExpectationState::Missing || !visit.is_admin() {
         return Ok(html! {});
     }
-    let redelivery = Box::pin(offers::of_build(visit.admin()?, build)).await?;
-    let redeliver = format!("{}/redeliver", links::delivery(build.delivery_id));
+    let redelivery = Box::pin(missing_builds::redelivery(visit.admin()?, build)).await?;
     let event = build.event_id.to_string();
     let query = [("endpoint", build.endpoint_name.as_str()), ("event", event.as_str())];
     let subject = format!("{} {}", build.repository, build.subject());
 
     let buttons = html! {
-        @match redelivery.offer {
-            RedeliveryOffer::SameId => (visit.button(&redeliver, "Redeliver")),
-            // The same id has started no build, and the CI server may drop it as a duplicate.
-            RedeliveryOffer::NewId => (visit.button(&format!("{redeliver}?new_id=on"), "Redeliver with a new id")),
-            RedeliveryOffer::Forced => (ui::badge(Tone::Neutral, "Outdated")),
-            RedeliveryOffer::None => {},
+        @match redelivery.advised {
+            Some(Redelivery::OutOfOrder) => (ui::badge(Tone::Neutral, "Outdated")),
+            Some(advised) => (deliveries::redelivery_button(visit, build.delivery_id, advised)),
+            None => {},
         }
         (dismiss_button(visit, &links::with_query("builds/dismiss", query), &subject, &build.commit))
         @if let Some(updates) = &build.similar_updates {

@@ -8,7 +8,6 @@ use surehook_app::deliveries::causes::{self, CauseGroup};
 use surehook_app::deliveries::dead_letters::{
     self, DeadLetterDetail, DeadLetterQuery, DeadLetterState, DeadLetterView,
 };
-use surehook_app::deliveries::offers;
 use surehook_app::deliveries::replay::{self, BulkReplay, ReplayOptions, ReplayPreview};
 use surehook_app::time::TimeSpec;
 use surehook_app::wording::count;
@@ -41,9 +40,11 @@ async fn list(visit: Visit) -> PageResult {
     let app = visit.admin()?;
     let endpoint = visit.params().text("endpoint");
     let found = async { dead_letters::list(app, selection(visit.params())?, visit.page()).await }.await;
-    let marks = offers::skipped_letters(app, found.as_ref().map_or(&[], |page| page.items.as_slice())).await?;
+    let marks = marks(&visit, found.as_ref().map_or(&[], |page| page.items.as_slice())).await?;
     let mut groups = causes::list(app).await?;
     groups.retain(|group| endpoint.is_empty() || group.endpoint_name == endpoint);
+    let skipped_samples =
+        replay::skipped_letters(app, groups.iter().map(|group| group.sample_delivery_id).collect()).await?;
     // The groups ignore the time range, so their buttons would select more than the list shows.
     let has_range = visit.params().has("since") || visit.params().has("until");
     let review = ["endpoint", "since", "until"].map(|name| (name, visit.params().text(name)));
@@ -63,7 +64,7 @@ async fn list(visit: Visit) -> PageResult {
                 a.button href="deliveries?status=pending" { "See pending deliveries" }
             }))
         } @else {
-            @if !has_range { (ui::card("By cause", html! { ul.issues { @for group in &groups { (cause(group)) } } })) }
+            @if !has_range { (ui::card("By cause", html! { ul.issues { @for group in &groups { (cause(group, &skipped_samples)) } } })) }
             (ui::card("Most recent", table(letters, &marks)))
         }
     })
@@ -84,7 +85,7 @@ async fn preview(visit: Visit) -> PageResult {
     }
     let preview = replay::preview(app, bulk_replay(&params)?).await?;
     let letters = dead_letters::list(app, selection(&params)?, visit.page()).await?;
-    let marks = offers::skipped_letters(app, &letters.items).await?;
+    let marks = marks(&visit, &letters.items).await?;
     let screen = Screen::new("Replay dead letters")
         .parent("dead-letters", "Dead letters")
         .actions(visit.tabs("force", &[("", "Skip outdated events"), ("on", "Include them")]));
@@ -132,7 +133,15 @@ fn letters(number: i64) -> String {
     count(number, "dead letter", "dead letters")
 }
 
-fn cause(group: &CauseGroup) -> Html {
+/// The reasons for which a replay skips these dead letters.
+async fn marks(visit: &Visit, letters: &[DeadLetterView]) -> Result<HashMap<Uuid, &'static str>, AppError> {
+    let mut in_event_order: Vec<_> = letters.iter().collect();
+    in_event_order.sort_by_key(|letter| (letter.event_created_at, letter.lane_id, letter.seq));
+    replay::skipped_letters(visit.admin()?, in_event_order.iter().map(|letter| letter.delivery_id).collect()).await
+}
+
+/// It offers a replay only if that would send the group's latest dead letter. `skipped` has those that it would not.
+fn cause(group: &CauseGroup, skipped: &HashMap<Uuid, &'static str>) -> Html {
     let endpoint = group.endpoint_id.to_string();
     let review = links::with_query("dead-letters/replay", [("endpoint", endpoint.as_str()), ("cause", &group.cause)]);
     let description = html! {
@@ -146,7 +155,8 @@ fn cause(group: &CauseGroup) -> Html {
             a.button href=(review) { "Review and dismiss" }
         } @else {
             a.button href={ (links::endpoint(&endpoint)) "/edit?back=dead-letters" } { "Edit endpoint" }
-            a.button.primary href=(review) { "Review and replay" }
+            @if skipped.contains_key(&group.sample_delivery_id) { a.button href=(review) { "Review" } }
+            @else { a.button.primary href=(review) { "Review and replay" } }
         }
     };
     ui::issue(&review, Tone::Bad, description, actions)
@@ -164,7 +174,7 @@ fn confirmation(visit: &Visit, selection: &Params, preview: &ReplayPreview) -> H
         letters(preview.overtaken)
     );
     let content = html! {
-        @if preview.replayable > 0 { p { "Replays are sent to the endpoint's current URL, oldest first." } }
+        @if preview.replayable > 0 { p { "Replays are sent to the endpoint's current URL." } (ui::warnings(&preview.warnings)) }
         @if preview.outdated > 0 { (ui::notice(Tone::Warning, html! { p { (warning) } })) }
         @else if preview.overtaken > 0 { (ui::notice(Tone::Warning, html! { p { (overtaken) } })) }
         (skipped(&preview.skipped))
@@ -182,7 +192,11 @@ fn confirmation(visit: &Visit, selection: &Params, preview: &ReplayPreview) -> H
             (visit.danger_button(&path("dismiss"), &dismiss, &format!("{dismiss} without sending?")))
         }
     };
-    ui::card(&format!("{} of {} will be replayed", preview.replayable, letters(preview.letters)), content)
+    let title = match preview.replayable {
+        0 => format!("A replay would skip {}", letters(preview.letters)),
+        replayable => format!("{replayable} of {} will be replayed", letters(preview.letters)),
+    };
+    ui::card(&title, content)
 }
 
 /// `marks` has the reasons for which a replay skips them.

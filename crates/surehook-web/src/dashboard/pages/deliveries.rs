@@ -1,14 +1,15 @@
 //! Lists and shows deliveries, and acts on one. Repository tokens see only their states.
 
 use maud::{Html, ToHtml as _, html};
-use surehook_app::deliveries::offers::{self, RedeliveryOffer};
 use surehook_app::deliveries::replay::{self, ReplayOptions};
 use surehook_app::deliveries::{self, AttemptView, DeliveryQuery, DeliveryStatus, DeliveryView};
 use surehook_app::endpoints::probe::TestRequest;
 use surehook_app::pushes::progress::ProgressState;
 use surehook_app::views::mask::Mask;
 use surehook_app::{self as app, AppError, ErrorKind, Page};
+use surehook_core::model::outcome::advice::Redelivery;
 use surehook_core::model::state::StateWord as _;
+use uuid::Uuid;
 
 use super::ui::{self, Field, Tone};
 use super::{PageResult, Reply, Routes, Screen, Visit, action, dead_letters, diagnosis, links, page, status, timeline};
@@ -109,12 +110,8 @@ async fn show(visit: Visit) -> PageResult {
     let request = deliveries::request(app, delivery).await?;
     let history = history(&visit, delivery, &explanation.attempts, request).await?;
     // The diagnosis has the buttons for the other states.
-    let actions = match delivery.status {
-        DeliveryStatus::Published | DeliveryStatus::Skipped => {
-            redelivery_buttons(&visit, delivery, Box::pin(offers::of_delivery(app, id)).await?)
-        }
-        _ => html! {},
-    };
+    let actions =
+        html! { @for redelivery in &explanation.redeliveries { (redelivery_button(&visit, id, *redelivery)) } };
     let build = explanation.build.as_ref().map(|build| build.state);
     let tone = match &explanation.build {
         Some(build) if build.is_inconclusive => Tone::Neutral,
@@ -127,15 +124,12 @@ async fn show(visit: Visit) -> PageResult {
     }))
 }
 
-fn redelivery_buttons(visit: &Visit, delivery: &DeliveryView, offer: RedeliveryOffer) -> Html {
-    let path = format!("{}/redeliver", links::delivery(delivery.delivery_id));
-    match offer {
-        RedeliveryOffer::None => html! {},
-        RedeliveryOffer::SameId => visit.button(&path, "Redeliver"),
-        RedeliveryOffer::NewId => html! {
-            (visit.button(&path, "Redeliver")) (visit.button(&format!("{path}?new_id=on"), "Redeliver with a new id"))
-        },
-        RedeliveryOffer::Forced => {
+pub(super) fn redelivery_button(visit: &Visit, delivery_id: Uuid, redelivery: Redelivery) -> Html {
+    let path = format!("{}/redeliver", links::delivery(delivery_id));
+    match redelivery {
+        Redelivery::SameId => visit.button(&path, "Redeliver"),
+        Redelivery::NewId => visit.button(&format!("{path}?new_id=on"), "Redeliver with a new id"),
+        Redelivery::OutOfOrder => {
             let path = format!("{path}?force=on&new_id=on");
             visit.danger_button(&path, "Redeliver out of order", diagnosis::OUT_OF_ORDER_QUESTION)
         }
@@ -182,8 +176,8 @@ async fn history(
 }
 
 async fn retry(visit: Visit) -> PageResult {
-    deliveries::retry(visit.admin()?, visit.id()?).await?;
-    Ok(visit.done("Requested an immediate retry."))
+    let retried = deliveries::retry(visit.admin()?, visit.id()?).await?;
+    Ok(report(visit.back(), "Requested an immediate retry.", retried.obstacle))
 }
 
 async fn skip(visit: Visit) -> PageResult {
@@ -194,20 +188,32 @@ async fn skip(visit: Visit) -> PageResult {
 async fn replay(visit: Visit) -> PageResult {
     let options = ReplayOptions { force: visit.params().has("force"), new_id: false };
     let queued = replay::one(visit.admin()?, visit.id()?, options).await?;
-    Ok(Reply::redirect(links::delivery(queued.delivery_id)))
+    Ok(report(&links::delivery(queued.delivery_id), "Queued the replay.", queued.obstacle))
 }
 
 async fn redeliver(visit: Visit) -> PageResult {
     let options = ReplayOptions { force: visit.params().has("force"), new_id: visit.params().has("new_id") };
     let queued = replay::redeliver(visit.admin()?, visit.id()?, options).await?;
+    if queued.result == "due" {
+        return Ok(report(visit.back(), "It is still pending. Requested an immediate retry.", queued.obstacle));
+    }
     if queued.delivery_id == queued.redelivery_of {
-        return Ok(visit.done("Queued the webhook again, with the same id."));
+        return Ok(report(visit.back(), "Queued the webhook again, with the same id.", queued.obstacle));
     }
 
     // The page of the original would not show the new delivery.
     let is_from_original = visit.back() == links::delivery(queued.redelivery_of);
     let next = if is_from_original { links::delivery(queued.delivery_id) } else { visit.back().to_owned() };
-    Ok(Reply::done(next, "Queued the webhook again, with a new id.", Vec::new()))
+    Ok(report(&next, "Queued the webhook again, with a new id.", queued.obstacle))
+}
+
+/// Confirms an action with its effect, or else with what keeps it from having one.
+fn report(next: &str, effect: &str, obstacle: Option<String>) -> Reply {
+    let message = match obstacle {
+        Some(obstacle) => format!("The webhook is queued, but cannot be sent now. {obstacle}"),
+        None => effect.to_owned(),
+    };
+    Reply::done(next, message, Vec::new())
 }
 
 async fn dismiss(visit: Visit) -> PageResult {

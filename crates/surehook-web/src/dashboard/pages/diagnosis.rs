@@ -2,7 +2,7 @@
 
 use maud::{Html, html};
 use surehook_app::deliveries::next_steps::Diagnosis;
-use surehook_app::diagnosis::Action;
+use surehook_core::model::outcome::advice::Step;
 use uuid::Uuid;
 
 use super::ui::{self, Tone};
@@ -22,7 +22,7 @@ pub(super) fn panel(visit: &Visit, tone: Tone, diagnosis: &Diagnosis) -> Html {
     ui::notice(tone, content)
 }
 
-fn control(visit: &Visit, action: &Action) -> Html {
+fn control(visit: &Visit, action: &Step) -> Html {
     let label = action.label();
     let on_delivery = |id: &Uuid, verb: &str| format!("{}/{verb}", links::delivery(*id));
     let on_endpoint = |name: &str, verb: &str| format!("{}/{verb}", links::endpoint(name));
@@ -31,28 +31,28 @@ fn control(visit: &Visit, action: &Action) -> Html {
         html! { a.button href=(path) { (label) } }
     };
     match action {
-        Action::Explain { delivery_id } => html! { a.button href=(links::delivery(*delivery_id)) { (label) } },
-        Action::Retry { delivery_id } => visit.button(&on_delivery(delivery_id, "retry"), label),
-        Action::Dismiss { delivery_id } => visit.button(&on_delivery(delivery_id, "dismiss"), label),
-        Action::Skip { delivery_id } => {
+        Step::Explain { delivery_id } => html! { a.button href=(links::delivery(*delivery_id)) { (label) } },
+        Step::Retry { delivery_id } => visit.button(&on_delivery(delivery_id, "retry"), label),
+        Step::Dismiss { delivery_id } => visit.button(&on_delivery(delivery_id, "dismiss"), label),
+        Step::Skip { delivery_id } => {
             visit.danger_button(&on_delivery(delivery_id, "skip"), label, "Skip this webhook? It will not be sent.")
         }
-        Action::Replay { delivery_id, force: false } => {
+        Step::Replay { delivery_id, force: false } => {
             visit.form(&on_delivery(delivery_id, "replay"), html! { button.primary { (label) } })
         }
-        Action::Replay { delivery_id, force: true } => {
+        Step::Replay { delivery_id, force: true } => {
             visit.danger_button(&on_delivery(delivery_id, "replay?force=on"), label, OUT_OF_ORDER_QUESTION)
         }
-        Action::ShowEndpoint { endpoint } => edit(endpoint, "Edit the endpoint"),
-        Action::SetSecret { endpoint } => edit(endpoint, label),
-        Action::TestEndpoint { endpoint } => visit.button(&on_endpoint(endpoint, "test"), label),
-        Action::ResumeEndpoint { endpoint } => visit.button(&on_endpoint(endpoint, "resume"), label),
-        Action::AllowPrivate { endpoint } => visit.button(&on_endpoint(endpoint, "edit?allow_private=on"), label),
-        Action::AcceptConflicts { endpoint } => visit.button(&on_endpoint(endpoint, "edit?conflict=success"), label),
-        Action::SetUrl { endpoint, url } => {
+        Step::ShowEndpoint { endpoint } => edit(endpoint, "Edit the endpoint"),
+        Step::SetSecret { endpoint } => edit(endpoint, label),
+        Step::TestEndpoint { endpoint } => visit.button(&on_endpoint(endpoint, "test"), label),
+        Step::ResumeEndpoint { endpoint } => visit.button(&on_endpoint(endpoint, "resume"), label),
+        Step::AllowPrivate { endpoint } => visit.button(&on_endpoint(endpoint, "edit?allow_private=on"), label),
+        Step::AcceptConflicts { endpoint } => visit.button(&on_endpoint(endpoint, "edit?conflict=success"), label),
+        Step::SetUrl { endpoint, url } => {
             let path = links::with_query(&on_endpoint(endpoint, "edit"), [("url", url.as_str())]);
             visit.form(&path, html! { button data-confirm={ "Send all webhooks to " (url) "?" } { (label) } })
         }
-        Action::CheckHealth => ui::code(&action.command()),
+        Step::CheckHealth => ui::code(&action.command()),
     }
 }

@@ -3,9 +3,9 @@
 use jiff::Timestamp;
 use surehook_app::deliveries::AttemptView;
 use surehook_app::deliveries::next_steps::Diagnosis;
-use surehook_app::diagnosis::Action;
 use surehook_app::pushes::labels::PushSummary;
 use surehook_app::views::mask::Mask;
+use surehook_core::model::outcome::advice::Step;
 
 use super::{cell, properties, suggestions, table, trimmed, when};
 
@@ -88,9 +88,9 @@ pub(crate) fn last_response(attempts: &[AttemptView], mask: Mask) -> Option<Stri
     Some(response.lines().fold(heading, |text, line| text + "\n  | " + line))
 }
 
-fn next_steps(actions: &[Action]) -> Option<String> {
-    let label = |action: &Action| match action {
-        Action::SetSecret { .. } => format!("{} (reads stdin):", action.label()),
+fn next_steps(actions: &[Step]) -> Option<String> {
+    let label = |action: &Step| match action {
+        Step::SetSecret { .. } => format!("{} (reads stdin):", action.label()),
         _ => format!("{}:", action.label()),
     };
     let width = actions.iter().map(|action| label(action).len()).max()?;

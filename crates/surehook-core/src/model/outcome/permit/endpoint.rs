@@ -1,4 +1,4 @@
-//! What may be done with an endpoint itself: adding, changing, pausing, resuming, removing and testing it.
+//! What may be done with an endpoint itself: adding, changing, pausing, resuming, retrying, removing and testing it.
 //!
 //! An operator's pause of an owned endpoint stops that owner's tokens at the endpoint's *host*:
 //!
@@ -29,6 +29,7 @@ pub enum EndpointAction<'a> {
     Change(EndpointEdit<'a>),
     Pause { sets_reason: bool },
     Resume { sets_catch_up: bool },
+    Retry,
     Remove { purge: bool },
     Test { is_ping: bool, force: bool },
 }
@@ -97,6 +98,8 @@ pub enum EndpointRefusal {
     /// The stored header values are never shown, and a new receiver would learn them.
     RevealsHeaders,
     UrlDiscarded,
+    /// A retry would send nothing.
+    Paused,
     /// With the problem of the scope.
     ScopeTooWide(String),
     /// A deploy hook may deploy on any request.
@@ -117,6 +120,7 @@ impl EndpointRefusal {
             | Self::ConfiguredByOperator
             | Self::RevealsHeaders => true,
             Self::TooManyEndpoints
+            | Self::Paused
             | Self::UrlDiscarded
             | Self::ScopeTooWide(_)
             | Self::TestMayDeploy { .. }
@@ -143,7 +147,9 @@ pub(super) fn permit(
             Err(Refusal::NoUrl { endpoint: endpoint.name.clone() })
         }
         EndpointAction::Test { force, .. } => permit_test(endpoint, purpose, force).map_err(refuse),
+        EndpointAction::Retry if endpoint.paused_by.is_some() => Err(refuse(EndpointRefusal::Paused)),
         EndpointAction::Add { .. }
+        | EndpointAction::Retry
         | EndpointAction::Change(_)
         | EndpointAction::Pause { .. }
         | EndpointAction::Remove { .. } => Ok(()),
@@ -151,7 +157,7 @@ pub(super) fn permit(
 }
 
 fn permit_owner(action: EndpointAction<'_>, endpoint: &EndpointActionFacts) -> Result<(), EndpointRefusal> {
-    use EndpointAction::{Add, Change, Pause, Remove, Resume, Test};
+    use EndpointAction::{Add, Change, Pause, Remove, Resume, Retry, Test};
 
     match action {
         Pause { sets_reason: true } => Err(EndpointRefusal::OperatorsField("reason")),
@@ -159,6 +165,7 @@ fn permit_owner(action: EndpointAction<'_>, endpoint: &EndpointActionFacts) -> R
         Remove { purge: true } => Err(EndpointRefusal::OperatorsField("purge")),
         // A test of an event could send one that the endpoint was never meant to get.
         Test { is_ping: false, .. } => Err(EndpointRefusal::OperatorsField("subject")),
+        Retry => Err(EndpointRefusal::OperatorsField("retry")),
         Test { force: true, .. } => Err(EndpointRefusal::OperatorsField("force")),
 
         Add { owned } if owned > ENDPOINTS_MAX => Err(EndpointRefusal::TooManyEndpoints),

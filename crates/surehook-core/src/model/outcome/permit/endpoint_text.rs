@@ -18,6 +18,7 @@ impl EndpointRefusal {
                 "An administrator has configured this endpoint, so you can change only its secret.".into()
             }
             Self::RevealsHeaders => "The stored header values are not sent to another host.".into(),
+            Self::Paused => format!("Endpoint {name} is paused."),
             Self::UrlDiscarded => format!("The URL of endpoint {name} was discarded by a key reset."),
             Self::ScopeTooWide(problem) => format!("Cannot resume endpoint {name}: {problem}."),
             Self::TestMayDeploy { .. } => {
@@ -37,6 +38,7 @@ impl EndpointRefusal {
             }
             Self::ConfiguredByOperator => "Add another endpoint, or ask your provider for the change.".into(),
             Self::RevealsHeaders => "Enter the headers again together with the URL, or remove them.".into(),
+            Self::Paused => format!("Deliveries wait until you run: surehook endpoint resume {name}"),
             Self::UrlDiscarded => "Set its URL and secret again, then resume it.".into(),
             Self::ScopeTooWide(_) => {
                 format!("First correct its scope with: surehook endpoint set {name} --repo 'OWNER/*'")

@@ -7,12 +7,15 @@
 //! A new action is a variant of its subject's enum, with its rule beside it. A new reason to refuse is a variant of
 //! [`Refusal`], with its sentences in `text`.
 
+mod delivery;
 mod endpoint;
 mod endpoint_text;
 mod text;
 
 use surehook_outbox::model::purpose::Purpose;
+use uuid::Uuid;
 
+pub use self::delivery::{DeliveryAction, DeliveryRefusal, DeliverySubject};
 pub use self::endpoint::{EndpointAction, EndpointActionFacts, EndpointEdit, EndpointRefusal};
 
 /// Who asks.
@@ -26,6 +29,7 @@ pub enum Actor {
 /// What somebody wants to do, with the facts about its subject.
 #[derive(Clone, Copy, Debug)]
 pub enum Action<'a> {
+    OnDelivery(DeliveryAction, &'a DeliverySubject),
     OnEndpoint(EndpointAction<'a>, &'a EndpointActionFacts),
 }
 
@@ -35,6 +39,12 @@ pub enum Refusal {
     /// The endpoint only alerts, and has nowhere to send a request.
     NoUrl {
         endpoint: String,
+    },
+    /// `instead` has the permitted actions that come closest.
+    Delivery {
+        delivery_id: Uuid,
+        reason: DeliveryRefusal,
+        instead: Vec<DeliveryAction>,
     },
     Endpoint {
         endpoint: String,
@@ -47,6 +57,7 @@ impl Refusal {
     pub fn is_forbidden(&self) -> bool {
         match self {
             Self::NoUrl { .. } => false,
+            Self::Delivery { reason, .. } => reason.is_forbidden(),
             Self::Endpoint { reason, .. } => reason.is_forbidden(),
         }
     }
@@ -55,6 +66,7 @@ impl Refusal {
 /// `purpose` is that of the endpoint that the action concerns.
 pub fn permit(action: Action<'_>, purpose: Purpose, actor: Actor) -> Result<(), Refusal> {
     match action {
+        Action::OnDelivery(action, subject) => delivery::permit(action, subject, purpose, actor),
         Action::OnEndpoint(action, facts) => endpoint::permit(action, facts, purpose, actor),
     }
 }

@@ -8,13 +8,16 @@ use crate::model::outcome::build::BuildReport;
 use crate::model::outcome::{DeliveryOutcome, DeploymentOutcome};
 
 pub(super) fn clauses(deployment: &DeploymentOutcome, delivery: &DeliveryOutcome, now: Timestamp) -> Vec<String> {
-    let clause = match deployment {
-        DeploymentOutcome::Queued | DeploymentOutcome::Sent | DeploymentOutcome::Failed => {
-            return delivery::clauses(delivery, WITHHELD, now);
-        }
-        DeploymentOutcome::Unexamined => {
-            "sent when an operator resumes the endpoint, once its checks have passed".into()
-        }
+    match reason(deployment) {
+        Some(reason) => vec![reason],
+        None => delivery::clauses(delivery, WITHHELD, now),
+    }
+}
+
+/// Why the gate does not let it through. `None` if only its delivery decides.
+pub(super) fn reason(deployment: &DeploymentOutcome) -> Option<String> {
+    Some(match deployment {
+        DeploymentOutcome::Queued | DeploymentOutcome::Sent | DeploymentOutcome::Failed => return None,
         DeploymentOutcome::AwaitsChecks { detail }
         | DeploymentOutcome::AwaitsRelease { detail }
         | DeploymentOutcome::Held { detail }
@@ -27,8 +30,7 @@ pub(super) fn clauses(deployment: &DeploymentOutcome, delivery: &DeliveryOutcome
         DeploymentOutcome::RolledPast => "superseded by a forced redelivery".into(),
         DeploymentOutcome::PassedOver => "it needs no build, so the update before it stands for the ref".into(),
         DeploymentOutcome::WithheldEarlier => "it was withheld before the endpoint's --send changed".into(),
-    };
-    vec![clause]
+    })
 }
 
 /// Whether the build's own reason adds to that of the deployment.

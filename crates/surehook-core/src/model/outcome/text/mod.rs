@@ -5,11 +5,14 @@
 //!
 //! Repository tokens can read these lines, so they quote no URL of an endpoint, and no error or response.
 
+pub mod advice;
 mod build;
 pub mod delivery;
 mod deployment;
 pub mod failure;
 pub(crate) mod missed;
+pub(super) mod refusal;
+pub mod summary;
 
 use jiff::Timestamp;
 use uuid::Uuid;

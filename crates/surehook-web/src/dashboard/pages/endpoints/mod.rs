@@ -10,7 +10,6 @@ mod modes;
 use jiff::Timestamp;
 use maud::{Html, ToHtml as _, html};
 use surehook_app::deliveries::{DeliveryQuery, DeliveryStatus, explain};
-use surehook_app::diagnosis::Action;
 use surehook_app::endpoints::{self, DeployedRefView, EndpointDetail, EndpointView, permission};
 use surehook_app::health::{HealthProblem, HealthState, summary};
 use surehook_app::pushes::build_list::BuildQuery;
@@ -19,6 +18,7 @@ use surehook_app::wording::{count, span_words};
 use surehook_app::{AppError, PageRequest};
 use surehook_core::model::alerts::problem::Kind;
 use surehook_core::model::message::Interface;
+use surehook_core::model::outcome::advice::Step;
 use surehook_core::model::outcome::permit::EndpointAction;
 
 use super::statistics::{self, Backlog};
@@ -113,7 +113,9 @@ async fn show(visit: Visit) -> PageResult {
         Some(_) => permission::refusal(visit.admin()?, id, EndpointAction::RESUME).await?,
         None => None,
     };
-    let controls = controls(&visit, &endpoint, can_test, resume_refusal.is_none());
+    let can_retry =
+        endpoint.pending > 0 && permission::refusal(visit.admin()?, id, EndpointAction::Retry).await?.is_none();
+    let controls = controls(&visit, &endpoint, can_retry, can_test, resume_refusal.is_none());
     let obstacle = resume_refusal.map(|refusal| AppError::from(refusal).with_hint().spell(Interface::Dashboard));
 
     let screen = Screen::new(&endpoint.record.name)
@@ -197,7 +199,7 @@ async fn delay(visit: &Visit, endpoint: &EndpointView) -> Result<Html, AppError>
     if let Some(head) = explanation.head_delivery_id {
         explanation = explain(visit.admin()?, head).await?;
     }
-    explanation.diagnosis.actions.insert(0, Action::Explain { delivery_id: explanation.delivery.delivery_id });
+    explanation.diagnosis.actions.insert(0, Step::Explain { delivery_id: explanation.delivery.delivery_id });
     Ok(diagnosis::panel(visit, health::tone(endpoint.health, &endpoint.problems), &explanation.diagnosis))
 }
 
@@ -270,11 +272,11 @@ fn scope_summary(scopes: &[String]) -> Html {
     }
 }
 
-fn controls(visit: &Visit, endpoint: &EndpointView, can_test: bool, can_resume: bool) -> Html {
+fn controls(visit: &Visit, endpoint: &EndpointView, can_retry: bool, can_test: bool, can_resume: bool) -> Html {
     let path = links::endpoint(endpoint.record.endpoint_id);
     let is_paused = endpoint.health == HealthState::Paused;
     html! {
-        @if endpoint.pending > 0 && !is_paused { (visit.button(&format!("{path}/retry"), "Retry all now")) }
+        @if can_retry { (visit.button(&format!("{path}/retry"), "Retry all now")) }
         @if can_test { (visit.button(&format!("{path}/test"), "Send test")) }
         @if endpoint.record.options.expect_status.is_some() {
             (visit.button(&format!("{path}/check-builds"), "Check builds"))

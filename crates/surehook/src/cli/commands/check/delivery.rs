@@ -176,9 +176,10 @@ pub(crate) async fn run(globals: &Globals, mut command: DeliveryCommand, out: Ou
             let view = with_commands(client.explain_delivery(delivery_id).await?);
             out.verbatim(&view, || explanation_text(&view, mask))
         }
-        DeliveryCommand::Retry { delivery_id: id } => out.one(&client.retry_delivery(id).await?, || {
-            format!("Delivery {id} is due now.\nFollow it with: surehook delivery explain {id}")
-        }),
+        DeliveryCommand::Retry { delivery_id: id } => {
+            let retried = client.retry_delivery(id).await?;
+            out.one(&retried, || retried_text(id, 0, retried.obstacle.as_deref()))
+        }
         DeliveryCommand::Skip { delivery_id, force } => {
             out.one(&client.skip_delivery(delivery_id, force).await?, || format!("Skipped delivery {delivery_id}."))
         }
@@ -191,17 +192,20 @@ pub(crate) async fn run(globals: &Globals, mut command: DeliveryCommand, out: Ou
 }
 
 fn redelivery_text(queued: &QueuedRedelivery) -> String {
-    let QueuedRedelivery { delivery_id: id, redelivery_of, result, ahead, is_overtaken } = queued;
+    let QueuedRedelivery { delivery_id: id, redelivery_of, result, ahead, is_overtaken, obstacle } = queued;
     if result != "due" {
-        return queued_text(*redelivery_of, *id, *ahead, *is_overtaken);
+        return queued_text(*redelivery_of, *id, *ahead, *is_overtaken, obstacle.as_deref());
     }
-    let retried = match ahead {
-        0 => "It is due now".into(),
-        _ => format!("It is behind {}, and the first is due now", count(*ahead, "delivery", "deliveries")),
+    format!("It is still pending, and keeps its id.\n{}", retried_text(*id, *ahead, obstacle.as_deref()))
+}
+
+fn retried_text(id: Uuid, ahead: i64, obstacle: Option<&str>) -> String {
+    let effect = match (obstacle, ahead) {
+        (Some(obstacle), _) => format!("cannot be sent now. {obstacle}"),
+        (None, 0) => "is due now.".into(),
+        (None, _) => format!("is behind {}, and the first is due now.", count(ahead, "delivery", "deliveries")),
     };
-    format!(
-        "Delivery {id} is still pending, and keeps its id. {retried}.\nFollow it with: surehook delivery explain {id}"
-    )
+    format!("Delivery {id} {effect}\nFollow it with: surehook delivery explain {id}")
 }
 
 fn list_row(delivery: &DeliveryView, now: Timestamp, mask: Mask) -> Row {

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::ChosenArgs;
 use crate::cli::client::Client;
 use crate::cli::commands::history::job::{detached_text, follow};
-use crate::cli::output::{CliError, Out, count, table, trimmed};
+use crate::cli::output::{CliError, Out, count, table, trimmed, warn};
 
 /// Follows a bulk replay that has found no dead letter.
 const RETRY_HINT: &str = "Pending deliveries are not dead letters. To send them now, run: surehook endpoint retry NAME";
@@ -56,7 +56,9 @@ pub(super) async fn run(client: Client<'_>, args: ReplayArgs, out: Out) -> Resul
     let options = ReplayOptions { force: args.force, new_id: args.new_id };
     if let Some(id) = args.chosen.delivery_id {
         let queued = client.replay(id, options).await?;
-        out.one(&queued, || queued_text(id, queued.delivery_id, queued.ahead, queued.is_overtaken))?;
+        out.one(&queued, || {
+            queued_text(id, queued.delivery_id, queued.ahead, queued.is_overtaken, queued.obstacle.as_deref())
+        })?;
         return Ok(ExitCode::SUCCESS);
     }
     let request = BulkReplay { filter: args.chosen.into_query(), options, rate: Some(args.rate) };
@@ -67,6 +69,7 @@ pub(super) async fn run(client: Client<'_>, args: ReplayArgs, out: Out) -> Resul
     }
     let started = client.start_replay(request).await?;
     let overtaken = started.overtaken.unwrap_or(0);
+    started.warnings.iter().for_each(|warning| warn(warning));
     if args.detach {
         out.one(&started, || detached_text(&started) + &overtaken_line(overtaken))?;
         return Ok(ExitCode::SUCCESS);
@@ -79,11 +82,18 @@ pub(super) async fn run(client: Client<'_>, args: ReplayArgs, out: Out) -> Resul
 }
 
 /// Confirms a replay or redelivery.
-pub(crate) fn queued_text(original: Uuid, queued: Uuid, ahead: i64, is_overtaken: bool) -> String {
+pub(crate) fn queued_text(
+    original: Uuid,
+    queued: Uuid,
+    ahead: i64,
+    is_overtaken: bool,
+    obstacle: Option<&str>,
+) -> String {
     let position = match ahead {
         0 => String::new(),
         _ => format!(", behind {}", count(ahead, "pending delivery", "pending deliveries")),
     };
+    let ending = obstacle.map_or(".".into(), |obstacle| format!(", but it cannot be sent now. {obstacle}"));
     let id = if queued == original {
         "It has the same id, so a receiver that already processed it may ignore it or respond with 409 (see --new-id)."
             .into()
@@ -92,7 +102,7 @@ pub(crate) fn queued_text(original: Uuid, queued: Uuid, ahead: i64, is_overtaken
     };
     let order = if is_overtaken { format!("\nA newer event has overtaken it. {ORDER_HINT}") } else { String::new() };
     format!(
-        "Queued delivery {original} again{position}.\n{id}{order}\nFollow it with: surehook delivery explain {queued}"
+        "Queued delivery {original} again{position}{ending}\n{id}{order}\nFollow it with: surehook delivery explain {queued}"
     )
 }
 
@@ -129,6 +139,7 @@ fn preview_text(preview: &ReplayPreview) -> String {
         lines.push(format!("Outdated: {}. The receiver may build or deploy an older commit.", preview.outdated));
     }
     lines.extend(skipped_lines("Would skip", &preview.skipped));
+    lines.extend(preview.warnings.iter().cloned());
     format!("{}\n\n{}{}\nNothing was changed.", trimmed(&table), lines.join("\n"), overtaken_line(preview.overtaken))
 }
 
