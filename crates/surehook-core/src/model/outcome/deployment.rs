@@ -110,7 +110,7 @@ pub struct NewestUpdate {
 impl DeploymentOutcome {
     /// What would become of a delivery if it were pending. It is [`Self::Queued`] unless the gate would withhold it.
     pub fn if_queued(facts: &DeploymentFacts, delivery_id: Uuid) -> Self {
-        Self::beside_decision(facts, delivery_id, Self::Queued, false)
+        Self::beside_decision(facts, delivery_id, Self::Queued, Self::Queued, false)
     }
 
     pub(super) fn decide(facts: &DeploymentFacts, delivery_id: Uuid, delivery: &DeliveryOutcome) -> Self {
@@ -120,17 +120,23 @@ impl DeploymentOutcome {
             DeliveryOutcome::Ended(reason) if reason.is_withheld() => Self::WithheldEarlier,
             DeliveryOutcome::Ended(_) | DeliveryOutcome::Dead { .. } | DeliveryOutcome::Cancelled => Self::Failed,
         };
-        Self::beside_decision(facts, delivery_id, by_delivery, delivery.is_withheld())
-    }
-
-    /// `by_delivery` applies unless the decision about the ref says more.
-    fn beside_decision(facts: &DeploymentFacts, delivery_id: Uuid, by_delivery: Self, is_withheld: bool) -> Self {
         let is_paused =
             matches!(delivery, DeliveryOutcome::Pending(wait) if matches!(wait.obstacle, Obstacle::Paused { .. }));
         let undecided = match facts.rule {
             DeployRule::IfPassed if is_paused => Self::Unexamined,
             DeployRule::IfPassed | DeployRule::Latest => by_delivery.clone(),
         };
+        Self::beside_decision(facts, delivery_id, by_delivery, undecided, delivery.is_withheld())
+    }
+
+    /// `by_delivery` applies if the gate admits the update, and `undecided` until the gate has examined it.
+    fn beside_decision(
+        facts: &DeploymentFacts,
+        delivery_id: Uuid,
+        by_delivery: Self,
+        undecided: Self,
+        is_withheld: bool,
+    ) -> Self {
         let Some(decision) = &facts.decision else { return Self::behind_newest(facts).unwrap_or(undecided) };
         let detail = decision.detail.clone();
 

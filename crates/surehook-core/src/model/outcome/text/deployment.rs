@@ -8,16 +8,22 @@ use crate::model::outcome::build::BuildReport;
 use crate::model::outcome::{DeliveryOutcome, DeploymentOutcome};
 
 pub(super) fn clauses(deployment: &DeploymentOutcome, delivery: &DeliveryOutcome, now: Timestamp) -> Vec<String> {
+    if *deployment == DeploymentOutcome::Unexamined {
+        return vec!["sent when an operator resumes the endpoint, once its checks have passed".into()];
+    }
     match reason(deployment) {
         Some(reason) => vec![reason],
         None => delivery::clauses(delivery, WITHHELD, now),
     }
 }
 
-/// Why the gate does not let it through. `None` if only its delivery decides.
+/// Why the gate does not let it through. `None` if it does, or has yet to examine it.
 pub(super) fn reason(deployment: &DeploymentOutcome) -> Option<String> {
     Some(match deployment {
-        DeploymentOutcome::Queued | DeploymentOutcome::Sent | DeploymentOutcome::Failed => return None,
+        DeploymentOutcome::Queued
+        | DeploymentOutcome::Unexamined
+        | DeploymentOutcome::Sent
+        | DeploymentOutcome::Failed => return None,
         DeploymentOutcome::AwaitsChecks { detail }
         | DeploymentOutcome::AwaitsRelease { detail }
         | DeploymentOutcome::Held { detail }
