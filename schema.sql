@@ -117,7 +117,8 @@
 -- 102. crates/surehook-outbox/migrations/m0340_named_notices.sql
 -- 103. crates/surehook-outbox/migrations/m0350_addresses.sql
 -- 104. crates/surehook-outbox/migrations/m0370_reason_codes.sql
--- 105. crates/surehook-outbox/migrations/m0380_paused_by.sql
+-- 105. crates/surehook-outbox/migrations/m0372_summary_failures.sql
+-- 106. crates/surehook-outbox/migrations/m0380_paused_by.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -672,8 +673,7 @@ CREATE TABLE outbox_events (
 ) PARTITION BY RANGE (created_at);
 CREATE INDEX outbox_events_by_aggregate ON outbox_events (aggregate_id, created_at) WHERE aggregate_id IS NOT NULL;
 CREATE INDEX outbox_events_by_commit ON outbox_events USING gin (surehook_push_commits(payload,
-    7) COLLATE "C") WITH (fastupdate=off) WHERE event_type = 'RepositoryPushed'::text
-    OR POSITION(('\x22726566732f'::bytea) IN (payload)) > 0;
+    7) COLLATE "C") WITH (fastupdate=off) WHERE event_type = 'RepositoryPushed'::text;
 CREATE INDEX outbox_events_by_key ON outbox_events (ordering_key, created_at) WHERE ordering_key <> aggregate_id;
 CREATE INDEX outbox_events_by_owner ON outbox_events (lower("left"(split_part(aggregate_name, '/'::text, 1),
     255) COLLATE "C"), created_at) WHERE strpos(aggregate_name, '/'::text) > 0 AND NOT is_erased;
@@ -1169,6 +1169,9 @@ CREATE TABLE outbox_retention (
     attempts_read_until timestamp with time zone,
     -- History before this time was removed although its summary had failed. Earlier events count as outdated.
     unsummarized_until timestamp with time zone,
+    -- Whether the last run failed to summarize expired history. While such runs follow each other, failed_at keeps the
+    -- time of the first. Releases up to 0.12.0 do not set it.
+    has_summary_failed boolean NOT NULL DEFAULT false,
     CONSTRAINT outbox_retention_pkey PRIMARY KEY (only_row),
     CONSTRAINT outbox_retention_failed CHECK ((failed_at IS NULL) = (error IS NULL)),
     CONSTRAINT outbox_retention_held CHECK ((held_by IS NULL) = (held_until IS NULL)),
@@ -2744,7 +2747,7 @@ BEGIN
     RETURN NEW;
 END $function$;
 
--- Internal. The subject of an alert or an application's event, as a surehook server names it, or NULL.
+-- Internal. The subject of an alert, or the one that a program's own rule may give its event, or NULL.
 CREATE OR REPLACE FUNCTION outbox_lane_subject(payload bytea)
  RETURNS text
  LANGUAGE plpgsql
@@ -6447,7 +6450,8 @@ END $function$;
 --  22. crates/surehook-store/migrations/m0322_required_status_guard.sql
 --  23. crates/surehook-store/migrations/m0331_owned_scopes.sql
 --  24. crates/surehook-store/migrations/m0332_owner_changes.sql
---  25. crates/surehook-store/migrations/m0390_removed_deployments.sql
+--  25. crates/surehook-store/migrations/m0371_only_pushes.sql
+--  26. crates/surehook-store/migrations/m0390_removed_deployments.sql
 
 -- Internal. The first request for each push that had passed. A context that first reports afterwards is the
 -- deployment's own, and no part of the build.
@@ -6583,7 +6587,7 @@ CREATE TRIGGER deployments_unproven_decision BEFORE UPDATE OF state ON deploymen
     WHEN (new.state = 'cleared'::text AND new.commit_sha IS NOT NULL
     AND new.proven_revision IS DISTINCT FROM new.revision) EXECUTE FUNCTION surehook_refuse_unproven_decision();
 
--- Pushes with their indexed fields. An application's own events that name a ref are indexed by commit only. Internal.
+-- Pushes with their indexed fields. Internal.
 CREATE VIEW surehook_push_events AS
 SELECT event_id, event_type, aggregate_id COLLATE "C" AS aggregate_id, created_at, payload,
        surehook_push_field(payload, 'ref') COLLATE "C" AS ref,
@@ -6591,7 +6595,7 @@ SELECT event_id, event_type, aggregate_id COLLATE "C" AS aggregate_id, created_a
        lpad(surehook_push_field(payload, 'sequence'), 19, '0') COLLATE "C" AS padded_sequence,
        surehook_push_commits(payload, 7) COLLATE "C" AS short_commits, position_in_call
   FROM outbox_events
- WHERE event_type = 'RepositoryPushed' OR position('"refs/' IN payload) > 0;
+ WHERE event_type = 'RepositoryPushed';
 
 -- Internal. Sets expected_builds.ref_class.
 CREATE OR REPLACE FUNCTION surehook_classify_missing_build()

@@ -110,7 +110,6 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0340_named_notices",
     "m0350_addresses",
     "m0370_reason_codes",
-    "m0380_paused_by",
     "m0372_summary_failures",
     "m0380_paused_by",
 ];

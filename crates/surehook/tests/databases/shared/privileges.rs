@@ -108,8 +108,8 @@ async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
                      WHERE pronamespace = 'public'::regnamespace AND ('search_path=public, pg_temp' = ANY (proconfig)) IS NOT TRUE";
     let expected = [
         "outbox_delivery_hash",
-        "outbox_enqueue", // The application's overload.
         "outbox_end_reason",
+        "outbox_enqueue", // The application's overload.
         "outbox_event_source",
         "outbox_find_by_scope",
         "outbox_fingerprint",
