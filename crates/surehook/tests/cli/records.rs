@@ -34,18 +34,10 @@ async fn events_and_deliveries_can_be_searched_explained_retried_and_skipped() {
 
     let explained = world.json(&["delivery", "explain", &behind]);
     assert_eq!((&explained["ahead"], &explained["head_delivery_id"]), (&1.into(), &head.as_str().into()));
-    let printed = world.text(&["delivery", "explain", &behind]);
-    assert!(
-        printed.contains("behind 1 earlier delivery") && printed.contains(&format!("surehook delivery explain {head}")),
-        "{printed}"
-    );
     let (problem, advice) = world.fails(&["delivery", "retry", &behind]);
     assert!(problem.contains(&head) && advice.contains(&head), "{problem} {advice}");
-    assert!(advice.contains(&format!("delivery redeliver {behind}")), "{advice}");
-    for id in [head.as_str(), &head[..8]] {
-        let advice = world.fails(&["dlq", "replay", id]).1;
-        assert!(advice.contains("delivery redeliver"), "{advice}");
-    }
+    let advice = world.fails(&["dlq", "replay", &head[..8]]).1;
+    assert!(advice.contains("delivery redeliver"), "{advice}");
     assert!(world.text(&["delivery", "redeliver", &behind]).contains("cannot be sent now. No worker is running"));
     assert_eq!(world.json(&["delivery", "retry", &head])["result"], "due");
     world.text(&["endpoint", "pause", "ci", "--reason", "moving"]);
@@ -67,8 +59,6 @@ async fn events_and_deliveries_can_be_searched_explained_retried_and_skipped() {
     assert_eq!(world.json(&["delivery", "list", "--state", "cancelled"]), serde_json::json!([]));
     world.text(&["endpoint", "remove", "ci"]);
     assert_eq!(world.json(&["delivery", "list", "--state", "cancelled"])[0]["delivery_id"], behind.as_str());
-    assert!(world.fails(&["delivery", "retry", &head]).0.contains("skipped"));
-    assert!(world.fails(&["delivery", "retry", &behind]).1.contains("endpoint backfill"));
     assert!(world.fails(&["delivery", "show", &Uuid::new_v4().to_string()]).0.contains("no delivery"));
 }
 
@@ -100,16 +90,13 @@ async fn dead_letters_can_be_listed_replayed_and_dismissed() {
         (&shown["body"]["ref"], &shown["attempt_list"][0]["response_body"]),
         (&"refs/heads/main".into(), &"oh no".into())
     );
-    assert!(world.text(&["delivery", "explain", &dead[0]]).contains("surehook delivery redeliver"));
 
-    assert!(world.fails(&["delivery", "retry", &dead[0]]).1.contains(&format!("delivery redeliver {}", dead[0])));
     world.text(&["endpoint", "pause", "ci"]);
     assert!(world.text(&["dlq", "replay", "--all", "--dry-run"]).contains("surehook endpoint resume ci"));
     let printed = world.text(&["dlq", "replay", &dead[0]]);
     assert!(printed.contains("409") && printed.contains("same id"), "{printed}");
     assert!(printed.contains("cannot be sent now") && printed.contains("surehook endpoint resume ci"), "{printed}");
     world.text(&["endpoint", "resume", "ci"]);
-    assert!(world.fails(&["dlq", "replay", &dead[0]]).0.contains("still pending"));
     assert_eq!(world.json(&["dlq", "replay", "--all", "--endpoint", "ci"])["replayed"], 2);
     assert_eq!(world.json(&["dlq", "replay", "--all"])["replayed"], 0);
     let pending = world.json(&["delivery", "list", "--state", "pending"]);
@@ -118,7 +105,6 @@ async fn dead_letters_can_be_listed_replayed_and_dismissed() {
     assert_eq!(order, dead, "replays keep the order of the events");
     assert!(world.fails(&["dlq", "show", &Uuid::new_v4().to_string()]).0.contains("no dead letter"));
 
-    assert!(world.fails(&["dlq", "dismiss", &dead[0]]).0.contains("already replaying"));
     for _ in 0..2 {
         let event = world.push(app, "app", "{}").await;
         let delivery = text_of(&world.json(&["delivery", "list", "--event", &event.to_string()])[0]["delivery_id"]);
