@@ -125,15 +125,15 @@ impl DeliveryRefusal {
         matches!(self, Self::NeedsAdministrator | Self::KeptFromOwner)
     }
 
-    /// The actions that may serve the same end.
-    fn alternatives(&self) -> Vec<DeliveryAction> {
+    /// The actions that may serve the same end as the refused one.
+    fn alternatives(&self, refused: DeliveryAction) -> Vec<DeliveryAction> {
         match self {
             Self::Outdated { .. } => vec![DeliveryAction::Redeliver { force: true }, DeliveryAction::Dismiss],
             Self::NeedsRollback(_) => vec![DeliveryAction::Redeliver { force: true }],
             Self::Behind { .. } | Self::StillPending | Self::Ended(_) | Self::ReplayDelivered => {
                 vec![DeliveryAction::Redeliver { force: false }]
             }
-            Self::InFlight => vec![DeliveryAction::Skip { force: true }],
+            Self::InFlight if refused != DeliveryAction::Retry => vec![DeliveryAction::Skip { force: true }],
             Self::BlocksLane => vec![DeliveryAction::Skip { force: false }],
             _ => Vec::new(),
         }
@@ -147,7 +147,7 @@ pub(super) fn permit(
     actor: Actor,
 ) -> Result<(), Refusal> {
     let Err(reason) = check(action, subject, purpose, actor) else { return Ok(()) };
-    let mut instead = reason.alternatives();
+    let mut instead = reason.alternatives(action);
     instead.retain(|other| check(*other, subject, purpose, actor).is_ok());
     Err(Refusal::Delivery { delivery_id: subject.delivery_id, reason, instead })
 }
