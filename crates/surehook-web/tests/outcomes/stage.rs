@@ -27,12 +27,16 @@ const END_POSTPONEMENTS: &str = "
      WHERE owner IS NULL AND attempts = 0 AND ready_at > now() AND ready_at < 'infinity'
        AND NOT EXISTS (SELECT FROM deployments WHERE busy_until > now())";
 
-/// A decision about a deployment adds the real time that it took to the database's, which would put it in the future.
-const STOP_DECISIONS_CLOCK: &str = "
+/// The times of a decision about a deployment, and of an attempt, include real time, which the stopped clock lacks.
+const IGNORE_REAL_TIME: &str = "
     CREATE FUNCTION test_clock.decide_now() RETURNS trigger LANGUAGE plpgsql
         AS 'BEGIN NEW.decided_at := clock_timestamp(); RETURN NEW; END';
     CREATE TRIGGER decide_now BEFORE UPDATE ON deployments FOR EACH ROW
-        WHEN (NEW.decided_at > clock_timestamp()) EXECUTE FUNCTION test_clock.decide_now()";
+        WHEN (NEW.decided_at > clock_timestamp()) EXECUTE FUNCTION test_clock.decide_now();
+
+    CREATE FUNCTION test_clock.start_now() RETURNS trigger LANGUAGE plpgsql
+        AS 'BEGIN NEW.started_at := now(); RETURN NEW; END';
+    CREATE TRIGGER start_now BEFORE INSERT ON outbox_attempts FOR EACH ROW EXECUTE FUNCTION test_clock.start_now()";
 
 /// The events that the endpoint gets.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,7 +71,7 @@ pub(super) struct Stage<'a> {
 impl<'a> Stage<'a> {
     pub(super) async fn new(test: &'a TestApp, source: Source, settings: Value) -> Self {
         test.execute(include_str!("../builds/simulated_ci/clock.sql")).await;
-        test.execute(STOP_DECISIONS_CLOCK).await;
+        test.execute(IGNORE_REAL_TIME).await;
         test.execute(include_str!("savepoint.sql")).await;
 
         let receiver = Receiver::accepting().await;
