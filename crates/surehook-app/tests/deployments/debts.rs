@@ -128,6 +128,27 @@ async fn only_the_pushes_of_the_ref_count_while_they_are_ancestors() {
 }
 
 #[tokio::test]
+async fn a_rebase_that_keeps_a_failed_change_keeps_its_debt() {
+    let test = TestApp::new().await;
+    let (mut stage, work) = hosted(&test, "if-passed", json!({})).await;
+    let _worker = test.start_worker();
+    let first = build(&mut stage, &work, "web", "success").await;
+    let failed = build(&mut stage, &work, "api", "failure").await;
+
+    work.ok(["reset", "--quiet", "--hard", &first]).await;
+    work.commit("web/file", "beneath the failed change").await;
+    work.ok(["checkout", &failed, "--", "api/file"]).await;
+    let rebased = work.commit("web/other", "with the failed change").await;
+    test.push(&work, "+HEAD:refs/heads/main").await;
+    stage.report(&rebased, "ci/web", "success").await;
+    assert_eq!(stage.sent().await, [&*first]);
+    assert!(stage.shown(&rebased).await.starts_with("held: \"ci/api\" has failed"));
+
+    let fix = build(&mut stage, &work, "api", "success").await;
+    assert_eq!(stage.sent().await, [first, fix]);
+}
+
+#[tokio::test]
 async fn forcing_a_commit_leaves_the_debts_of_later_pushes() {
     let test = TestApp::new().await;
     let (mut stage, work) = hosted(&test, "if-passed", json!({})).await;

@@ -10,6 +10,7 @@ use surehook_core::model::proof::{ChangedCiFile, CiChanges};
 use surehook_core::text::text;
 use uuid::Uuid;
 
+use super::pull_request::differing_paths;
 use super::{heads, workflows};
 use crate::capture::directory;
 use crate::payload::objects::Objects;
@@ -17,7 +18,8 @@ use crate::payload::objects::Objects;
 /// The most files of the CI that are read for one comparison.
 const CI_FILES_MAX: usize = 50;
 
-/// Those of `commits` that `head` is known not to contain. `None` if the repository cannot be read.
+/// Those of `commits` that `head` is known not to contain, not even in a rewritten form. `None` if the repository cannot
+/// be read.
 pub fn discarded(git_dir: &Path, repository_id: Uuid, head: &str, mut commits: Vec<String>) -> Option<Vec<String>> {
     let repository = directory::open(git_dir, repository_id).ok()?;
     let mut objects = Objects::new(&repository);
@@ -25,9 +27,21 @@ pub fn discarded(git_dir: &Path, repository_id: Uuid, head: &str, mut commits: V
     let head = parse(head)?;
     objects.link(head).ok()?;
 
-    commits
-        .retain(|commit| parse(commit).and_then(|commit| heads::contains(&mut objects, head, commit)) == Some(false));
+    commits.retain(|commit| {
+        let Some(commit) = parse(commit) else { return false };
+        heads::contains(&mut objects, head, commit) == Some(false) && !may_keep_change(&mut objects, head, commit)
+    });
     Some(commits)
+}
+
+/// Whether `head` may still have one of the files as `commit` has changed it, as after a rebase or an amended message.
+/// A path filter then sees no difference, and does not repeat the check of that file.
+fn may_keep_change(objects: &mut Objects<'_>, head: ObjectId, commit: ObjectId) -> bool {
+    let Some(parent) = objects.link(commit).ok().and_then(|link| link.parents.first().copied()) else { return false };
+    let Some(changed) = differing_paths(objects, parent, commit) else { return true };
+    let Some(replaced) = differing_paths(objects, commit, head) else { return true };
+    let replaced: BTreeSet<String> = replaced.into_iter().collect();
+    changed.iter().any(|path| !replaced.contains(path))
 }
 
 /// The CI's files that differ between each of `commits` and `head`. `input` describes the push of `head`.

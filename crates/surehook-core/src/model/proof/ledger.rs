@@ -7,7 +7,7 @@
 //! | A debt | Ends when |
 //! |---|---|
 //! | Any | The check succeeds on that push or a later one. A check that is skipped or absent pays nothing |
-//! | Any | Its push is sent, forced, dismissed, or no ancestor of the ref any more |
+//! | Any | Its push is sent, forced, dismissed, or discarded by a force push. A rebase that keeps its change discards nothing |
 //! | Of a job with `continue-on-error` | A later run succeeds although the job fails |
 //! | Of a job that has only ever succeeded after a failure, as with `if: failure()` | Another job of its run explains it |
 //! | Of a GitLab job that a failure or a cancellation has reached | The candidate's pipeline has passed, and has left it unstarted |
