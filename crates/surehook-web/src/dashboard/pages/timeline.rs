@@ -79,7 +79,7 @@ fn attempt(attempt: &AttemptView, is_replay: bool, is_latest: bool) -> Html {
 
 fn next_step(waiting: &EndpointProgress) -> Html {
     let heading = html! { h3 { (ui::label(&waiting.word)) } };
-    entry("next", Tone::Neutral, Icon::Clock, heading, html! { p.muted { (waiting.description) } })
+    entry("next", Tone::Neutral, Icon::Clock, heading, html! { p.muted { (waiting.shown_detail()) } })
 }
 
 fn entry(key: &str, tone: Tone, icon: Icon, heading: Html, content: Html) -> Html {
