@@ -62,6 +62,10 @@ pub(crate) fn hint(id: Uuid, refusal: &DeliveryRefusal, instead: &[DeliveryActio
             lines.join("\n")
         }
         _ if lines.is_empty() => format!("See: surehook delivery explain {id}"),
+        DeliveryRefusal::Ended(DeliveryStatus::Published) | DeliveryRefusal::ReplayDelivered => {
+            lines.push("The receiver has accepted this id, and may drop it unless you add --new-id.".into());
+            lines.join("\n")
+        }
         _ => lines.join("\n"),
     }
 }
