@@ -1,5 +1,8 @@
 //! A physical clone sends nothing at its own address, while production continues after a restart or with a further one.
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+
 use surehook_testkit::postgres::{Cluster, Settings};
 use surehook_testkit::receiver::Receiver;
 use surehook_testkit::{DEADLINE, eventually};
@@ -8,7 +11,7 @@ use super::copies::until_logged;
 use super::refused_copies::{add_pager, start_worker, switch_to, until_readiness, watchdog_option};
 use super::{execute, findings, run, subscribe};
 use crate::databases::assert_mentions;
-use crate::world::{World, payloads};
+use crate::world::{World, isolated_command, payloads};
 
 async fn installed_in(cluster: &Cluster) -> World {
     let mut world = World::new().await;
@@ -109,4 +112,22 @@ async fn only_a_new_address_after_a_restart_makes_a_worker_wait() {
     until_logged(&world, "restarting", 1).await;
     until_resolved(&pager).await;
     world.until("both workers", "SELECT (count(*) = 2)::integer::bigint FROM outbox_workers").await;
+}
+
+/// A snapshot of a data directory cannot be told from its original, and has no URL until a server runs.
+#[test]
+fn an_embedded_database_can_be_paused_before_a_server_starts() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::set_permissions(directory.path(), Permissions::from_mode(0o711)).unwrap();
+    let run = |arguments: &[&str]| {
+        let mut command = isolated_command();
+        command.env_remove("SUREHOOK_DATABASE_URL").arg("--data").arg(directory.path().join("data"));
+        let output = command.arg("--json").args(arguments).output().unwrap();
+        assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        serde_json::from_slice::<serde_json::Value>(&output.stdout).unwrap()
+    };
+
+    run(&["repo", "create", "app"]);
+    assert_eq!(run(&["restore", "--paused"])["was_paused"], false);
+    assert_eq!(run(&["restore", "--resume"])["was_paused"], true);
 }

@@ -36,7 +36,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long, requires = "directory")]
     partial: bool,
     /// Contact no receiver, pager or forge, and leave watched repositories alone, until --resume. Without
-    /// DIR, pauses the copy of a database at --database-url
+    /// DIR, pauses the copy at --database-url or in --data
     #[arg(long)]
     paused: bool,
     /// Replace the original installation, and send to its receivers. Without DIR, resumes a copy or a paused
@@ -107,12 +107,13 @@ pub(crate) async fn restore(globals: &Globals, args: RestoreArgs, out: Out) -> R
 
 async fn pause(globals: &Globals, out: Out) -> Result<(), CliError> {
     let connected = connect_existing(globals).await?;
-    // Without a URL, this is the local installation. Unless it was just restored, its user has forgotten DIR.
-    if globals.database_url.is_none() && !matches!(installation::is_paused(&connected.database).await, Ok(true)) {
+    // Nothing names a copy, so this is the default installation. Unless it was just restored, its user has forgotten DIR.
+    let is_named = globals.database_url.is_some() || globals.data.is_some();
+    if !is_named && !matches!(installation::is_paused(&connected.database).await, Ok(true)) {
         connected.close().await;
         return Err(CliError::new(
             "There is neither a backup to restore nor a copy to pause.",
-            "Name the backup's directory, or the copy of the database with --database-url.",
+            "Name the backup's directory, or the copy with --database-url or --data.",
         ));
     }
     let database = connected.database.settings().to_string();
