@@ -221,8 +221,8 @@ async fn refuse_ambiguous_name(app: &App, live: &Repository) -> Result<(), AppEr
         "{name} refers both to a repository that is in use and to one in the trash. Nothing was deleted."
     ))
     .hint(format!(
-        "To erase the one in the trash, run: surehook repo delete {} --purge\n\
-         To erase the one in use, delete it without --purge, and then run: surehook repo delete {repository_id} --purge",
+        "To erase the one in use, delete it without --purge, and then purge it by its id, {repository_id}. \
+         To erase the one in the trash, run: surehook repo delete {} --purge",
         deleted.repository_id
     )))
 }
