@@ -76,6 +76,7 @@ impl From<Deployment> for RefDecision {
             commit_sha: row.commit_sha,
             head_sequence: row.head_sequence,
             commits: row.commits,
+            requested_sequence: row.requested_sequence,
             forced_sequence: row.forced_sequence,
             forced_delivery_ids: row.forced_delivery_ids,
             is_open: row.is_open,

@@ -186,6 +186,7 @@ async fn a_request_in_flight_ends_first() {
     stage.push(&work, "file").await;
     let c = stage.push(&work, "file").await;
     stage.decide_until(&format!("EXISTS (SELECT FROM deployments WHERE commit_sha = '{c}')")).await;
+    assert_eq!(stage.shown(&a).await, "waiting: sending now");
     release.cancel();
     assert_eq!(stage.sent().await, [a, c]);
     assert_eq!(stage.hook.in_flight_max(), 1);

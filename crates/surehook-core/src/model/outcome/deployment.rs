@@ -7,7 +7,7 @@ use surehook_outbox::model::purpose::DeployRule;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::delivery::{DeliveryOutcome, Obstacle};
+use super::delivery::{DeliveryOutcome, Obstacle, Wait};
 use crate::model::deployments::DeploymentState;
 use crate::model::pushes::result::ProgressResult;
 
@@ -91,6 +91,7 @@ pub struct RefDecision {
     pub commit_sha: Option<String>,
     pub head_sequence: i64,
     pub commits: Vec<String>,
+    pub requested_sequence: i64,
     pub forced_sequence: i64,
     pub forced_delivery_ids: Vec<Uuid>,
     /// Further decisions are due.
@@ -107,6 +108,13 @@ pub struct NewestUpdate {
     pub previous_head: Option<String>,
 }
 
+impl DeploymentFacts {
+    fn is_being_sent(&self, wait: &Wait) -> bool {
+        let is_admitted = self.decision.as_ref().is_some_and(|decision| decision.requested_sequence == self.sequence);
+        is_admitted && wait.ahead == 0 && matches!(wait.obstacle, Obstacle::InFlight { .. })
+    }
+}
+
 impl DeploymentOutcome {
     /// What would become of a delivery if it were pending. It is [`Self::Queued`] unless the gate would withhold it.
     pub fn if_queued(facts: &DeploymentFacts, delivery_id: Uuid) -> Self {
@@ -116,6 +124,8 @@ impl DeploymentOutcome {
     pub(super) fn decide(facts: &DeploymentFacts, delivery_id: Uuid, delivery: &DeliveryOutcome) -> Self {
         let by_delivery = match delivery {
             DeliveryOutcome::Delivered { .. } => return Self::Sent,
+            // No later decision stops a request that the gate has admitted.
+            DeliveryOutcome::Pending(wait) if facts.is_being_sent(wait) => return Self::Queued,
             DeliveryOutcome::Absent(_) | DeliveryOutcome::Pending(_) => Self::Queued,
             DeliveryOutcome::Ended(reason) if reason.is_withheld() => Self::WithheldEarlier,
             DeliveryOutcome::Ended(_) | DeliveryOutcome::Dead { .. } | DeliveryOutcome::Cancelled => Self::Failed,
