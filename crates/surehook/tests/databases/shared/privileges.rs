@@ -107,7 +107,10 @@ async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
     let unpinned = "SELECT array_agg(proname::text ORDER BY proname) FROM pg_proc
                      WHERE pronamespace = 'public'::regnamespace AND ('search_path=public, pg_temp' = ANY (proconfig)) IS NOT TRUE";
     let expected = [
+        "outbox_awaits_pass",
+        "outbox_carries_alerts",
         "outbox_delivery_hash",
+        "outbox_deploys",
         "outbox_end_reason",
         "outbox_enqueue", // The application's overload.
         "outbox_event_source",
@@ -118,11 +121,15 @@ async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
         "outbox_is_review_push",
         "outbox_is_withheld",
         "outbox_matching_endpoints",
+        "outbox_purpose",
+        "outbox_receives_alerts",
         "outbox_ref_class",
         "outbox_scope_key",
         "outbox_scope_matches",
         "outbox_scoped_endpoints",
         "outbox_selecting_endpoints",
+        "outbox_sends_every_event",
+        "outbox_sends_nothing",
         "outbox_staged_by_name",
         "outbox_staged_of_key",
         "outbox_subject_hash",
