@@ -54,7 +54,7 @@ def add_withheld_builds(site, address):
     site.receiver.statuses["rescuer"] = 503
     add_endpoint(site, "rescuer", f"{builds} 1s --send if-missing --retry-max-delay 1s")
     add_endpoint(site, "reserve", f"{builds} 1h --send if-missing --not-found reject")
-    site.cli(f"endpoint add observer {builds} 1h")
+    site.cli(f"endpoint add observer --repo {WITHHELD}* --expect-status ci/* --expect-within 1h")
     site.wait_for_rows(1, "build_checks JOIN endpoints ON endpoint_id = ANY (endpoint_ids) WHERE name = 'observer'")
 
     commit = site.credentials["withheld commit"] = push_hosted(site, address, WITHHELD, "withheld")
