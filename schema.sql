@@ -119,6 +119,7 @@
 -- 104. crates/surehook-outbox/migrations/m0370_reason_codes.sql
 -- 105. crates/surehook-outbox/migrations/m0372_summary_failures.sql
 -- 106. crates/surehook-outbox/migrations/m0380_paused_by.sql
+-- 107. crates/surehook-outbox/migrations/m0400_skipped_letters.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -607,6 +608,9 @@ CREATE TABLE outbox_dlq (
     -- The event's position_in_call, or 0 if it had expired. Set by a trigger. NULL until the state of a row from before
     -- 0.12.0 changes.
     event_position integer,
+    -- The value of replays when an operator last skipped it or its replay. While the two are equal, the endpoint's
+    -- owner cannot send it.
+    replays_at_skip integer,
     CONSTRAINT outbox_dlq_pkey PRIMARY KEY (delivery_id),
     CONSTRAINT outbox_dlq_attempts_check CHECK (attempts >= 0),
     CONSTRAINT outbox_dlq_body CHECK (body IS NOT NULL OR reason = 'row_missing'::text OR is_erased),

@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_core::model::outcome::permit::EndpointAction;
+use surehook_core::model::outcome::permit::{Actor, EndpointAction};
 use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::subject::subject_of;
 use surehook_outbox::store::endpoints::endpoint_rows;
-use surehook_outbox::store::jobs::catch_up::{self, CaughtUp, Resumed};
+use surehook_outbox::store::jobs::catch_up::{self, CaughtUp, Resumed, SkippedLetters};
 use utoipa::ToSchema;
 
 use super::{EndpointRecord, find, permission};
@@ -63,12 +63,16 @@ impl ResumedEndpoint {
 /// Resumes delivery. A disabled endpoint catches up, and one that was only paused does not. May be repeated.
 pub async fn resume(app: &App, name: &str) -> Result<ResumedEndpoint, AppError> {
     let Endpoint { endpoint_id, name, disabled_at, .. } = find(app, name).await?;
+    let skipped = match app.actor().role() {
+        Actor::Administrator => SkippedLetters::Replay,
+        Actor::Owner => SkippedLetters::Leave,
+    };
     let change = Box::pin(async {
         let mut session = app.database.session().await?;
         let transaction = session.transaction().await?;
         let locked = endpoint_rows::lock_state(&transaction, endpoint_id).await?;
         permission::require(app, &transaction, &locked, EndpointAction::RESUME).await?;
-        let resumed = catch_up::resume_in(&transaction, endpoint_id, subject_of, DEFAULT_RATE).await?;
+        let resumed = catch_up::resume_in(&transaction, endpoint_id, subject_of, DEFAULT_RATE, skipped).await?;
         transaction.commit().await?;
         Ok::<_, AppError>(resumed)
     });

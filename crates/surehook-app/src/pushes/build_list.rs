@@ -334,6 +334,7 @@ fn can_redeliver(build: &ExpectedBuild, policy: &BuildPolicy, is_stored: bool) -
         outcome: if build.is_sent { delivered } else { DeliveryOutcome::Ended(EndReason::LeftToForge) },
         lane: LaneState::Idle,
         letter: None,
+        is_letter_skipped: false,
         outbox_refusal: if is_stored { None } else { Some(Replayed::BodyMissing) },
         deployment: None,
         exclusion: None,

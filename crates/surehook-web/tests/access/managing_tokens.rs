@@ -314,6 +314,51 @@ async fn an_owner_cannot_send_what_an_operator_has_left_unsent() {
 }
 
 #[tokio::test]
+async fn only_an_administrator_sends_a_dead_letter_after_a_skip() {
+    let shop = Shop::new().await;
+    let test = &shop.test;
+    // The other endpoints would get the same event.
+    for name in ["globex-hook", "audit"] {
+        shop.as_admin("DELETE", &format!("endpoints/{name}"), Value::Null).await;
+    }
+    shop.as_admin("PATCH", "endpoints/acme-hook", json!({ "max_attempts": 1, "on_dead": "block" })).await;
+    shop.receiver.respond_to_all(MockResponse::status(400));
+    test.execute("SELECT outbox_enqueue('order.paid', 'orders/1', '{}')").await;
+    let id = shop.delivery("acme-hook").await["delivery_id"].as_str().unwrap().to_owned();
+
+    let fail = async || {
+        let worker = test.start_worker();
+        test.until("EXISTS (SELECT FROM outbox_dlq WHERE state = 'dead')").await;
+        worker.stop().await;
+    };
+    let redeliver = async || shop.status("POST", &format!("deliveries/{id}/redeliver"), json!({})).await;
+    let replayed_by_resume = async |token: &str| {
+        let disable = "UPDATE endpoints SET state = 'paused', paused_by = 'disabled', disabled_at = now()
+                        WHERE name = 'acme-hook'";
+        test.execute(disable).await;
+        let (status, mut resumed) = shop.call(token, "POST", "endpoints/acme-hook/resume", &json!({})).await;
+        assert_eq!(status, 200, "{resumed}");
+        test.run_jobs().await;
+        resumed["catch_up"]["replayed"].take()
+    };
+
+    // The first skip is that of a blocking dead letter, and the second that of its pending replay.
+    fail().await;
+    for skipped in ["letter", "replay"] {
+        shop.as_admin("POST", &format!("deliveries/{id}/skip"), json!({})).await;
+        assert_eq!(redeliver().await, 403, "{skipped}");
+        assert_eq!(replayed_by_resume(&shop.acme).await, 0, "{skipped}");
+        assert_eq!(replayed_by_resume(&shop.admin).await, 1, "{skipped}");
+    }
+
+    // The administrator's replay has ended the skip.
+    fail().await;
+    assert_eq!(replayed_by_resume(&shop.acme).await, 1);
+    fail().await;
+    assert!(redeliver().await < 300);
+}
+
+#[tokio::test]
 async fn an_owners_redelivery_at_a_paused_endpoint_says_who_can_resume_it() {
     let shop = Shop::new().await;
     let route = format!("deliveries/{}/redeliver", shop.delivery("acme-hook").await["delivery_id"].as_str().unwrap());

@@ -112,4 +112,5 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0370_reason_codes",
     "m0372_summary_failures",
     "m0380_paused_by",
+    "m0400_skipped_letters",
 ];

@@ -41,6 +41,16 @@ pub enum Resumed {
     CaughtUp(Box<CaughtUp>),
 }
 
+/// What a catch-up does with the dead letters that an operator has skipped.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SkippedLetters {
+    /// Replays them with the others.
+    Replay,
+    /// Leaves them unresolved.
+    Leave,
+}
+
 /// The times from which an endpoint lacks deliveries.
 struct Gaps {
     disabled_at: Option<Timestamp>,
@@ -77,7 +87,7 @@ pub async fn resume(
 ) -> Result<Resumed, BackfillError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let resumed = resume_in(&transaction, endpoint_id, subject_of, rate).await?;
+    let resumed = resume_in(&transaction, endpoint_id, subject_of, rate, SkippedLetters::Replay).await?;
     transaction.commit().await?;
     Ok(resumed)
 }
@@ -89,12 +99,13 @@ pub async fn resume_in(
     endpoint_id: Uuid,
     subject_of: SubjectOf,
     rate: i32,
+    skipped: SkippedLetters,
 ) -> Result<Resumed, BackfillError> {
     let gaps = lock_endpoint(transaction, endpoint_id).await?;
     if gaps.disabled_at.is_none() {
         return Ok(Resumed::Unpaused(Box::new(activate(transaction, endpoint_id).await?)));
     }
-    let caught_up = catch_up_since(transaction, endpoint_id, gaps.disabled_at, subject_of, rate).await?;
+    let caught_up = catch_up_since(transaction, endpoint_id, gaps.disabled_at, subject_of, rate, skipped).await?;
     transaction.run(&SET_MISSED_SINCE, &[&endpoint_id, &gaps.declined_since]).await?;
     Ok(Resumed::CaughtUp(Box::new(caught_up)))
 }
@@ -111,7 +122,7 @@ pub async fn catch_up(
     let transaction = session.transaction().await?;
     let gaps = lock_endpoint(&transaction, endpoint_id).await?;
     let since = gaps.disabled_at.into_iter().chain(gaps.declined_since).min();
-    let caught_up = catch_up_since(&transaction, endpoint_id, since, subject_of, rate).await?;
+    let caught_up = catch_up_since(&transaction, endpoint_id, since, subject_of, rate, SkippedLetters::Replay).await?;
     transaction.run(&SET_MISSED_SINCE, &[&endpoint_id, &None::<Timestamp>]).await?;
     transaction.commit().await?;
     Ok(caught_up)
@@ -155,13 +166,14 @@ async fn catch_up_since(
     mut missed_since: Option<Timestamp>,
     subject_of: SubjectOf,
     rate: i32,
+    skipped: SkippedLetters,
 ) -> Result<CaughtUp, BackfillError> {
     disable_jit(transaction).await?;
     if let Some(since) = missed_since {
         missed_since = Some(take_over_backfill(transaction, endpoint_id, since).await?);
     }
     let endpoint = activate(transaction, endpoint_id).await?;
-    let replayed = replay_in_order(transaction, endpoint_id, subject_of).await?;
+    let replayed = replay_in_order(transaction, endpoint_id, subject_of, skipped).await?;
 
     let mut caught_up = CaughtUp { endpoint, replayed, backfill: None, expired_before: None };
     if let Some(since) = missed_since {
@@ -214,7 +226,9 @@ async fn replay_in_order(
     transaction: &Transaction<'_>,
     endpoint_id: Uuid,
     subject_of: SubjectOf,
+    skipped: SkippedLetters,
 ) -> Result<u64, DatabaseError> {
+    let includes_skipped = skipped == SkippedLetters::Replay;
     // Locks the lanes that have unresolved dead letters, in the same order as enqueuing does.
     statement!(
         LOCK_LANES = "
@@ -227,11 +241,11 @@ async fn replay_in_order(
     );
     let lane_ids: Vec<i64> = transaction.fetch_one(&LOCK_LANES, &[&endpoint_id]).await?.try_get(0)?;
     statement!(REPLAY_TOGETHER = include_str!("sql/catch_up_replay_together.sql"), IS_BUILT_IN);
-    let mut replayed = transaction.run(&REPLAY_TOGETHER, &[&endpoint_id, &lane_ids]).await?;
+    let mut replayed = transaction.run(&REPLAY_TOGETHER, &[&endpoint_id, &lane_ids, &includes_skipped]).await?;
     // The others can be outdated, or block their lane.
     statement!(LIST_REMAINING_LETTERS = include_str!("sql/catch_up_remaining_letters.sql"));
     let settings = ReplaySettings { subject_of: Some(subject_of), new_id: false };
-    let letters = transaction.fetch_all(&LIST_REMAINING_LETTERS, &[&endpoint_id]).await?;
+    let letters = transaction.fetch_all(&LIST_REMAINING_LETTERS, &[&endpoint_id, &includes_skipped]).await?;
     let delivery_ids: Vec<Uuid> = column(&letters, |letter| letter.get("delivery_id"));
     let sorted_later = letters.iter().filter(|letter| letter.get("is_sent_in_order"));
     let sorted_later: HashSet<Uuid> = sorted_later.map(|letter| letter.get("delivery_id")).collect();

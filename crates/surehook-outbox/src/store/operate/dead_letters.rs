@@ -63,6 +63,8 @@ pub struct DeadLetter {
     pub updated_at: Timestamp,
     /// Size of the stored body, or `None` if it is missing.
     pub body_bytes: Option<i32>,
+    /// An operator has skipped it or its replay, and it has not been replayed since.
+    pub is_skipped: bool,
 }
 
 /// Selects dead letters. All conditions that are set must match.
@@ -120,7 +122,8 @@ impl DeadLetterSelection {
 pub(super) const COLUMNS: &str = "
     delivery_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id, aggregate_name,
     webhook_name, format, reason, attempts, last_status_code, last_error, lane_id, seq, event_created_at, failed_at,
-    state, replays, replaced_by, updated_at, octet_length(body) AS body_bytes";
+    state, replays, replaced_by, updated_at, octet_length(body) AS body_bytes,
+    (replays_at_skip = replays) IS TRUE AS is_skipped";
 
 /// Whether a row of `outbox_dlq` matches the [`DeadLetterSelection`] whose parameters are `$1` to `$7`.
 pub(super) const MATCHES_FILTER: &str = "
@@ -176,6 +179,6 @@ pub(super) fn from_row(row: &Row) -> Result<DeadLetter, DatabaseError> {
     Ok(read_row!(row => DeadLetter {
         delivery_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id, aggregate_name,
         webhook_name, format, reason, attempts, last_status_code, last_error, lane_id, seq, event_created_at, failed_at,
-        state, replays, replaced_by, updated_at, body_bytes,
+        state, replays, replaced_by, updated_at, body_bytes, is_skipped,
     }))
 }

@@ -151,13 +151,14 @@ pub async fn skip(database: &Database, delivery_id: Uuid, force: bool) -> Result
          WHERE lane_id = $1"
     );
     transaction.run(&ADVANCE_LANE, &[&lane.lane_id, &lane.is_parked]).await?;
-    // Skipping a replay makes its dead letter unresolved again.
+    // A blocking dead letter stays unresolved, and that of a replay becomes so again. Either counts as skipped until
+    // the next replay.
     statement!(
-        REOPEN_LETTER = "
-        UPDATE outbox_dlq SET state = 'dead', updated_at = clock_timestamp()
-         WHERE delivery_id = $1 AND state = 'replaying'"
+        MARK_LETTER_SKIPPED = "
+        UPDATE outbox_dlq SET state = 'dead', replays_at_skip = replays, updated_at = clock_timestamp()
+         WHERE delivery_id = $1 AND state IN ('dead', 'replaying')"
     );
-    transaction.run(&REOPEN_LETTER, &[&delivery_id]).await?;
+    transaction.run(&MARK_LETTER_SKIPPED, &[&delivery_id]).await?;
     transaction.commit().await?;
     Ok(HeadOutcome::Done)
 }

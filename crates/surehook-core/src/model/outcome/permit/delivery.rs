@@ -34,6 +34,8 @@ pub struct DeliverySubject {
     pub lane: LaneState,
     /// The state of its dead letter, if it has one.
     pub letter: Option<DeadLetterState>,
+    /// An operator has skipped that dead letter or its replay, and has not replayed it since.
+    pub is_letter_skipped: bool,
     /// Why the outbox would not queue it again without force.
     pub outbox_refusal: Option<Replayed>,
     /// For a push at a deploy hook, what would become of it if it were queued now.
@@ -184,7 +186,7 @@ fn permit_owner(action: DeliveryAction, subject: &DeliverySubject, duty: Duty) -
     };
     let is_left_unsent = match subject.outcome {
         DeliveryOutcome::Ended(_) => true,
-        DeliveryOutcome::Dead { .. } => subject.letter == Some(DeadLetterState::Dismissed),
+        DeliveryOutcome::Dead { .. } => subject.is_letter_skipped || subject.letter == Some(DeadLetterState::Dismissed),
         DeliveryOutcome::Absent(_)
         | DeliveryOutcome::Pending(_)
         | DeliveryOutcome::Delivered { .. }

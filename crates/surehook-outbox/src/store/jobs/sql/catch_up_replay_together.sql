@@ -2,6 +2,7 @@
 --
 -- $1  The endpoint.
 -- $2  The lanes, which the caller has locked.
+-- $3  Whether to include those that an operator has skipped.
 --
 -- {IS_BUILT_IN}  Whether `e` is a push, a forge's event or one of surehook's own (scoped_events.rs).
 --
@@ -12,6 +13,7 @@ WITH letters AS (
     UPDATE outbox_dlq AS e SET state = 'replaying', replays = e.replays + 1, updated_at = clock_timestamp()
       FROM unnest($2::bigint[]) AS locked (lane_id) JOIN outbox_lanes AS l USING (lane_id)
      WHERE e.endpoint_id = $1 AND e.state = 'dead' AND e.body IS NOT NULL
+       AND ($3 OR e.replays_at_skip IS DISTINCT FROM e.replays)
        AND e.lane_id = l.lane_id AND l.ready_at IS DISTINCT FROM 'infinity' AND NOT {IS_BUILT_IN}
     RETURNING e.lane_id, l.last_seq, e.seq, e.delivery_id, e.event_id, e.event_created_at, e.webhook_name,
               e.aggregate_id
