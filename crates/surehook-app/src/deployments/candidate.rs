@@ -146,8 +146,8 @@ impl Search<'_> {
         }
 
         // The row knows nothing of the time before the endpoint became a deploy hook.
-        let endpoint_id = self.deployed.endpoint_id;
-        let delivered = first_with_status(self.database, endpoint_id, &self.pushes, DeliveryStatus::Published).await?;
+        let search = (self.deployed.endpoint_id, &self.pushes[..]);
+        let delivered = first_with_status(self.database, &[search], DeliveryStatus::Published).await?.pop().flatten();
         let Some(event_id) = delivered else { return Ok(false) };
         Ok(Push::read(self.database, event_id).await?.is_some_and(|push| !push.event.deleted))
     }

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::sql::{self, DeployedRef, Deployment, Push};
 use crate::builds::sql::events::inspect_pushes;
 
-/// By delivery, for those of pushes to endpoints that deploy. It takes a few statements for each ref.
+/// By delivery, for those of pushes to endpoints that deploy. Only the decisions take a statement for each ref.
 pub(crate) async fn read_facts(
     database: &Database,
     deliveries: &[DeliveryFacts],
@@ -38,11 +38,18 @@ pub(crate) async fn read_facts(
     })
     .await?;
 
+    let mut lagging = Vec::new();
+    for (deployed, updates) in &by_ref {
+        if updates.iter().any(|(facts, _)| may_precede_decision(facts)) {
+            lagging.push(deployed.clone());
+        }
+    }
+    let mut newest_by_ref = newest_pending(database, &lagging).await?;
+
     let mut found = HashMap::new();
     for (deployed, updates) in by_ref {
         let decision = deployed.read(database).await?.map(RefDecision::from);
-        let may_lag = updates.iter().any(|(facts, _)| may_precede_decision(facts));
-        let newest = if may_lag { newest_pending(database, &deployed).await? } else { None };
+        let newest = newest_by_ref.remove(&deployed);
         for (facts, update) in updates {
             let update = DeploymentFacts { decision: decision.clone(), newest: newest.clone(), ..update };
             found.insert(facts.delivery.delivery_id, update);
@@ -56,14 +63,40 @@ fn may_precede_decision(facts: &DeliveryFacts) -> bool {
     facts.delivery.status == DeliveryStatus::Pending || facts.endpoint_state == EndpointState::Paused
 }
 
-async fn newest_pending(database: &Database, deployed: &DeployedRef) -> Result<Option<NewestUpdate>, DatabaseError> {
-    let pushes = sql::latest_pushes(database, std::slice::from_ref(deployed)).await?.concat();
-    let pending = sql::first_with_status(database, deployed.endpoint_id, &pushes, DeliveryStatus::Pending).await?;
-    let Some(event_id) = pending else { return Ok(None) };
-    let Some(push) = Push::read(database, event_id).await? else { return Ok(None) };
+/// The newest update with a pending delivery, for each of these refs that has one.
+async fn newest_pending(
+    database: &Database,
+    refs: &[DeployedRef],
+) -> Result<HashMap<DeployedRef, NewestUpdate>, DatabaseError> {
+    if refs.is_empty() {
+        return Ok(HashMap::new());
+    }
+    let pushes = sql::latest_pushes(database, refs).await?;
+    let searches: Vec<(Uuid, &[Uuid])> =
+        refs.iter().zip(&pushes).map(|(deployed, events)| (deployed.endpoint_id, events.as_slice())).collect();
+    let pending = sql::first_with_status(database, &searches, DeliveryStatus::Pending).await?;
 
-    let previous_head = keeps_previous_head(&push.event).then(|| push.event.before.clone());
-    Ok(Some(NewestUpdate { sequence: push.event.sequence, commit: push.commit().map(String::from), previous_head }))
+    // Several endpoints can wait for the same push.
+    let mut by_event: HashMap<Uuid, Vec<&DeployedRef>> = HashMap::new();
+    for (deployed, event_id) in refs.iter().zip(pending) {
+        if let Some(event_id) = event_id {
+            by_event.entry(event_id).or_default().push(deployed);
+        }
+    }
+
+    let event_ids: Vec<Uuid> = by_event.keys().copied().collect();
+    let mut found = HashMap::new();
+    inspect_pushes(database, &event_ids, |event_id, pushed_at, event| {
+        let previous_head = keeps_previous_head(&event).then(|| event.before.clone());
+        let push = Push { event_id, pushed_at, event };
+        let commit = push.commit().map(String::from);
+        let newest = NewestUpdate { sequence: push.event.sequence, commit, previous_head };
+        for deployed in by_event.remove(&event_id).unwrap_or_default() {
+            found.insert(deployed.clone(), newest.clone());
+        }
+    })
+    .await?;
+    Ok(found)
 }
 
 impl From<Deployment> for RefDecision {

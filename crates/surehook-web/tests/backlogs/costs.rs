@@ -6,10 +6,11 @@ use std::sync::Arc;
 use serde_json::json;
 use surehook_app::manifest::{self, ApplyManifest};
 use surehook_app::pushes::build_list::{self, BuildQuery};
-use surehook_app::{App, PageRequest};
+use surehook_app::{App, PageRequest, outcomes};
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::capture::scan;
 use surehook_capture::payload::facts::Limits;
+use surehook_core::model::outcome::DeploymentOutcome;
 use surehook_outbox::model::subject::subject_of;
 use surehook_outbox::store::jobs::{NewReplay, Stepped, create_replay, step};
 use surehook_outbox::store::operate::history::{self, DeliverySelection};
@@ -167,6 +168,40 @@ async fn a_longer_page_of_builds_takes_no_more_statements() {
         costs.push(cost_of(&test, list).await);
     }
     assert!(costs[1].statements <= costs[0].statements + 5, "{costs:?}");
+}
+
+#[tokio::test]
+async fn the_pending_deployments_of_many_refs_share_the_search_for_newer_pushes() {
+    let test = TestApp::isolated().await;
+    let receiver = Receiver::accepting().await;
+    test.create_repository("app").await;
+    let settings = json!({ "repository": "app", "send": "latest", "refs": ["refs/heads/**"] });
+    test.add_endpoint("prod", &receiver.url("/"), settings).await;
+
+    // Each of eight branches gets two pushes, and no worker runs.
+    let work = test.checkout("app").await;
+    for content in ["old", "new"] {
+        work.commit("file", content).await;
+        for number in 0..8 {
+            test.push(&work, &format!("HEAD:refs/heads/topic-{number}")).await;
+        }
+    }
+    let oldest_first = "SELECT delivery_id FROM outbox_deliveries ORDER BY seq";
+    let ids: Vec<uuid::Uuid> = test.sql.query(oldest_first, &[]).await.unwrap().iter().map(|row| row.get(0)).collect();
+    let (old, new) = ids.split_at(8);
+
+    let mut costs = Vec::new();
+    for refs in [2, 8] {
+        let read = async |database| {
+            let asked = [&old[..refs], &new[..refs]].concat();
+            let readings = outcomes::of_deliveries(&App::new(database), &asked).await.unwrap();
+            let is_queued = |id: &uuid::Uuid| readings[id].outcome.deployment == Some(DeploymentOutcome::Queued);
+            assert!(!old[..refs].iter().any(is_queued) && new[..refs].iter().all(is_queued), "{readings:?}");
+        };
+        costs.push(cost_of(&test, read).await);
+    }
+    // Each further ref costs only the reading of its decision.
+    assert!(costs[1].statements <= costs[0].statements + 6, "{costs:?}");
 }
 
 #[tokio::test]

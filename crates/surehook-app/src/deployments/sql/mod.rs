@@ -363,24 +363,27 @@ pub(super) async fn repository_selection(
     Ok(read_row!(row => RepositorySelection { is_removed, has_lost_name, is_in_scope }))
 }
 
-/// The first of these events whose delivery to the endpoint has this status, with any value of `send`.
+/// For each endpoint and list of events, the first event whose delivery to it has this status, with any value of `send`.
 pub(super) async fn first_with_status(
     database: &Database,
-    endpoint_id: Uuid,
-    event_ids: &[Uuid],
+    searches: &[(Uuid, &[Uuid])],
     status: DeliveryStatus,
-) -> Result<Option<Uuid>, DatabaseError> {
-    statement!(
-        FIND_FIRST_WITH_STATUS = "
-        SELECT asked.event_id FROM unnest($2::uuid[]) WITH ORDINALITY AS asked (event_id, nth)
-         WHERE EXISTS (SELECT FROM (SELECT endpoint_id, status FROM outbox_status
-                                     WHERE event_id = asked.event_id OFFSET 0) AS s
-                        WHERE s.endpoint_id = $1 AND s.status = $3)
-         ORDER BY asked.nth LIMIT 1"
-    );
-    let params: Params<'_> = &[&endpoint_id, &event_ids, &status.as_str()];
-    let row = fetch_planned(Plan::Indexed, database, &FIND_FIRST_WITH_STATUS, params).await?.pop();
-    Ok(row.map(|row| row.try_get(0)).transpose()?)
+) -> Result<Vec<Option<Uuid>>, DatabaseError> {
+    statement!(FIND_FIRST_WITH_STATUS = include_str!("first_with_status.sql"));
+    let mut endpoint_ids = Vec::new();
+    let mut starts = Vec::new();
+    let mut ends = Vec::new();
+    let mut event_ids: Vec<Uuid> = Vec::new();
+    for (endpoint_id, events) in searches {
+        endpoint_ids.push(*endpoint_id);
+        starts.push(event_ids.len() as i64 + 1);
+        event_ids.extend_from_slice(events);
+        ends.push(event_ids.len() as i64);
+    }
+
+    let params: Params<'_> = &[&endpoint_ids, &starts, &ends, &event_ids, &status.as_str()];
+    let rows = fetch_planned(Plan::Indexed, database, &FIND_FIRST_WITH_STATUS, params).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// Whether a deployment waits for a read of statuses that has not started.
