@@ -6,12 +6,6 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::builds::{BuildPolicy, Ending, ExpectationState, QueuePlace};
-use surehook_core::model::outcome::delivery::LaneState;
-use surehook_core::model::outcome::permit::{DeliveryAction, DeliverySubject};
-use surehook_core::model::outcome::{DeliveryOutcome, advice};
-use surehook_outbox::model::end_reason::EndReason;
-use surehook_outbox::model::purpose::Purpose;
-use surehook_outbox::store::operate::Replayed;
 use surehook_outbox::store::operate::history::EventSelection;
 use surehook_store::endpoints::build_policies;
 use surehook_store::pushes::search::{self, PushFilter};
@@ -310,8 +304,8 @@ async fn views(
     let view = |build: ExpectedBuild| {
         let endpoint = policies.iter().find(|policy| policy.endpoint_id == build.endpoint_id);
         let key = (build.push.event_id, build.endpoint_id);
-        let is_stored = stored.contains(&build.delivery_id);
-        let can_redeliver = endpoint.is_some_and(|policy| can_redeliver(&build, policy, is_stored));
+        // With force, a redelivery needs only the webhook and a URL. A list cannot afford to read the later events.
+        let can_redeliver = stored.contains(&build.delivery_id) && endpoint.is_some_and(|policy| policy.has_url);
         let view = ExpectedBuildView::new(
             build,
             endpoint,
@@ -321,26 +315,6 @@ async fn views(
         ExpectedBuildView { can_redeliver, similar_updates: similar.get(&key).cloned(), ..view }
     };
     Ok(builds.into_iter().map(view).collect())
-}
-
-/// Whether a redelivery is permitted, with force if need be. That makes it independent of the later events, which a list
-/// cannot afford to read.
-fn can_redeliver(build: &ExpectedBuild, policy: &BuildPolicy, is_stored: bool) -> bool {
-    let delivered = DeliveryOutcome::Delivered { at: build.delivered_at };
-    let subject = DeliverySubject {
-        delivery_id: build.delivery_id,
-        endpoint: policy.endpoint_name.clone(),
-        has_url: policy.has_url,
-        outcome: if build.is_sent { delivered } else { DeliveryOutcome::Ended(EndReason::LeftToForge) },
-        lane: LaneState::Idle,
-        letter: None,
-        is_letter_skipped: false,
-        outbox_refusal: if is_stored { None } else { Some(Replayed::BodyMissing) },
-        deployment: None,
-        exclusion: None,
-    };
-    let purpose = Purpose { duty: policy.duty(), ..Purpose::default() };
-    advice::check(DeliveryAction::Redeliver { force: true }, &subject, purpose).is_ok()
 }
 
 /// Describes what remembering each of the first [`OUTCOMES_MAX`] builds would excuse, by event and endpoint.
