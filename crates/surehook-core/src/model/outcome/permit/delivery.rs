@@ -4,7 +4,7 @@ use surehook_outbox::model::purpose::{Duty, Purpose};
 use surehook_outbox::store::operate::{DeadLetterState, DeliveryStatus, Replayed};
 use uuid::Uuid;
 
-use super::{Actor, Refusal};
+use super::{Actor, EndpointRefusal, Refusal};
 use crate::model::outcome::delivery::LaneState;
 use crate::model::outcome::{DeliveryOutcome, DeploymentOutcome};
 
@@ -51,9 +51,10 @@ pub enum DeliveryRefusal {
     NeedsAdministrator,
     /// An owner has asked for a webhook that an operator, or an operator's setting, keeps from it.
     KeptFromOwner,
-    /// The endpoint with this name only alerts, and has nowhere to send it.
-    NoUrl {
+    /// The endpoint with this name cannot take a request from anybody.
+    AtEndpoint {
         endpoint: String,
+        reason: EndpointRefusal,
     },
     EndpointRemoved,
     BodyMissing,
@@ -244,7 +245,7 @@ fn queue_again(subject: &DeliverySubject, force: bool) -> Result<(), DeliveryRef
         Some(refusal) => return Err(refusal),
     }
     if !subject.has_url {
-        return Err(DeliveryRefusal::NoUrl { endpoint: subject.endpoint.clone() });
+        return Err(DeliveryRefusal::AtEndpoint { endpoint: subject.endpoint.clone(), reason: EndpointRefusal::NoUrl });
     }
     require_selected(subject)?;
     if force {

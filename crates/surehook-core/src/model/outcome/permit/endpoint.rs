@@ -20,7 +20,7 @@ use url::{Host, Url};
 use super::{Actor, Refusal};
 
 /// An owner's token adds no endpoint beyond this number. An administrator can.
-pub(super) const ENDPOINTS_MAX: i64 = 20;
+pub(crate) const ENDPOINTS_MAX: i64 = 20;
 
 /// An action on an endpoint, with the options of its request. `owned` counts the owner's endpoints with the new one.
 #[derive(Clone, Copy, Debug)]
@@ -106,6 +106,8 @@ pub enum EndpointRefusal {
     TestMayDeploy {
         is_paused: bool,
     },
+    /// The endpoint only alerts, and has nowhere to send a request.
+    NoUrl,
     /// The endpoint is removed, or is an in-process subscriber.
     NotHttp,
 }
@@ -124,6 +126,7 @@ impl EndpointRefusal {
             | Self::UrlDiscarded
             | Self::ScopeTooWide(_)
             | Self::TestMayDeploy { .. }
+            | Self::NoUrl
             | Self::NotHttp => false,
         }
     }
@@ -143,9 +146,6 @@ pub(super) fn permit(
     }
     match action {
         EndpointAction::Resume { .. } => permit_resume(endpoint).map_err(refuse),
-        EndpointAction::Test { .. } if endpoint.url.is_empty() => {
-            Err(Refusal::NoUrl { endpoint: endpoint.name.clone() })
-        }
         EndpointAction::Test { force, .. } => permit_test(endpoint, purpose, force).map_err(refuse),
         EndpointAction::Retry if endpoint.paused_by.is_some() => Err(refuse(EndpointRefusal::Paused)),
         EndpointAction::Add { .. }
@@ -221,6 +221,9 @@ fn permit_resume(endpoint: &EndpointActionFacts) -> Result<(), EndpointRefusal> 
 }
 
 fn permit_test(endpoint: &EndpointActionFacts, purpose: Purpose, force: bool) -> Result<(), EndpointRefusal> {
+    if endpoint.url.is_empty() {
+        return Err(EndpointRefusal::NoUrl);
+    }
     if endpoint.is_removed || !endpoint.url.starts_with("http") {
         return Err(EndpointRefusal::NotHttp);
     }

@@ -5,17 +5,16 @@
 //! deployment gate, remain the final authority.
 //!
 //! A new action is a variant of its subject's enum, with its rule beside it. A new reason to refuse is a variant of
-//! [`Refusal`], with its sentences in `text`.
+//! [`Refusal`], with its sentences in `outcome/text`.
 
 mod delivery;
 mod endpoint;
-mod endpoint_text;
-mod text;
 
 use surehook_outbox::model::purpose::Purpose;
 use uuid::Uuid;
 
 pub use self::delivery::{DeliveryAction, DeliveryRefusal, DeliverySubject};
+pub(super) use self::endpoint::ENDPOINTS_MAX;
 pub use self::endpoint::{EndpointAction, EndpointActionFacts, EndpointEdit, EndpointRefusal};
 
 /// Who asks.
@@ -36,10 +35,6 @@ pub enum Action<'a> {
 /// Why an action is not permitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The endpoint only alerts, and has nowhere to send a request.
-    NoUrl {
-        endpoint: String,
-    },
     /// `instead` has the permitted actions that come closest.
     Delivery {
         delivery_id: Uuid,
@@ -56,7 +51,6 @@ impl Refusal {
     /// Whether the actor lacks the right. Otherwise the subject is in the wrong state for anybody.
     pub fn is_forbidden(&self) -> bool {
         match self {
-            Self::NoUrl { .. } => false,
             Self::Delivery { reason, .. } => reason.is_forbidden(),
             Self::Endpoint { reason, .. } => reason.is_forbidden(),
         }

@@ -9,9 +9,10 @@ pub mod advice;
 mod build;
 pub mod delivery;
 mod deployment;
+mod endpoint_refusal;
 pub mod failure;
 pub(crate) mod missed;
-pub(super) mod refusal;
+mod refusal;
 pub mod summary;
 
 use jiff::Timestamp;

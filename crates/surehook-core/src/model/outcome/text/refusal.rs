@@ -1,4 +1,4 @@
-//! The words for a refused action on a delivery.
+//! The sentences of a refusal, and those of each refused action on a delivery.
 
 use surehook_outbox::store::operate::DeliveryStatus;
 use uuid::Uuid;
@@ -9,11 +9,28 @@ use crate::model::outcome::permit::{DeliveryAction, DeliveryRefusal, Refusal};
 use crate::model::state::StateWord as _;
 use crate::model::wording::count;
 
-/// What was refused, and why.
-pub(crate) fn message(id: Uuid, refusal: &DeliveryRefusal) -> String {
+impl Refusal {
+    /// What was refused, and why.
+    pub fn message(&self) -> String {
+        match self {
+            Self::Delivery { delivery_id, reason, .. } => message(*delivery_id, reason),
+            Self::Endpoint { endpoint, reason } => reason.message(endpoint),
+        }
+    }
+
+    /// What to do instead.
+    pub fn hint(&self) -> String {
+        match self {
+            Self::Delivery { delivery_id, reason, instead } => hint(*delivery_id, reason, instead),
+            Self::Endpoint { endpoint, reason } => reason.hint(endpoint),
+        }
+    }
+}
+
+fn message(id: Uuid, refusal: &DeliveryRefusal) -> String {
     let state = match refusal {
         DeliveryRefusal::NeedsAdministrator => return "You can only redeliver it, and cannot set force.".into(),
-        DeliveryRefusal::NoUrl { endpoint } => return Refusal::NoUrl { endpoint: endpoint.clone() }.message(),
+        DeliveryRefusal::AtEndpoint { endpoint, reason } => return reason.message(endpoint),
         DeliveryRefusal::EndpointRemoved => return format!("The endpoint of delivery {id} was removed."),
         DeliveryRefusal::BodyMissing => return format!("The body of delivery {id} is no longer stored."),
         DeliveryRefusal::Outdated { by, is_delivered, subject } => return outdated(*by, *is_delivered, subject),
@@ -41,13 +58,13 @@ pub(crate) fn message(id: Uuid, refusal: &DeliveryRefusal) -> String {
     format!("Delivery {id} {state}.")
 }
 
-/// What to do instead. It names a command that changes something only if `instead` permits that.
-pub(crate) fn hint(id: Uuid, refusal: &DeliveryRefusal, instead: &[DeliveryAction]) -> String {
+/// It names a command that changes something only if `instead` permits that.
+fn hint(id: Uuid, refusal: &DeliveryRefusal, instead: &[DeliveryAction]) -> String {
     let mut lines: Vec<String> = instead.iter().map(|action| alternative(id, refusal, *action)).collect();
     match refusal {
         DeliveryRefusal::NeedsAdministrator => "Leave it out of the request.".into(),
         DeliveryRefusal::KeptFromOwner => "Ask your provider to send it.".into(),
-        DeliveryRefusal::NoUrl { endpoint } => Refusal::NoUrl { endpoint: endpoint.clone() }.hint(),
+        DeliveryRefusal::AtEndpoint { endpoint, reason } => reason.hint(endpoint),
         DeliveryRefusal::EndpointRemoved => {
             "Add a new endpoint, and send it earlier events with: surehook endpoint backfill NAME --since 7d".into()
         }

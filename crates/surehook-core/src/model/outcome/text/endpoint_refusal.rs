@@ -1,6 +1,6 @@
 //! The sentences of each refused action on an endpoint.
 
-use super::endpoint::{ENDPOINTS_MAX, EndpointRefusal};
+use crate::model::outcome::permit::{ENDPOINTS_MAX, EndpointRefusal};
 
 const FORCED_TEST: &str =
     "Only a test with --force, or force in the API, is sent. The hook may then deploy a commit that has not passed.";
@@ -24,6 +24,7 @@ impl EndpointRefusal {
             Self::TestMayDeploy { .. } => {
                 format!("Endpoint {name} deploys, and a hook may deploy on any request, even a ping. Nothing was sent.")
             }
+            Self::NoUrl => format!("Endpoint {name} has no URL, and only alerts."),
             Self::NotHttp => format!("Endpoint {name} is removed or is an in-process subscriber."),
         }
     }
@@ -46,6 +47,9 @@ impl EndpointRefusal {
             Self::TestMayDeploy { is_paused: true } => FORCED_TEST.into(),
             Self::TestMayDeploy { is_paused: false } => {
                 format!("To try its pending deliveries now, run: surehook endpoint retry {name}\n{FORCED_TEST}")
+            }
+            Self::NoUrl => {
+                format!("Start the build in the CI server, or add a URL with: surehook endpoint set {name} --url URL")
             }
             Self::NotHttp => "Only HTTP endpoints can be tested.".into(),
         }
