@@ -184,6 +184,9 @@ impl OwnerCaller {
     }
 
     /// Like [`Self::find_current`], and fails unless the action is permitted with the options of this request.
+    ///
+    /// A use case asks again, because the endpoint can change. This check sees the options that are not passed on, and
+    /// keeps a refused request out of the audit log.
     async fn find_permitted(&self, name: &str, action: EndpointAction<'_>) -> Result<Endpoint, AppError> {
         let endpoint = self.find_current(name).await?;
         permission::require(&self.app, &self.app.database.session().await?, &endpoint, action).await?;
