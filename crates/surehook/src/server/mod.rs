@@ -203,7 +203,11 @@ impl Server {
             listen.map(|_| web::router(&database, &config, &engine).merge(public_url_route)).unwrap_or_default();
         let router = router.merge(engine.start_self_check(&database, &listeners, None, &config));
         let server = Self::listen(listeners, database, engine, None, router, &config);
-        tracing::info!(workers = config.worker.count, "delivering");
+        if server.engine.is_paused() {
+            tracing::info!("not delivering from this database for now");
+        } else {
+            tracing::info!(workers = config.worker.count, "delivering");
+        }
         Ok(server)
     }
 

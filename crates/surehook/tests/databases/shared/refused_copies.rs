@@ -313,7 +313,7 @@ async fn a_refresh_of_a_paused_copy_or_of_another_installation_pages_nobody() {
         // A paused process has no watchdog, and any other restarts without one after a pause.
         if !is_paused && refreshed == &dump {
             staging.run(&["restore", "--paused"]);
-            until_logged(&staging, "delivering", 2).await;
+            until_logged(&staging, "not delivering from this database", 1).await;
             until_readiness(&worker, 200, "is paused").await;
         }
         assert!(pager.requests().is_empty());
