@@ -249,6 +249,7 @@ async fn scopes_of_two_owners_that_overlap_cause_a_warning_for_either() {
     }
     let report = json!(surehook_app::alerts::doctor::check(&app.test.app).await).to_string();
     assert!(report.contains("endpoint other of globex overlaps news/* of acme"), "{report}");
+    assert!(report.contains("endpoint set other --repo 'globex/*'"), "{report}");
 }
 
 #[tokio::test]

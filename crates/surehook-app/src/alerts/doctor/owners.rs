@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem, subject_id};
+use surehook_core::model::wording::shell_quote;
 use surehook_outbox::model::shared_failure::SharedFailure;
 use surehook_outbox::store::endpoints::overlaps::{self, ScopeOverlap};
 use surehook_outbox::store::endpoints::{endpoint_failures, owned_scopes};
@@ -84,8 +85,8 @@ pub(super) async fn overlaps(database: &Database) -> Result<Vec<Finding>, AppErr
     };
     let warning = |ScopeOverlap { endpoint, owner, other_owner, other_scope }| {
         let found = format!("the scope of endpoint {endpoint} of {owner} overlaps {other_scope} of {other_owner}");
-        let advice =
-            format!("Unless both may read those events, run: surehook endpoint set {endpoint} --repo 'OWNER/*'");
+        let scope = shell_quote(format!("{owner}/*"));
+        let advice = format!("Unless both may read those events, run: surehook endpoint set {endpoint} --repo {scope}");
         Finding::warn("endpoint", found, advice)
     };
     Ok(overlaps.into_iter().map(warning).collect())

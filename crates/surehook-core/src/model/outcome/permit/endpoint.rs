@@ -57,6 +57,7 @@ pub struct EndpointEdit<'a> {
 pub struct EndpointActionFacts {
     pub name: String,
     pub url: String,
+    pub owner: Option<String>,
     pub is_removed: bool,
     pub paused_by: Option<PausedBy>,
     /// The URL of each other paused endpoint of its owner, and who paused it. Only an owner's actions need them.
@@ -73,6 +74,7 @@ impl EndpointActionFacts {
         Self {
             name: endpoint.name.clone(),
             url: endpoint.url.clone(),
+            owner: endpoint.owner.clone(),
             is_removed: endpoint.state == EndpointState::Removed,
             paused_by: endpoint.paused_by,
             other_pauses: Vec::new(),
@@ -100,8 +102,11 @@ pub enum EndpointRefusal {
     UrlDiscarded,
     /// A retry would send nothing.
     Paused,
-    /// With the problem of the scope.
-    ScopeTooWide(String),
+    /// Its scope can select the events of other owners.
+    ScopeTooWide {
+        owner: String,
+        problem: String,
+    },
     /// A deploy hook may deploy on any request.
     TestMayDeploy {
         is_paused: bool,
@@ -124,7 +129,7 @@ impl EndpointRefusal {
             Self::TooManyEndpoints
             | Self::Paused
             | Self::UrlDiscarded
-            | Self::ScopeTooWide(_)
+            | Self::ScopeTooWide { .. }
             | Self::TestMayDeploy { .. }
             | Self::NoUrl
             | Self::NotHttp => false,
@@ -214,10 +219,12 @@ fn permit_resume(endpoint: &EndpointActionFacts) -> Result<(), EndpointRefusal> 
     if endpoint.is_url_discarded {
         return Err(EndpointRefusal::UrlDiscarded);
     }
-    match &endpoint.scope_problem {
-        Some(problem) => Err(EndpointRefusal::ScopeTooWide(problem.clone())),
-        None => Ok(()),
+    if let Some(owner) = &endpoint.owner
+        && let Some(problem) = &endpoint.scope_problem
+    {
+        return Err(EndpointRefusal::ScopeTooWide { owner: owner.clone(), problem: problem.clone() });
     }
+    Ok(())
 }
 
 fn permit_test(endpoint: &EndpointActionFacts, purpose: Purpose, force: bool) -> Result<(), EndpointRefusal> {

@@ -1,6 +1,7 @@
 //! The sentences of each refused action on an endpoint.
 
 use crate::model::outcome::permit::{ENDPOINTS_MAX, EndpointRefusal};
+use crate::model::wording::shell_quote;
 
 const FORCED_TEST: &str =
     "Only a test with --force, or force in the API, is sent. The hook may then deploy a commit that has not passed.";
@@ -20,7 +21,7 @@ impl EndpointRefusal {
             Self::RevealsHeaders => "The stored header values are not sent to another host.".into(),
             Self::Paused => format!("Endpoint {name} is paused."),
             Self::UrlDiscarded => format!("The URL of endpoint {name} was discarded by a key reset."),
-            Self::ScopeTooWide(problem) => format!("Cannot resume endpoint {name}: {problem}."),
+            Self::ScopeTooWide { problem, .. } => format!("Cannot resume endpoint {name}: {problem}."),
             Self::TestMayDeploy { .. } => {
                 format!("Endpoint {name} deploys, and a hook may deploy on any request, even a ping. Nothing was sent.")
             }
@@ -41,8 +42,9 @@ impl EndpointRefusal {
             Self::RevealsHeaders => "Enter the headers again together with the URL, or remove them.".into(),
             Self::Paused => format!("Deliveries wait until you run: surehook endpoint resume {name}"),
             Self::UrlDiscarded => "Set its URL and secret again, then resume it.".into(),
-            Self::ScopeTooWide(_) => {
-                format!("First correct its scope with: surehook endpoint set {name} --repo 'OWNER/*'")
+            Self::ScopeTooWide { owner, .. } => {
+                let scope = shell_quote(format!("{owner}/*"));
+                format!("First correct its scope with: surehook endpoint set {name} --repo {scope}")
             }
             Self::TestMayDeploy { is_paused: true } => FORCED_TEST.into(),
             Self::TestMayDeploy { is_paused: false } => {
