@@ -57,6 +57,11 @@ def exercise(site: Installation) -> str:
     site.cli(f"event show {watched_push['event_id']}")
     for event_id in site.sql(RARE_EVENTS).split():
         site.cli(f"event show {event_id}")
+    # The replay of the second push to `main` outdates the dead letter of the first.
+    rejecting = "(SELECT endpoint_id FROM endpoints WHERE name = 'rejecting')"
+    second_push = site.sql(f"SELECT delivery_id FROM outbox_dlq WHERE endpoint_id = {rejecting} AND seq = 2")
+    site.cli(f"dlq replay {second_push}")
+    site.cli("dlq replay --endpoint rejecting --dry-run")
     server, address = scenario.drain()
     # Only an alert has the field `alert`, and timing decides whether one is on an unfiltered first page.
     page = site.cli("delivery list --event-type surehook.alert")[0]
