@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::sql::expected::{self, ExpectedBuild};
 use crate::AppError;
-use crate::deliveries::sql::webhooks;
+use crate::deliveries::sql::webhooks::{self, EventWebhook};
 
 /// Returns the deliveries to queue for an operator who asks for `id`, in order. The withheld webhooks of an event go
 /// together, because some CI servers build a tag only for `create`.
@@ -23,7 +23,7 @@ pub(crate) async fn prepare_redelivery(database: &Database, id: Uuid) -> Result<
         use_current_name(database, &build).await?;
     }
     let mut webhooks = webhooks::list(database, delivery.endpoint_id, delivery.event_id).await?;
-    webhooks.retain(|webhook| webhook.is_withheld());
+    webhooks.retain(EventWebhook::is_withheld);
     let withheld = Vec::from_iter(webhooks.iter().map(|webhook| webhook.delivery_id));
     Ok(if withheld.contains(&id) { withheld } else { vec![id] })
 }
