@@ -80,7 +80,8 @@ fn hint(id: Uuid, refusal: &DeliveryRefusal, instead: &[DeliveryAction]) -> Stri
         }
         _ if lines.is_empty() => format!("See: surehook delivery explain {id}"),
         DeliveryRefusal::Ended(DeliveryStatus::Published) | DeliveryRefusal::ReplayDelivered => {
-            lines.push("The receiver has accepted this id, and may drop it unless you add --new-id.".into());
+            // The command line prints a hint on one line, so the command comes last.
+            lines.insert(0, "The receiver has accepted this id, and may drop it unless you add --new-id.".into());
             lines.join("\n")
         }
         _ => lines.join("\n"),
