@@ -218,8 +218,14 @@ def names_and_settings() -> Rows:
         ("Event type of an owned endpoint", size("outbox/model/owner.rs:EVENT_TYPE_BYTES_MAX")),
         ("Wildcards of an owned endpoint", f"{wildcards} {counted}"),
         ("Endpoints that an owner's tokens can add", count("core/model/outcome/permit/endpoint.rs:ENDPOINTS_MAX")),
-        ("Endpoint name from an owner's token", count("app/restricted_tokens/owner_changes.rs:NAME_BYTES_MAX", "characters")),
-        ("Changes a minute by an owner's tokens", count("app/restricted_tokens/owner_changes.rs:CHANGES_PER_MINUTE_MAX")),
+        (
+            "Endpoint name from an owner's token",
+            count("app/restricted_tokens/owner_changes.rs:NAME_BYTES_MAX", "characters"),
+        ),
+        (
+            "Changes a minute by an owner's tokens",
+            count("app/restricted_tokens/owner_changes.rs:CHANGES_PER_MINUTE_MAX"),
+        ),
         ("URL", size(literal(url, "parsed.as_str().len() > "))),
         ("Signing secret", size("webhook/secret.rs:TEXT_BYTES_MAX")),
         ("Custom headers", count(f"{endpoint}:HEADERS_MAX")),

@@ -376,7 +376,11 @@ class SinceFormat8(SinceFormat7):
 
 class SinceFormat9(SinceFormat8):
     def repository_checks(self):
-        added = [self.assert_excuses_continue, self.assert_old_letters_need_no_force, self.assert_shared_pushes_continue]
+        added = [
+            self.assert_excuses_continue,
+            self.assert_old_letters_need_no_force,
+            self.assert_shared_pushes_continue,
+        ]
         return [*super().repository_checks(), *added]
 
     def assert_excuses_continue(self, address):
