@@ -1,4 +1,4 @@
-//! An installation with the one endpoint `hook`. Its clock stands still, and a worker runs only on request.
+//! An installation with the one endpoint `hook`. Its clock is stopped, and a worker runs only on request.
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -269,6 +269,9 @@ impl<'a> Stage<'a> {
     /// Replaces everything that differs between two runs: ids, commits, ports and times.
     pub(super) fn normalize(&self, text: &str) -> String {
         let mut text = text.replace(&self.receiver.address().to_string(), "receiver");
+        if let Some(checkout) = surehook_core::manual::root() {
+            text = text.replace(&format!("{}/docs/", checkout.display()), "<checkout>/docs/");
+        }
         for (name, id) in self.names() {
             text = text.replace(id, &name).replace(&id[..8], &name);
         }

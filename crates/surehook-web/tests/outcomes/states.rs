@@ -1,4 +1,4 @@
-//! The states of a delivery, and the steps that lead to each. SQL stands in only for a crash, a restore or weeks of time.
+//! The states of a delivery, and the steps that lead to each. SQL simulates only a crash, a restore or weeks of time.
 
 use serde_json::json;
 
