@@ -101,10 +101,15 @@ async fn a_tag_stays_outdated_after_the_higher_one_has_expired() {
 #[tokio::test]
 #[ignore = "takes seconds"]
 async fn a_dismissed_letter_stays_outdated() {
-    for action in [Push(MAIN), Publish] {
-        let steps = [(0, action, Rejects), (1, action, Builds), (6, ReplayDismissed, Builds)];
-        assert!(compare(&AgingStory::written(&steps)).await.requests.is_empty());
-    }
+    let steps = [(0, Push(MAIN), Rejects), (1, Push(MAIN), Builds), (6, ReplayDismissed, Builds)];
+    assert_eq!(compare(&AgingStory::written(&steps)).await.requests, [""; 0]);
+}
+
+#[tokio::test]
+#[ignore = "takes seconds"]
+async fn an_applications_dismissed_letter_never_becomes_outdated() {
+    let steps = [(0, Publish, Rejects), (1, Publish, Builds), (6, ReplayDismissed, Builds)];
+    assert_eq!(compare(&AgingStory::written(&steps)).await.requests, ["production 0"]);
 }
 
 #[tokio::test]

@@ -26,7 +26,7 @@ pub(super) enum Action {
     Push(&'static str),
     /// The CI server builds the push without surehook, as it does for a forge's own webhook.
     PushAndBuild(&'static str),
-    /// An application's event that names a ref, so that a newer one outdates it.
+    /// An application's event with a field `ref`, which does not make it a push.
     Publish,
     ReplayAll,
     /// Redelivers the oldest dead letter under a new id.
