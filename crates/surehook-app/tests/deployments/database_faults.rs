@@ -7,10 +7,11 @@ use std::time::Duration;
 use serde_json::json;
 use surehook_app::deployments::{DeploymentGate, decide_due};
 use surehook_outbox::WorkerSettings;
-use surehook_outbox::worker::Worker;
+use surehook_outbox::store::lanes::claim::LEASE_MARGIN;
+use surehook_outbox::worker::{Admitted, Gate, GateFuture, GatedRequest, Passage, RequestEnd, Worker};
 use surehook_runtime::{Database, Sessions};
 use surehook_test_app::TestApp;
-use surehook_testkit::eventually;
+use surehook_testkit::{DEADLINE, eventually};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
@@ -91,6 +92,40 @@ async fn carry(mut client: UnixStream, mut server: UnixStream, fault: Fault) -> 
             }
         }
     }
+}
+
+/// Admits every request, but takes longer than the lease of a claim allows.
+struct SlowGate;
+
+impl Gate for SlowGate {
+    fn admit<'a>(&'a self, _: &'a Database, _: &'a GatedRequest) -> GateFuture<'a, Passage> {
+        Box::pin(async {
+            tokio::time::sleep(LEASE_MARGIN).await;
+            Ok(Passage::Send(Box::new(Self)))
+        })
+    }
+}
+
+impl Admitted for SlowGate {
+    fn start(&mut self) -> GateFuture<'_, bool> {
+        Box::pin(async { Ok(true) })
+    }
+
+    fn end<'a>(&'a self, _: &'a Database, _: RequestEnd) -> GateFuture<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+}
+
+#[tokio::test]
+async fn a_request_follows_an_admission_that_outlasts_the_margin_of_its_lease() {
+    let test = TestApp::new().await;
+    let (stage, work) = hosted(&test, "latest", json!({})).await;
+    let commit = stage.push(&work, "file").await;
+
+    let settings = WorkerSettings { gate: Some(Arc::new(SlowGate)), ..WorkerSettings::default() };
+    let _worker = Worker::start(test.database.clone(), settings, test.wake.clone());
+    let arrived = async || stage.hook.requests().first().map(|request| request.text().to_owned());
+    assert!(eventually(DEADLINE, arrived).await.contains(&commit));
 }
 
 #[tokio::test]

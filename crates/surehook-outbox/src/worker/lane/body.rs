@@ -5,17 +5,14 @@ use std::time::Duration;
 
 use surehook_runtime::error::error_chain;
 
-use super::LaneRun;
 use super::sending::Turn;
+use super::{LaneRun, RENEW_EVERY};
 use crate::model::delivery::Delivery;
 use crate::model::retry::Head;
 use crate::store::lanes::body_keys::BodyKey;
 use crate::store::lanes::record::Release;
 use crate::worker::bodies::{LoadProgress, SharedBody};
-use crate::worker::reports::Report;
 
-/// How often a waiting lane renews its lease, and checks whether it must yield.
-const RENEW_EVERY: Duration = Duration::from_secs(2);
 /// The pause of a lane whose body could not be read, or that has yielded to others.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
@@ -57,7 +54,7 @@ impl LaneRun {
             }
 
             // The lane keeps its place in the queue for memory, which it would lose with its claim.
-            self.report(delivery.seq - 1, head, None, Report::default(), None);
+            self.renew_lease(delivery, head);
         }
     }
 }

@@ -1,14 +1,16 @@
 //! Asks the [`Gate`](crate::worker::Gate) of an endpoint whose `send` is gated, and reports each request to it.
 
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use surehook_runtime::error::error_chain;
 use surehook_runtime::supervision::log_throttle::LogThrottle;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::LaneRun;
-use super::sending::NotSent;
+use super::sending::{NotSent, Turn};
+use super::{LaneRun, RENEW_EVERY};
 use crate::model::delivery::Delivery;
+use crate::model::retry::Head;
 use crate::model::wait_reason::WaitReason;
 use crate::store::lanes::record::Release;
 use crate::worker::assess::QUERY_TIMEOUT;
@@ -27,9 +29,14 @@ const RECORD_END_AGAIN_AFTER: Duration = Duration::from_millis(250);
 impl LaneRun {
     /// Succeeds only if the gate has admitted and recorded the request, and the claim is still valid. The caller then
     /// makes the request at once.
-    pub(super) async fn pass_gate(&self, delivery: &Delivery) -> Result<Box<dyn Admitted>, NotSent> {
+    pub(super) async fn pass_gate(
+        &self,
+        delivery: &Delivery,
+        head: Head,
+        turn: Turn,
+    ) -> Result<Box<dyn Admitted>, NotSent> {
         for _ in 0..ADMISSIONS_MAX {
-            let mut admitted = self.ask_gate(delivery).await?;
+            let mut admitted = self.ask_gate(delivery, head, turn).await?;
             if !self.wait_for_valid_claim().await {
                 break;
             }
@@ -89,7 +96,7 @@ impl LaneRun {
         true
     }
 
-    async fn ask_gate(&self, delivery: &Delivery) -> Result<Box<dyn Admitted>, NotSent> {
+    async fn ask_gate(&self, delivery: &Delivery, head: Head, turn: Turn) -> Result<Box<dyn Admitted>, NotSent> {
         let Some(gate) = &self.shared.settings.gate else {
             return Err(NotSent::Waiting(WaitReason::NoGate, ASK_AGAIN_AFTER));
         };
@@ -101,18 +108,42 @@ impl LaneRun {
             timeout: self.target.timeout(),
         };
 
-        // A lease that expires counts as a crash.
-        let lease_left = self.lease.lease_ends().saturating_duration_since(Instant::now());
-        let limit = (lease_left / 2).clamp(QUERY_TIMEOUT, ADMISSION_TIME_MAX);
         let assessment = self.assessment(delivery);
         let admit = gate.admit(&self.shared.database, &request);
-        let admit = assessment.bounded_by(limit, "ask whether a delivery may be sent", admit);
+        let admit = assessment.bounded_by(ADMISSION_TIME_MAX, "ask whether a delivery may be sent", admit);
+        let admit = self.keep_lease_during(admit, delivery, head, turn);
         match self.shared.stops.of(&self.target).run_until_cancelled(admit).await {
             Some(Some(Passage::Send(admitted))) => Ok(admitted),
             Some(Some(Passage::Wait(reason))) => Err(NotSent::Waiting(reason, ASK_AGAIN_AFTER)),
             Some(Some(Passage::Withhold)) => Err(NotSent::Withheld),
             Some(None) => Err(NotSent::Postponed(ASK_AGAIN_AFTER)),
             None => Err(NotSent::Postponed(Release::Now)),
+        }
+    }
+
+    /// The lease must still cover the request after the admission, and a claim leaves only a few seconds for that.
+    async fn keep_lease_during(
+        &self,
+        admit: impl Future<Output = Option<Passage>>,
+        delivery: &Delivery,
+        head: Head,
+        turn: Turn,
+    ) -> Option<Passage> {
+        let mut admit = pin!(admit);
+        loop {
+            if let Ok(passage) = timeout(RENEW_EVERY, admit.as_mut()).await {
+                return passage;
+            }
+
+            // A lease that expires counts as a crash, so the release must have time to be recorded.
+            if self.lease.lease_ends() < Instant::now() + RENEW_EVERY + QUERY_TIMEOUT {
+                tracing::warn!(endpoint = %self.target.name, "cannot ask whether a delivery may be sent before its lease ends");
+                return None;
+            }
+            // Out of turn, the failed attempt of the lane's first delivery is not reported yet.
+            if matches!(turn, Turn::Head) {
+                self.renew_lease(delivery, head);
+            }
         }
     }
 }

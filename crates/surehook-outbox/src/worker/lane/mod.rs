@@ -60,6 +60,9 @@ const SLOW_AFTER: Duration = Duration::from_millis(100);
 /// A lane that has waited this long for the recorder frees its slot and its buffer.
 const RECORDER_WAIT_MAX: Duration = Duration::from_secs(1);
 
+/// How often a lane renews its lease while it waits for a body or for its gate.
+const RENEW_EVERY: Duration = Duration::from_secs(2);
+
 /// A claimed lane and the context that its task needs.
 #[derive(Debug)]
 pub(super) struct HeldLane {

@@ -225,6 +225,11 @@ impl LaneRun {
         self.advance(seq, report)
     }
 
+    /// Has the recorder extend the lease. `delivery` must be the first of the lane.
+    pub(super) fn renew_lease(&self, delivery: &Delivery, head: Head) {
+        self.report(delivery.seq - 1, head, None, Report::default(), None);
+    }
+
     /// Releases the lane without an attempt, if this worker still holds it.
     pub(super) fn release_unless_lost(&self, done_seq: i64, head: Head, release: Release) {
         if !self.lease.is_lost() {
@@ -239,14 +244,7 @@ impl LaneRun {
         self.send_report(LaneState { last_error, wait_reason: Some(reason), ..lane }, Report::default());
     }
 
-    pub(super) fn report(
-        &self,
-        done_seq: i64,
-        head: Head,
-        last_error: Option<String>,
-        report: Report,
-        release: Option<Release>,
-    ) {
+    fn report(&self, done_seq: i64, head: Head, last_error: Option<String>, report: Report, release: Option<Release>) {
         let first_tried_at = match report.attempts.first() {
             Some(attempt) if head.attempts > 0 => Some(attempt.started_at),
             _ => None,

@@ -95,7 +95,7 @@ impl LaneRun {
         }
 
         let is_loaded = loaded.is_some();
-        let result = self.send_complete(delivery, head, &mut loaded, awaited.is_some()).await;
+        let result = self.send_complete(delivery, head, turn, &mut loaded, awaited.is_some()).await;
         if is_loaded {
             // The body must not outlive its reservation. A dead letter copies it inside the database.
             delivery.body = None;
@@ -114,6 +114,7 @@ impl LaneRun {
         &mut self,
         delivery: &mut Delivery,
         head: &mut Head,
+        turn: Turn,
         loaded: &mut Option<SharedBody>,
         is_awaited: bool,
     ) -> Result<(Sent, Details), NotSent> {
@@ -142,7 +143,7 @@ impl LaneRun {
         }
         point("send.ready");
         if target.purpose().duty.deploys() {
-            return Box::pin(self.attempt_through_gate(request, delivery, head)).await;
+            return Box::pin(self.attempt_through_gate(request, delivery, head, turn)).await;
         }
 
         let result = self.attempt(request, head, is_awaited, upload.as_ref()).await;
@@ -159,8 +160,9 @@ impl LaneRun {
         request: CheckedRequest<'_>,
         delivery: &Delivery,
         head: &mut Head,
+        turn: Turn,
     ) -> Result<(Sent, Details), NotSent> {
-        let admitted = self.pass_gate(delivery).await?;
+        let admitted = self.pass_gate(delivery, *head, turn).await?;
 
         // An abandoned request is not reported, because it may still be running.
         let (sent, details) = self.attempt(request, head, true, None).await.ok_or(NotSent::Postponed(Release::Now))?;
